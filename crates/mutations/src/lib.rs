@@ -15,6 +15,9 @@
 /// The variable that names the fault of a process.
 pub const VARIABLE: &str = "QUORATE_MUTATION";
 
+/// Whether this build has any.
+pub const ARE_BUILT: bool = cfg!(all(feature = "mutations", debug_assertions));
+
 macro_rules! mutations {
     ($($mutation:ident $name:literal $what:literal)*) => {
         /// A fault that can be switched on.
@@ -47,6 +50,7 @@ mutations! {
     JoinedBarrier "joined-barrier" "a read takes the answer to a barrier that began before it"
     EarlierTerm "earlier-term" "a new leader answers reads by what earlier leaders had told it of"
     ConfirmedAnybody "confirmed-anybody" "a follower confirms every node that says that it leads"
+    LateAnswer "late-answer" "a leader takes an answer that was long on its way for a sign that it still leads"
 
     PromiseBroken "promise-broken" "a node elects another leader although it has promised the last one not to"
     ReaderOverlooked "reader-overlooked" "a write is acknowledged that a node which reads alone has not received"

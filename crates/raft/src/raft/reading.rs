@@ -3,7 +3,9 @@
 //! openraft confirms a leadership by heartbeats to all followers, which pass through its core on every node. Here the
 //! leader asks no more followers than it needs for a quorum whether their vote is still with it, and a follower that
 //! wants a read index tells its own unasked: of three nodes, none has to be asked for it. Where that does not do
-//! (during a change of the voters, right after an election, without a quorum), openraft decides as before.
+//! (during a change of the voters, right after an election, without a quorum), openraft names the index, and all voters are
+//! asked. Its own confirmation does not do: it takes a late answer to entries for the answer to every later message without
+//! entries as well, so a leader that was replaced long ago may seem confirmed.
 //!
 //! Why it is right, for a read that began before the call:
 //! - A quorum, this node included, had its durable vote with this leader at some moment after the read began, and none
@@ -37,6 +39,7 @@
 //! then a node can answer from old data, for at most as long as a lease, after it goes on.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -53,10 +56,10 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use quorate_mutations::Mutation;
-use quorate_storage::{NodeId, Vote};
+use quorate_storage::{LeaderId, NodeId, Vote};
 use tokio::time::{Instant, sleep};
 
-use super::{Raft, with_hint};
+use super::{Raft, succession::is_majority, with_hint};
 use crate::{
     Channel, Refused, Transport,
     glue::{ORaft, PROMISE, Shared},
@@ -69,6 +72,8 @@ const HEDGE: Duration = Duration::from_millis(5);
 
 /// How long a lease lasts: less than the promises behind it, by as much as clocks may differ in speed.
 const LEASE: Duration = Duration::from_millis(PROMISE.as_millis() as u64 / 8 * 7);
+
+const NO_QUORUM: Refused = Refused::Retry("no quorum confirms it");
 
 /// A follower's word that its vote was with this leader when it was given, and with nobody else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,16 +251,39 @@ impl Raft {
     }
 
     async fn barrier(&self) -> Result<u64, Refused> {
+        let before = self.shared.votes.lock().given.unwrap_or_default().leader;
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(barrier) => Ok(barrier.read_log_id().index()),
+            Ok(barrier) => {
+                let is_confirmed = Mutation::LateAnswer.is_on() || self.is_supported(before).await;
+                is_confirmed.then(|| barrier.read_log_id().index()).ok_or(NO_QUORUM)
+            }
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(with_hint(types::refusal(&forward), &self.leadership, self.shared.node))
             }
-            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(Refused::Retry("no quorum confirms it"))
-            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(NO_QUORUM),
             Err(RaftError::Fatal(_)) => Err(Refused::Stopped),
         }
+    }
+
+    /// Whether a quorum says now that its votes are with this leader, which is this node: of both sets of voters while they
+    /// change.
+    async fn is_supported(&self, leader: LeaderId) -> bool {
+        let (me, vote) = (self.shared.node, Vote { leader, committed: true });
+        if leader.node != me.0 || self.shared.votes.lock().given.map(|given| given.leader) != Some(leader) {
+            return false;
+        }
+        let members =
+            types::members(self.raft.server_metrics().borrow_watched().membership_config.membership());
+        let others = members.voter_ids().into_iter().filter(|voter| *voter != me);
+        let within = self.shared.options.election_max;
+        let mut asked: FuturesUnordered<_> =
+            others.map(|voter| ask(&self.transport, voter, message::SUPPORT, vote, within)).collect();
+        let mut supporters = BTreeSet::from([me]);
+        while !is_majority(&members, &supporters) {
+            let Some((voter, supports)) = asked.next().await else { return false };
+            supporters.extend(supports.then_some(voter));
+        }
+        true
     }
 }
 

@@ -200,7 +200,7 @@ async fn ask(
 }
 
 /// Whether these are a majority of the voters, of both sets while a change is under way.
-fn is_majority(members: &Members, nodes: &BTreeSet<NodeId>) -> bool {
+pub(super) fn is_majority(members: &Members, nodes: &BTreeSet<NodeId>) -> bool {
     members.voters.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
 }
 
