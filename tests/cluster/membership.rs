@@ -64,6 +64,28 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     cluster.nodes[stay[0]].get("/readyz").expect("the others are well");
 }
 
+#[test]
+fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let leader = cluster.leader();
+    let (away, demoted) = ((leader + 1) % 3, (leader + 2) % 3);
+    let is_joint = |cluster: &Cluster| cluster.nodes[demoted].get("/v1/cluster").ok()?["joint"].as_bool();
+    // Without it the new voters have no majority, and the first step is not committed.
+    cluster.kill(away);
+    let (url, id) = (cluster.nodes[leader].admin.to_string(), (demoted + 1).to_string());
+    let mut asking = cluster.program();
+    asking.args(["cluster", "--url", &url, "demote", &id, "--force", "--wait", "60s"]);
+    let mut asking = asking.spawn().expect("it starts");
+    until("the change has begun", COMES_UP, || is_joint(&cluster)?.then_some(()));
+    asking.kill().and_then(|()| asking.wait()).expect("it is a child");
+    cluster.kill(leader);
+    cluster.spawn(leader);
+    cluster.spawn(away);
+    until("the change is finished", COMES_UP, || (!is_joint(&cluster)?).then_some(()));
+    told(&cluster, away, "POST", &format!("/v1/nodes/{id}/promote"), None);
+    until("all vote again", COMES_UP, || (voters(&cluster, demoted).len() == 3).then_some(()));
+}
+
 /// The node has found out that it is no member: it is not ready, refuses clients with the reason, is alive all the
 /// same, and has no connection to any other node.
 fn check_removed(cluster: &Cluster, gone: usize) {

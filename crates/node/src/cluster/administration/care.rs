@@ -1,6 +1,6 @@
 //! What the cluster does for its members unasked: the leader raises the feature level, writes down where nodes have
-//! moved to, and looks after those that came back with an empty disk. When such a node has caught up it takes the place
-//! of its former id.
+//! moved to, finishes a change of the voters that was cut short, and looks after nodes that came back with an empty disk.
+//! When such a node has caught up it takes the place of its former id.
 //!
 //! What it leaves to others: the changes themselves ([`super`]), and where nodes are ([`crate::cluster::addresses`]).
 //!
@@ -103,16 +103,27 @@ impl Cluster {
     }
 
     async fn heal(&self) -> Result<(), Refusal> {
-        let members = self.raft.members();
-        if let Some((old, new)) = rules::reborn(&members) {
-            let done = self.change(Call::Replace { old: old.0, new: new.0, force: false }).await?;
-            tracing::info!(old = old.0, new = new.0, message = done.message, "a lost disk was replaced");
-            return Ok(());
-        }
-        let remains = rules::remains(&members);
-        if !remains.is_empty() && members.voters.len() == 1 {
+        self.finish_change().await?;
+        // First: a node that fails whenever it has been let in leaves an id behind each time, and never takes its place.
+        let remains = rules::remains(&self.raft.members());
+        if !remains.is_empty() {
             let _one_at_a_time = self.changing.lock().await;
             self.raft.remove_nodes(remains).await.map_err(failed)?;
+        }
+        if let Some((old, new)) = rules::reborn(&self.raft.members()) {
+            let done = self.change(Call::Replace { old: old.0, new: new.0, force: false }).await?;
+            tracing::info!(old = old.0, new = new.0, message = done.message, "a lost disk was replaced");
+        }
+        Ok(())
+    }
+
+    /// A change of the voters takes two entries. Whoever has made the first may have died, or given up waiting. Until there
+    /// is the second, both sets of voters need a majority, and no other change is possible.
+    async fn finish_change(&self) -> Result<(), Refusal> {
+        let _one_at_a_time = self.changing.lock().await;
+        if let [_, target] = self.raft.members().voters.as_slice() {
+            self.raft.change_voters(target.clone(), true).await.map_err(failed)?;
+            tracing::info!("a change of the voters that was half done is finished");
         }
         Ok(())
     }
