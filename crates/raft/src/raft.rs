@@ -440,6 +440,9 @@ fn config(options: &RaftOptions) -> Result<Config, Error> {
         // its disk remembers, which may be older than what it has acknowledged: only an entry of a new term, once
         // committed, tells how far the log is committed (section 6.4 of the Raft thesis).
         enable_leader_restore: Some(false),
+        // A follower whose disk was put back while it could not ask this leader lacks what it has confirmed. It is sent
+        // that again. Without this the leader searches its log between bounds that have crossed.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config.validate().map_err(|error| Error::Option { name: "times", reason: error.to_string() })

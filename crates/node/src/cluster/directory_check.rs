@@ -61,6 +61,8 @@ pub(crate) struct Past {
     pub(crate) is_there: bool,
     /// If the one who answers leads: the last entry that the node had on its disk, and told it so.
     pub(crate) confirmed: u64,
+    /// Who has proposed that entry, by term and node.
+    pub(crate) confirmed_of: (u64, u64),
     /// Its term.
     pub(crate) term: u64,
     /// The last vote of the node that is known: its term, and for which node. It has voted for the one who answers, or
@@ -85,7 +87,7 @@ pub(crate) struct Recalled {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mine {
     /// The last entry of its log, or that its snapshot covers.
-    pub(crate) last: u64,
+    pub(crate) last: LogId,
     /// The last term in which it has voted. What a leader of an earlier one knows may have been replaced since.
     pub(crate) term: u64,
 }
@@ -141,10 +143,17 @@ pub(crate) async fn recall(
 /// Whether a leader has counted on entries that are not there any more: they may be acknowledged, and a vote on the
 /// strength of this log could lose them.
 fn lost_end(answers: &[Past], Mine { last, term }: Mine) -> Option<String> {
-    let confirmed = answers.iter().filter(|past| past.term >= term).map(|past| past.confirmed).max()?;
-    (confirmed > last).then(|| {
+    let entry = |past: &Past| LogId::new(past.confirmed_of.0, past.confirmed_of.1, past.confirmed);
+    let mut confirmed = answers.iter().filter(|past| past.term >= term).map(entry);
+    // An older log may be as long, with entries that have been replaced since.
+    confirmed.find(|entry| entry.index > last.index || *entry > last).map(|confirmed| {
+        let (confirmed, last) = (in_words(confirmed), in_words(last));
         format!("this node had told the leader that it has entry {confirmed}, and its log ends at {last}: its end is lost")
     })
+}
+
+fn in_words(entry: LogId) -> String {
+    format!("{} of term {}", entry.index, entry.leader.term)
 }
 
 /// The last entry that any of them knows to be committed.
@@ -180,6 +189,7 @@ pub(crate) fn known(
         incarnation: wrote.max(transport.last_incarnation(node)),
         is_there: is_me || transport.is_connected(node),
         confirmed: confirmed.map_or(0, |id| id.index),
+        confirmed_of: confirmed.map_or((0, 0), |id| (id.leader.term, id.leader.node)),
         term: metrics.map_or(0, |metrics| metrics.term),
         voted: (vote.term, vote.node),
         committed: (committed.leader.term, committed.leader.node, committed.index),
@@ -219,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_log_is_compared_with_what_a_leader_counted_on() {
-        let mine = Mine { last: 10, term: 3 };
+        let mine = Mine { last: LogId::new(3, 1, 10), term: 3 };
         let leader = |confirmed, term| Past { confirmed, term, ..Past::default() };
         assert_eq!(lost_end(&[], mine), None);
         assert_eq!(lost_end(&[leader(10, 3), Past::default()], mine), None);
@@ -227,5 +237,8 @@ mod tests {
             lost_end(&[Past::default(), leader(11, 3)], mine).is_some_and(|why| why.contains("ends at 10"))
         );
         assert_eq!(lost_end(&[leader(12, 2)], mine), None, "what that leader knew may have been replaced");
+        let of = |confirmed_of| Past { confirmed_of, ..leader(9, 4) };
+        assert_eq!(lost_end(&[of((3, 1))], mine), None);
+        assert!(lost_end(&[of((4, 2))], mine).is_some(), "a longer log of an earlier leader");
     }
 }

@@ -105,11 +105,11 @@ impl SharedClock {
         self.until(|| self.sampled() >= others).await;
     }
 
-    /// Waits until the clocks of so many other voters are known, or those that are agree.
-    pub(crate) async fn until_certain(&self, others: usize) {
+    /// Waits until the clocks of so many other voters are known, or those that are differ by `apart` at most.
+    pub(crate) async fn until_certain(&self, others: usize, apart: Duration) {
         let agree = || {
             let (least, most) = self.middle();
-            most.0.saturating_sub(least.0) <= APART_MAX.as_millis() as i64
+            most.0.saturating_sub(least.0) <= apart.as_millis() as i64
         };
         self.until(|| agree() || self.sampled() >= others).await;
     }

@@ -32,6 +32,7 @@ use crate::node::readiness;
 use crate::node::relay;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
+use crate::replication::agreed_time::AgreedTime;
 use crate::replication::barrier::{Barriers, Source};
 use crate::replication::forwarding::Driver;
 use crate::replication::leader::Leader;
@@ -59,7 +60,7 @@ fn mine_of(directory: &DataDir) -> directory_check::Mine {
     let log = directory.log.state();
     let covered = directory.snapshots.list().into_iter().filter_map(|info| info.manifest.last_log_id).max();
     directory_check::Mine {
-        last: log.last.max(covered).map_or(0, |id| id.index),
+        last: log.last.max(covered).unwrap_or_default(),
         term: log.vote.map_or(0, |vote| vote.leader.term),
     }
 }
@@ -270,8 +271,8 @@ impl Startup {
         // Nothing is told any more once it has ended; being aborted is how it ends.
         let _aborted = teller.await;
         let raft = started.map_err(raft_error)?;
-        let (leader, proposals) =
-            Leader::new(inner.clock.clone(), inner.peers.clone(), inner.options.staleness_max);
+        let time = AgreedTime::new(inner.clock.clone(), shared.clock());
+        let (leader, proposals) = Leader::new(time, inner.peers.clone(), inner.options.staleness_max);
         let barriers = Barriers::new(inner.options.limits.hold);
         let source = Source {
             raft: raft.clone(),

@@ -33,11 +33,12 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
 use quorate_raft::{LeaderId, Members, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::host::clock::{LeaderClock, SharedClock};
+use crate::host::clock::{APART_MAX, LeaderClock, SharedClock};
 use crate::membership::rules;
 use crate::replication::peers::Word;
 
@@ -45,6 +46,8 @@ mod older;
 
 /// After a full stop, how long the clocks of all voters are waited for where those that are known differ.
 const CLOCKS_MAX: Duration = Duration::from_secs(3);
+/// The same where they differ by little.
+const CLOCKS_SOON: Duration = Duration::from_millis(1_200);
 /// A node that has listened to stamps for so long has heard one when it was made: leaders make them more often. The
 /// first ones after a start may have been in the log for a while.
 const SURE_AFTER: Duration = Duration::from_secs(2);
@@ -74,7 +77,8 @@ pub(crate) struct Found {
 /// What a node knows of the agreed time.
 pub(crate) struct AgreedTime {
     wall: Arc<SharedClock>,
-    started: Instant,
+    /// The least that it can be: what the state's clock showed when this node started, and the time since.
+    least: LeaderClock,
     state: Mutex<State>,
 }
 
@@ -121,8 +125,9 @@ impl State {
 }
 
 impl AgreedTime {
-    pub(crate) fn new(wall: Arc<SharedClock>) -> AgreedTime {
-        AgreedTime { wall, started: Instant::now(), state: Mutex::default() }
+    /// `applied` is the state's clock.
+    pub(crate) fn new(wall: Arc<SharedClock>, applied: Millis) -> AgreedTime {
+        AgreedTime { wall, least: LeaderClock::showing(applied, Instant::now()), state: Mutex::default() }
     }
 
     /// What time it is, to tell it, as far as this node has heard of it since its start. Never less than it has said before.
@@ -180,7 +185,7 @@ impl AgreedTime {
             return state.older_barrier(term, applied, &self.wall);
         }
         // Until the first stamp is applied, reads would be answered from before a stop of all nodes.
-        (office.began <= applied).then_some(applied.max(office.told))
+        (office.began <= applied || Mutation::EarlierTerm.is_on()).then_some(applied.max(office.told))
     }
 
     /// Hears of a stamp that the present leader has made, or of what another node knows. The same stamp is heard once:
@@ -273,11 +278,17 @@ impl AgreedTime {
     async fn resume(&self, applied: Millis, (quorum, all): (usize, usize)) {
         // A node that has just started knows its own clock alone, and that may be the wrong one.
         self.wall.until_sampled(quorum).await;
-        if tokio::time::timeout(CLOCKS_MAX, self.wall.until_certain(all)).await.is_err() {
+        let soon = Instant::now() + CLOCKS_SOON;
+        if tokio::time::timeout(CLOCKS_MAX, self.wall.until_certain(all, APART_MAX)).await.is_err() {
             tracing::warn!("the clocks of the voters differ, and not all are known: the time may be behind");
         }
-        let mut clock = LeaderClock::showing(applied, self.started);
-        clock.raise(self.wall.middle().0);
+        // Of two clocks the earlier one is taken. By as much as that is wrong, the next stop of all nodes would shorten
+        // the life of keys.
+        let near = Duration::from_millis(NEAR_CLOCKS_MS.unsigned_abs());
+        let _one_is_missing = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
+        let mut clock = self.least;
+        // That stamp may have arrived a moment ago, however long this node runs.
+        clock.raise(applied.max(self.wall.middle().0));
         self.state.lock().clock.get_or_insert(clock);
     }
 

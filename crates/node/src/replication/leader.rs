@@ -23,7 +23,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::host::clock::SharedClock;
 use crate::log::batch::{self, Stamp};
 use crate::membership::level;
 use crate::replication::agreed_time::{AgreedTime, Found};
@@ -71,13 +70,13 @@ pub(crate) struct Leader {
 impl Leader {
     /// `staleness_max` is what local reads allow.
     pub(crate) fn new(
-        clock: Arc<SharedClock>,
+        time: AgreedTime,
         peers: Peers,
         staleness_max: Duration,
     ) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
         let (inbox, proposals) = mpsc::channel(INBOX_BATCHES);
         let idle_tick = (staleness_max / TICKS_PER_STALENESS).clamp(IDLE_TICK_MIN, IDLE_TICK_MAX);
-        (Arc::new(Leader { inbox, peers, time: AgreedTime::new(clock), idle_tick }), proposals)
+        (Arc::new(Leader { inbox, peers, time, idle_tick }), proposals)
     }
 
     /// Queues a batch, or refuses it at once.

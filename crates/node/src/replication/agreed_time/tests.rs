@@ -95,7 +95,7 @@ impl Cluster {
 
     fn host(&self, wrong_by: Arc<AtomicI64>) -> Host {
         let wall = Arc::new(SharedClock::new(Box::new(Wrong { by: wrong_by.clone(), began: self.began })));
-        Host { wrong_by, time: AgreedTime::new(wall.clone()), wall, is_up: true }
+        Host { wrong_by, time: AgreedTime::new(wall.clone(), self.applied), wall, is_up: true }
     }
 
     fn up(&self) -> Vec<u64> {
@@ -388,6 +388,7 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
         ("the leader's clock is ahead", [DAY, 0, 0], -1_000, 0),
         ("another's is", [0, DAY, 0], -1_000, 0),
         ("the leader's is behind, and hours have passed", [-DAY, 0, 0], -DAY / 4, 0),
+        ("the first that is heard of is a little behind", [0, -800, 0], -DAY / 4, 0),
         ("the time was ahead", [0, 0, 0], DAY, DAY),
     ];
     for (case, wrong_by, applied, ahead) in cases {
@@ -411,6 +412,22 @@ async fn after_a_full_stop_time_goes_on_from_the_real_time() {
         cluster.run(Duration::from_secs(5)).await;
         assert!(cluster.locks.len() <= 5, "{case}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_their_stamps() {
+    let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
+    advance(Duration::from_secs(3600)).await;
+    // Another node has led for a moment, and its stamp is applied only when this one leads.
+    cluster.applied = Millis(EPOCH + 3_600_000);
+    cluster.stamped = LeaderId { term: 5, node: 2 };
+    cluster.leader = cluster.stamped;
+    for node in [2, 3] {
+        let said = cluster.of(node).wall.wall();
+        cluster.of(1).wall.sample(NodeId(node), said, Duration::ZERO);
+    }
+    cluster.led_by(1).await;
+    assert!((-150..=1).contains(&cluster.ahead()), "it is {} ms ahead", cluster.ahead());
 }
 
 #[tokio::test(start_paused = true)]
