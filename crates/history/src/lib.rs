@@ -19,6 +19,7 @@ mod expiry;
 mod file;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod handed;
 mod keys;
 mod locks;
 mod messages;

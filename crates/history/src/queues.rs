@@ -4,23 +4,14 @@
 //! back when it learns that the client has gone. So elements that are missing are held against pops without an answer that
 //! had begun by then, one each: what is left over is an anomaly.
 //!
-//! An element may be handed out again if the pop was one that waits, and nothing was answered on its connection after it:
-//! then the server cannot know that the reply has arrived.
+//! What a pop has waited for may be taken back ([`crate::handed`]). Then it is handed out again, or late while that pop gets
+//! another one.
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::handed::{Replies, SILENCE_MIN};
 use crate::verdict::{Kind, Verdict};
-use crate::{Action, Operation, Reply};
-
-/// Of each connection, when its last reply was there.
-pub(crate) fn last_replies(operations: &[Operation]) -> HashMap<u32, u64> {
-    let mut last = HashMap::new();
-    for operation in operations.iter().filter(|operation| operation.reply().is_some()) {
-        let at = last.entry(operation.connection).or_default();
-        *at = operation.over().max(*at);
-    }
-    last
-}
+use crate::{Action, Operation, Outcome, Reply};
 
 #[derive(Default)]
 struct Queue<'a> {
@@ -32,6 +23,8 @@ struct Queue<'a> {
     empty: Vec<usize>,
     /// When pops began that got no answer.
     unanswered: Vec<u64>,
+    /// Pops that may have waited for so long that an element was taken back from them: when each was over, and began.
+    long: Vec<(u64, u64)>,
 }
 
 pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
@@ -43,9 +36,15 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
                     elements.iter().enumerate().map(|(place, element)| (element.as_str(), (at, place)));
                 queues.entry(queue).or_default().pushed.extend(pushed);
             }
-            Action::Pop { queue, .. } if !operation.is_refused() => {
+            Action::Pop { queue, waits } => {
                 let queue = queues.entry(queue).or_default();
+                let is_open = matches!(operation.outcome, Outcome::Unknown(_));
+                let over = if is_open { u64::MAX } else { operation.left() };
+                if *waits && over.saturating_sub(operation.called) >= SILENCE_MIN {
+                    queue.long.push((over, operation.called));
+                }
                 match operation.reply() {
+                    None if operation.is_refused() => {}
                     None => queue.unanswered.push(operation.called),
                     Some(Reply::Text(element)) => queue.popped.entry(element).or_default().push(at),
                     Some(_) => queue.empty.push(at),
@@ -54,10 +53,11 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             _ => {}
         }
     }
-    let last = if queues.is_empty() { HashMap::new() } else { last_replies(operations) };
+    let replies = if queues.is_empty() { Replies::default() } else { Replies::of(operations) };
     for (name, queue) in &mut queues {
         queue.unanswered.sort_unstable();
-        handed_out(operations, name, queue, &last, verdict);
+        queue.long.sort_unstable();
+        handed_out(operations, name, queue, &replies, verdict);
         missing(operations, name, queue, verdict);
     }
 }
@@ -66,7 +66,7 @@ fn handed_out(
     operations: &[Operation],
     name: &str,
     queue: &mut Queue<'_>,
-    last: &HashMap<u32, u64>,
+    replies: &Replies,
     verdict: &mut Verdict,
 ) {
     let mut popped: Vec<_> = queue.popped.iter_mut().collect();
@@ -83,16 +83,14 @@ fn handed_out(
                 verdict.add(Kind::AbortedRead, name, text, &[*push, pops[0]]);
             }
             Some((push, _)) => {
-                let has_arrived = |at: &&usize| {
-                    let pop = &operations[**at];
-                    !matches!(pop.action, Action::Pop { waits: true, .. })
-                        || last[&pop.connection] > pop.over()
+                let is_wrong = |pair: &&[usize]| {
+                    let (first, second) = (&operations[pair[0]], &operations[pair[1]]);
+                    !(matches!(first.action, Action::Pop { waits: true, .. })
+                        && replies.may_repeat(first, second))
                 };
-                // The last one may keep it in any case.
-                if let Some(first) = pops[..pops.len() - 1].iter().find(has_arrived) {
+                if let Some(pair) = pops.windows(2).find(is_wrong) {
                     let text = format!("{name}: {element} was handed out twice");
-                    let second = pops.iter().find(|at| *at != first).expect("there are two");
-                    verdict.add(Kind::HandedOutTwice, name, text, &[*push, *first, *second]);
+                    verdict.add(Kind::HandedOutTwice, name, text, &[*push, pair[0], pair[1]]);
                 }
             }
         }
@@ -153,8 +151,13 @@ fn missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mu
         }
     }
     missing.sort_unstable();
-    let mut taken = 0;
+    let (mut taken, mut long) = (0, queue.long.clone());
     for (absent, element, push, shown_by, pop) in missing {
+        let has_held = |(over, called): &(u64, u64)| *called < absent && *over > operations[push].called;
+        if let Some(holder) = pop.and_then(|_| long.iter().position(has_held)) {
+            long.remove(holder);
+            continue;
+        }
         if queue.unanswered.partition_point(|called| *called < absent) > taken {
             taken += 1;
             continue;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::queues::last_replies;
+use crate::handed::Replies;
 use crate::verdict::{Kind, Verdict};
 use crate::{Action, Operation, Reply};
 
@@ -60,12 +60,12 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             _ => {}
         }
     }
-    let last = if streams.is_empty() { HashMap::new() } else { last_replies(operations) };
+    let replies = if streams.is_empty() { Replies::default() } else { Replies::of(operations) };
     for (name, stream) in &streams {
         ids(operations, name, stream, verdict);
         entries(operations, name, stream, verdict);
         for group in stream.groups.values() {
-            deliveries(operations, name, group, &last, verdict);
+            deliveries(operations, name, group, &replies, verdict);
             confirmations(operations, name, group, verdict);
             missing(operations, name, stream, group, verdict);
         }
@@ -139,13 +139,7 @@ fn entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &
 }
 
 /// A new entry is given out once, unless the server cannot know that the first reply has arrived.
-fn deliveries(
-    operations: &[Operation],
-    name: &str,
-    group: &Group,
-    last: &HashMap<u32, u64>,
-    verdict: &mut Verdict,
-) {
+fn deliveries(operations: &[Operation], name: &str, group: &Group, replies: &Replies, verdict: &mut Verdict) {
     let mut first: HashMap<&str, usize> = HashMap::new();
     let mut delivered = group.delivered.clone();
     delivered.sort_by_key(|at| operations[*at].over());
@@ -154,7 +148,7 @@ fn deliveries(
             let Some(earlier) = first.insert(id, at) else { continue };
             let operation = &operations[earlier];
             let waits = matches!(operation.action, Action::Deliver { waits: true, .. });
-            if !waits || last[&operation.connection] > operation.over() {
+            if !(waits && replies.may_repeat(operation, &operations[at])) {
                 let text = format!("{name}: {id} was given out as new twice");
                 verdict.add(Kind::HandedOutTwice, name, text, &[earlier, at]);
             }

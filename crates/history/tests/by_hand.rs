@@ -174,6 +174,27 @@ fn queues_hand_out_each_element_once() {
 }
 
 #[test]
+fn an_element_is_taken_back_only_from_a_server_that_may_have_been_silent() {
+    let holds = |again, next| {
+        let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(again, "a"), pop(next, "-")]);
+        twice.operations[3].connection = 1;
+        judge(&twice, &Rules::default()).holds()
+    };
+    assert!(holds(4_000_000, 5_000_000));
+    assert!(!holds(1_000_000, 5_000_000), "too soon");
+    assert!(!holds(4_000_000, 1_000_000), "its server was heard of");
+
+    let slow = |over| (3, pop(3, "c").1, Outcome::Answered(over, Reply::text("c")));
+    check("it got another", vec![push(1, "abc"), slow(4_000_000), pop(5, "b"), pop(7, "a")], &[]);
+    let quick = vec![push(1, "abc"), slow(20), pop(5, "b"), pop(7, "a")];
+    check("too soon for that", quick, &[(Kind::OutOfOrder, &[0, 2, 3])]);
+    let after =
+        vec![push(1, "c"), slow(4_000_000), push(5_000_000, "ab"), pop(6_000_000, "b"), pop(7_000_000, "a")];
+    check("it was over by then", after, &[(Kind::OutOfOrder, &[2, 3, 4])]);
+    check("and lost that one", vec![push(1, "abc"), pop(3, "?"), pop(5, "b"), pop(7, "a"), pop(9, "-")], &[]);
+}
+
+#[test]
 fn locks_and_keys_last_their_time() {
     let ms = 1000;
     let acquire = |called: u64, token: &str, is_free: bool| {

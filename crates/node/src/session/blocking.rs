@@ -208,7 +208,8 @@ impl<B: Backend> Session<B> {
             };
             match self.take_over().await {
                 Ok(()) => break answered,
-                Err(until) => deadline = Some(until),
+                // It has waited for seconds, and may have hung up meanwhile.
+                Err(until) => (deadline, has_waited) = (Some(until), true),
             }
         };
         self.client.has_waited.store(has_waited, Relaxed);
