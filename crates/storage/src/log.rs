@@ -82,7 +82,7 @@ pub enum WhenFull {
     Fail,
     /// It stays readable, and waits until there is room; its `done` is called then. Operations behind it wait as well,
     /// but for purges of durable entries, which may make room.
-    /// [`LogState::disk_full`] tells the proposer to stop. Ignored without threads, where nobody can wait.
+    /// [`LogState::disk_full`] tells the proposer to stop. Ignored by [`Executor::Inline`], where nobody can wait.
     Wait,
 }
 

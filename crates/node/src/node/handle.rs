@@ -116,6 +116,8 @@ pub(crate) struct Inner {
     /// Whether it has applied what a leader knew after the start ([`crate::node::readiness`]). Later elections do not
     /// make a node unready.
     pub(crate) is_settled: AtomicBool,
+    /// In a simulation nothing may depend on the real machine, or on the process that it runs in.
+    pub(crate) is_simulated: bool,
     pub(crate) started: Instant,
     pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
     pub(crate) handle: Handle,
@@ -205,6 +207,7 @@ impl Node {
             last_leader: AtomicU64::new(0),
             is_blank: AtomicBool::new(false),
             is_settled: AtomicBool::new(false),
+            is_simulated: matches!(components.executor, Executor::Later(_)),
             allocated_bytes: OnceLock::new(),
             handle: handle.clone(),
             started: Instant::now(),
@@ -351,6 +354,11 @@ impl Node {
         Some(running.shared.read(|replicated| (running.shared.applied(), replicated.state.digest())))
     }
 
+    /// The index of the last entry that this node has applied. Unlike [`Node::report`] it costs next to nothing.
+    pub fn applied(&self) -> u64 {
+        self.inner.shared.applied()
+    }
+
     /// The last applied entry, with the leader that proposed it, as the consensus last told it: at most as far as
     /// [`Node::digest`]. The same index has the same leader on every node. `None` before there is one.
     pub fn last_applied(&self) -> Option<quorate_raft::LogId> {
@@ -468,7 +476,7 @@ impl Inner {
             trouble,
             draining: self.draining.load(Ordering::Acquire),
             feature_level: self.options.feature_level,
-            pid: std::process::id(),
+            pid: if self.is_simulated { 0 } else { std::process::id() },
         }
     }
 

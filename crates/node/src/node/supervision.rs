@@ -223,7 +223,9 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
         }
         let members = raft.members();
         let voters = rules::voters(&members);
-        inner.peers.rooms.look(inner.options.process_memory_max);
+        if !inner.is_simulated {
+            inner.peers.rooms.look(inner.options.process_memory_max);
+        }
         inner.peers.rooms.judge(voters.iter().copied(), me);
         let knows_time = !voters.is_empty() && inner.clock.sampled() >= rules::others_in_quorum(&members);
         pause = if knows_time { PING } else { PING_FIRST };

@@ -234,29 +234,40 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Where in the log how many bytes lie, to within [`MARK_BYTES`]: what the policy of snapshots and purges goes by.
+/// Where in the log how many bytes lie, to within the distance of two marks: what the policy of snapshots and purges goes by.
 ///
 /// Only entries appended since the start are known; for older ones the caller's average has to do.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sizes {
+    /// Distance of two marks.
+    mark_bytes: u64,
     appended_bytes: u64,
     /// Index of an entry and the bytes appended up to and including it, ascending.
     marks: VecDeque<(u64, u64)>,
     unmarked_bytes: u64,
 }
 
-/// Distance of two marks.
-const MARK_BYTES: u64 = 1 << 20;
+/// Bounds of the distance of two marks.
+const MARK_BYTES_MIN: u64 = 4 << 10;
+const MARK_BYTES_MAX: u64 = 1 << 20;
+/// Marks within the shortest length that is asked about.
+const MARKS_MIN: u64 = 8;
 /// Marks that are kept.
 const MARKS_MAX: usize = 1 << 16;
 
 impl Sizes {
+    /// For questions about `bytes_min` of the log, or more.
+    pub(crate) fn new(bytes_min: u64) -> Self {
+        let mark_bytes = (bytes_min / MARKS_MIN).clamp(MARK_BYTES_MIN, MARK_BYTES_MAX);
+        Self { mark_bytes, appended_bytes: 0, marks: VecDeque::new(), unmarked_bytes: 0 }
+    }
+
     fn appended(&mut self, entries: &[Entry]) {
         for entry in entries {
             let bytes = entry.bytes() as u64;
             self.appended_bytes += bytes;
             self.unmarked_bytes += bytes;
-            if self.unmarked_bytes >= MARK_BYTES || self.marks.is_empty() {
+            if self.unmarked_bytes >= self.mark_bytes || self.marks.is_empty() {
                 self.unmarked_bytes = 0;
                 self.marks.push_back((entry.id.index, self.appended_bytes));
                 if self.marks.len() > MARKS_MAX {
@@ -297,8 +308,16 @@ mod tests {
     }
 
     #[test]
+    fn a_short_log_is_measured_finely() {
+        let mut sizes = Sizes::new(32 << 10);
+        sizes.appended(&(1..=100).map(|index| entry(index, 1 << 10)).collect::<Vec<_>>());
+        assert!(matches!(sizes.index_before(32 << 10), Some(64..=69)));
+        assert!(sizes.bytes_after(100) < Some(4 << 10));
+    }
+
+    #[test]
     fn sizes_know_where_the_bytes_are() {
-        let mut sizes = Sizes::default();
+        let mut sizes = Sizes::new(64 << 20);
         assert_eq!((sizes.bytes_after(5), sizes.index_before(1)), (None, None));
         let entries: Vec<_> = (1..=100).map(|index| entry(index, 1 << 20)).collect();
         sizes.appended(&entries);

@@ -242,9 +242,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<OSnapshot, io::Error> {
         let Some(capture) = self.capture.lock().take() else { return Ok(nothing()) };
-        let committed = || *self.shared.committed.lock();
         let last = self.last.as_ref().map(types::log_id);
-        let last = if Mutation::SnapshotAhead.is_on() { committed() } else { last };
         let members = types::members(self.membership.membership());
         let membership =
             membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
@@ -299,6 +297,7 @@ fn write(
     let agreed_ms = capture.agreed_ms();
     // The capture holds memory that the state machine has since replaced.
     drop(capture);
+    let last = if Mutation::SnapshotAhead.is_on() { *shared.committed.lock() } else { last };
     let info = writer.finish(last, membership.into(), agreed_ms)?;
     let reader = shared.snapshots.open_snapshot(&info.id)?;
     shared.snapshots.delete_older(shared.options.snapshots_kept)?;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use quorate_mutations::Mutation;
 use quorate_storage::{Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, Vote};
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, oneshot, watch},
     time::Instant,
 };
 
@@ -86,6 +86,7 @@ impl Shared {
     ) -> Self {
         let state = log.state();
         let (vote, last) = (state.vote, state.last.map_or(0, |last| last.index));
+        let sizes = Mutex::new(log::Sizes::new(options.snapshot_log_bytes.min(options.keep_log_bytes)));
         Self {
             node,
             options,
@@ -98,7 +99,7 @@ impl Shared {
                 durable: vote,
                 promised_until: vote.map(|_| Instant::now() + PROMISE),
             }),
-            sizes: Mutex::default(),
+            sizes,
             granted: Mutex::default(),
             full_peers: Mutex::default(),
             fault: Mutex::default(),
@@ -194,13 +195,20 @@ impl Shared {
     }
 }
 
-/// Runs blocking work: on a thread for blocking calls, or here in a simulation.
+/// Runs blocking work: on a thread for blocking calls, or when a simulation says so.
 pub(crate) async fn blocking<T: Send + 'static>(
     executor: Executor,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     match executor {
-        Executor::Inline | Executor::Later(_) => work(),
+        Executor::Inline => work(),
+        Executor::Later(later) => {
+            let (done, value) = oneshot::channel();
+            later.run(Box::new(move || drop(done.send(work()))));
+            // It is dropped only with the process.
+            let Ok(value) = value.await else { return std::future::pending().await };
+            value
+        }
         Executor::Thread => match tokio::task::spawn_blocking(work).await {
             Ok(value) => value,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

@@ -13,7 +13,8 @@ use std::{
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
-    Done, Executor, LogEngine, LogMetrics, LogOptions, LogReader, LogState, Record, Recovered, WhenFull,
+    Done, Executor, Later, LogEngine, LogMetrics, LogOptions, LogReader, LogState, Record, Recovered,
+    WhenFull,
     engine::Recovery,
     state::{Operation, State},
 };
@@ -247,18 +248,7 @@ impl Shared {
         state.queue.push_back(operation);
         match self.executor {
             Executor::Inline => self.drain(&mut state),
-            Executor::Later(later) => {
-                let sleeps = std::mem::take(&mut state.sleeping);
-                drop(state);
-                if sleeps {
-                    let shared = Arc::clone(self);
-                    later.run(Box::new(move || {
-                        let mut state = shared.state.lock();
-                        state.sleeping = true;
-                        shared.drain(&mut state);
-                    }));
-                }
-            }
+            Executor::Later(later) => self.drain_later(state, later),
             Executor::Thread => {
                 let wake = std::mem::take(&mut state.sleeping);
                 drop(state);
@@ -267,6 +257,24 @@ impl Shared {
                 }
             }
         }
+    }
+
+    /// What the writer thread does, in a simulation.
+    fn drain_later(self: &Arc<Self>, mut state: MutexGuard<'_, State>, later: &'static dyn Later) {
+        if !std::mem::take(&mut state.sleeping) {
+            return;
+        }
+        drop(state);
+        let shared = Arc::clone(self);
+        later.run(Box::new(move || {
+            let mut state = shared.state.lock();
+            state.sleeping = true;
+            shared.drain(&mut state);
+            if !state.queue.is_empty() && !state.closing {
+                // Appends wait for room on the disk.
+                shared.drain_later(state, later);
+            }
+        }));
     }
 
     /// The writer thread.
@@ -361,7 +369,8 @@ impl Shared {
         mut group: Vec<Operation>,
         error: Error,
     ) -> bool {
-        let waits = self.options.when_full == WhenFull::Wait && self.executor.has_threads() && !state.closing;
+        let can_wait = !matches!(self.executor, Executor::Inline);
+        let waits = self.options.when_full == WhenFull::Wait && can_wait && !state.closing;
         self.metrics.disk_full.fetch_add(1, Relaxed);
         if !std::mem::replace(&mut state.disk_full, true) {
             tracing::warn!(%error, waits, "no room for the log");
