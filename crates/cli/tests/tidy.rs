@@ -49,7 +49,7 @@ const DOORS: &[(&str, &[&str])] = &[
     ("mlua-sys", &["lua"]),
     ("rustls", &["tls"]),
     ("tokio-rustls", &["tls"]),
-    ("turmoil", &["testkit"]),
+    ("mad-turmoil", &["testkit"]),
 ];
 
 /// Within a crate: the only places that may name something.

@@ -4,12 +4,11 @@
 //! Clock, network and disks are simulated, so that the pause is measured in elections and not in what a busy machine
 //! makes of them. `QUORATE_SEEDS=20 cargo test -p quorate-testkit --test silence` tries more seeds than one.
 
-#[path = "simulation/lag.rs"]
-mod lag;
 #[path = "simulation/pace.rs"]
 mod pace;
-#[path = "simulation/wires.rs"]
-mod wires;
+#[expect(dead_code, reason = "of all that can go wrong, one thing does here")]
+#[path = "simulation/sim/mod.rs"]
+mod sim;
 #[path = "simulation/world.rs"]
 mod world;
 
@@ -22,10 +21,11 @@ use quorate::{Node, Phase};
 use quorate_storage::disk::sim::SimDisk;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use turmoil::Sim;
 
 use crate::pace::Pace;
-use crate::world::{Seeds, SimNet, SkewedClock, host};
+use crate::sim::Sim;
+use crate::sim::network::{self, Network};
+use crate::world::{Seeds, SimNet, SkewedClock};
 
 const NODES: u32 = 3;
 /// The others agree after one election that they hear nothing; the rest is for that question, votes, and the way of a
@@ -48,7 +48,7 @@ struct Answers {
 
 impl Answers {
     fn answered(&mut self, node: u32, kind: &'static str) {
-        let now = turmoil::sim_elapsed().unwrap_or_default();
+        let now = sim::now();
         if let Some(before) = self.last.insert((node, kind), now) {
             let longest = self.longest.entry((node, kind)).or_default();
             *longest = (*longest).max(now - before);
@@ -71,32 +71,31 @@ async fn ask(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Ans
 
 type Slot = Arc<Mutex<Option<Node>>>;
 
-fn add_host(sim: &mut Sim<'static>, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<Answers>>) -> Slot {
+fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<Answers>>) -> Slot {
     let slot = Slot::default();
     let disk = SimDisk::new(seeds.draw());
     let pace = Pace::new(seeds, DISK_MAX);
     let (seeds, answers, host_slot) = (seeds.clone(), answers.clone(), slot.clone());
-    sim.host(host(number), move || {
+    sim.add(number, 0, move || {
         let (disk, seeds, answers, slot) = (disk.clone(), seeds.clone(), answers.clone(), host_slot.clone());
         async move {
             let clock = SkewedClock { error_ms: Arc::default(), drift_per_million: 0 };
             let components = world::components(&disk, clock, &seeds, pace, SimNet::default());
-            let node = Node::start(world::options(number, NODES), components).await?;
+            let node = Node::start(world::options(number, NODES), components).await.expect("it starts");
             *slot.lock() = Some(node.clone());
-            node.serving().await?;
+            node.serving().await.expect("it serves");
             for kind in ["write", "read"] {
                 tokio::spawn(ask(node.clone(), number, kind, answers.clone()));
             }
-            std::future::pending().await
         }
     });
     slot
 }
 
-fn run_for(sim: &mut Sim<'static>, span: Duration) {
-    let end = sim.elapsed() + span;
-    while sim.elapsed() < end {
-        sim.step().expect("no host ends");
+fn run_for(sim: &mut Sim, span: Duration) {
+    let end = sim::now() + span;
+    while sim::now() < end {
+        sim.step();
     }
 }
 
@@ -104,19 +103,15 @@ fn run_for(sim: &mut Sim<'static>, span: Duration) {
 fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     quorate_raft::seed_simulation(seed);
     let seeds = Seeds::new(seed);
-    let mut sim = turmoil::Builder::new()
-        .rng_seed(seeds.draw())
-        .min_message_latency(Duration::from_millis(1))
-        .max_message_latency(Duration::from_millis(4))
-        .tcp_capacity(1 << 16)
-        .build();
+    let network = Network::new(seeds.draw(), Duration::from_millis(4), 1 << 16);
+    let mut sim = Sim::new(Duration::from_millis(1), network);
     let answers = Arc::<Mutex<Answers>>::default();
     let nodes: BTreeMap<u32, Slot> =
         (1..=NODES).map(|number| (number, add_host(&mut sim, number, &seeds, &answers))).collect();
     let node = |number: u32| nodes[&number].lock().clone();
     while !(1..=NODES).all(|n| node(n).is_some_and(|node| matches!(*node.phase().borrow(), Phase::Serving))) {
-        assert!(sim.elapsed() < PATIENCE, "the cluster forms");
-        sim.step().expect("no host ends");
+        assert!(sim::now() < PATIENCE, "the cluster forms");
+        sim.step();
     }
     run_for(&mut sim, world::between(&seeds, 500, 1_500));
     let leads = |number: &u32| {
@@ -124,18 +119,16 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
         node.id().map(|id| id.0) == node.report().leader
     };
     let leader = (1..=NODES).find(leads).expect("a cluster that serves has a leader");
-    for other in (1..=NODES).filter(|other| *other != leader) {
-        sim.partition(host(leader), host(other));
-    }
+    network::with(|network| network.set_power(leader, false));
     // Everything before this moment is another question.
     answers.lock().longest.clear();
     run_for(&mut sim, world::options(1, NODES).election * 5);
     // A node answers others to the end, and can do so only in its network.
-    (1..=NODES).for_each(|number| sim.crash(host(number)));
+    (1..=NODES).for_each(|number| sim.kill(number));
     let answers = answers.lock();
     let errors: Vec<_> = answers.errors.iter().filter(|e| !e.contains(&format!("node {leader}"))).collect();
     assert!(errors.is_empty(), "seed {seed}: clients of the other nodes see no error: {errors:?}");
-    let end = sim.elapsed();
+    let end = sim::now();
     let survivors = answers.longest.iter().filter(|((number, _), _)| *number != leader);
     survivors.map(|(who, longest)| (*who, (*longest).max(end - answers.last[who]))).collect()
 }

@@ -14,25 +14,28 @@ use std::time::Duration;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use quorate_chaos::{Asker, Common, Line, Load, Mind, Trouble, carry_out, message, read_all};
-use quorate_history::{Action, Operation, Outcome, Reply};
+use quorate_history::{Action, Outcome, Reply};
 use quorate_resp::{Value, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use turmoil::net::TcpStream;
 
 use crate::history::SharedRecord;
 use crate::port::CLIENT_PORT;
-use crate::world::{Seeds, between, host};
+use crate::sim::sockets::Stream;
+use crate::world::{Seeds, between};
 
-/// The name of the clients' host.
-pub(crate) const HOST: &str = "clients";
+/// The number of the clients' host.
+pub(crate) const HOST: u32 = 0;
 
 /// For a connection to be taken.
 const CONNECT_MAX: Duration = Duration::from_millis(500);
 /// How long most clients wait for a reply: longer than a node holds requests while there is no leader.
-const PATIENCE: Duration = Duration::from_secs(6);
+const PATIENCE: Duration = Duration::from_secs(3);
 /// The longest pause of clients that ask all the time, in milliseconds.
 pub(crate) const PAUSE_BUSY: u64 = 4;
+/// The longest pause of clients while nothing happens to the cluster, in milliseconds.
+const PAUSE_CALM: u64 = 1_500;
 /// After an error, and between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Bytes of the largest value that is there for its weight.
@@ -48,8 +51,10 @@ pub(crate) struct Workload {
     pub(crate) nodes: u32,
     /// The longest pause between two requests of a client, in milliseconds.
     pub(crate) pause_max: u64,
-    /// Whether most clients only read, all the time.
-    pub(crate) has_readers: bool,
+    /// Whether something happens to the cluster, or is about to. Requests at other times find little, so there are few.
+    pub(crate) is_lively: AtomicBool,
+    /// Ends all long pauses.
+    pub(crate) rouse: Notify,
     /// Whether some read with `CLIENT READMODE LEASE`.
     pub(crate) has_leases: bool,
     pub(crate) next_client: AtomicU32,
@@ -68,21 +73,31 @@ pub(crate) struct Workload {
     pub(crate) is_read: AtomicBool,
 }
 
+impl Workload {
+    /// Between two requests of a client.
+    async fn pause(&self, lively_max: u64) {
+        if !self.is_lively.load(Ordering::Relaxed) && !self.enough.load(Ordering::Relaxed) {
+            let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.rouse.notified()).await;
+        }
+        sleep(between(&self.seeds, 0, lively_max)).await;
+    }
+}
+
 /// All that happens on the clients' host.
 pub(crate) async fn run(load: Arc<Workload>, clients: Vec<Load>) {
     for kind in clients {
         load.running.fetch_add(1, Ordering::Relaxed);
-        tokio::task::spawn_local(work(Arc::clone(&load), kind));
+        tokio::spawn(work(Arc::clone(&load), kind));
     }
-    tokio::task::spawn_local(listen(Arc::clone(&load)));
+    tokio::spawn(listen(Arc::clone(&load)));
     for _ in 0..2 {
-        tokio::task::spawn_local(weigh(Arc::clone(&load)));
+        tokio::spawn(weigh(Arc::clone(&load)));
     }
     while !load.finale.load(Ordering::Relaxed) {
         sleep(Duration::from_millis(20)).await;
         let asked = std::mem::take(&mut *load.asked.lock());
         for node in asked {
-            tokio::task::spawn_local(probe(Arc::clone(&load), node));
+            tokio::spawn(probe(Arc::clone(&load), node));
         }
     }
     let operations = load.record.lock().history.operations.clone();
@@ -91,31 +106,24 @@ pub(crate) async fn run(load: Arc<Workload>, clients: Vec<Load>) {
     // Whoever hears this one should have heard all before it.
     let (channel, message) = (load.common.channel(), load.common.unique());
     reader.ask(Action::Publish { channel, message }).await;
-    sleep(Duration::from_millis(200)).await;
+    sleep(Duration::from_millis(50)).await;
     load.is_read.store(true, Ordering::Relaxed);
 }
 
 /// Asks until it is enough.
 async fn work(load: Arc<Workload>, kind: Load) {
     let mut client = Client::new(&load);
-    let only_reads = load.has_readers && !client.number.is_multiple_of(3);
-    let mut mind = loop {
-        let mind = Mind::new(kind, load.seeds.draw(), &load.common);
-        if !load.has_readers || mind.only_reads() == only_reads {
-            break mind;
-        }
-    };
-    let pause_max = if only_reads { PAUSE_BUSY } else { load.pause_max };
+    let mut mind = Mind::new(kind, load.seeds.draw(), &load.common);
     while !load.enough.load(Ordering::Relaxed) {
         if let Some(action) = mind.choose() {
             let reply = client.ask(action.clone()).await;
             mind.hear(&action, reply.as_ref());
-            if client.roams && reply.is_some() && mind.below(3) > 0 {
+            if client.roams && reply.is_some() && mind.below(2) > 0 {
                 client.wish += 1;
                 continue;
             }
         }
-        sleep(Duration::from_millis(mind.below(pause_max))).await;
+        load.pause(load.pause_max).await;
     }
     load.running.fetch_sub(1, Ordering::Relaxed);
 }
@@ -126,9 +134,9 @@ async fn weigh(load: Arc<Workload>) {
     let seeds = Arc::clone(&load.seeds);
     let mut line = None;
     while !load.enough.load(Ordering::Relaxed) {
-        sleep(Duration::from_millis(seeds.below(100))).await;
+        load.pause(100).await;
         let value = "x".repeat(seeds.below(WEIGHT_MAX) as usize);
-        let key = format!("weight{}", seeds.below(8));
+        let key = format!("weight{}", seeds.below(3));
         let mut open: SimLine = match line.take() {
             Some(open) => open,
             None => match connect(1 + seeds.below(u64::from(load.nodes)) as u32).await {
@@ -146,12 +154,13 @@ async fn weigh(load: Arc<Workload>) {
     }
 }
 
-/// Asks one node until it has answered.
+/// Asks one node until it has answered a read and a write.
 async fn probe(load: Arc<Workload>, node: u32) {
     loop {
         let answer = async {
             let mut line = connect(node).await?;
-            line.send(&[&["EXISTS", "probe"]]).await?;
+            line.send(&[&["EXISTS", "probe"], &["INCR", "probe"]]).await?;
+            line.reply().await?;
             line.reply().await
         };
         if timeout(CONNECT_MAX, answer).await.is_ok_and(|answer| answer.is_ok()) {
@@ -182,13 +191,13 @@ async fn listen(load: Arc<Workload>) {
 }
 
 async fn connect(node: u32) -> io::Result<SimLine> {
-    let connected = timeout(CONNECT_MAX, TcpStream::connect((host(node), CLIENT_PORT))).await;
+    let connected = timeout(CONNECT_MAX, Stream::connect(node, CLIENT_PORT)).await;
     Ok(SimLine { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
 }
 
 /// A connection that speaks RESP.
 struct SimLine {
-    stream: TcpStream,
+    stream: Stream,
     received: BytesMut,
 }
 
@@ -208,7 +217,7 @@ impl SimLine {
             if let Some(value) = Value::decode(&mut self.received).map_err(broken)? {
                 return Ok(value);
             }
-            if self.stream.read_buf(&mut self.received).await? == 0 {
+            if self.stream.reader.read_buf(&mut self.received).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -221,7 +230,7 @@ impl Line for SimLine {
         for words in requests {
             encode_request(words.iter().map(|word| word.as_bytes()), &mut out);
         }
-        self.stream.write_all(&out).await
+        self.stream.writer.write_all(&out).await
     }
 
     async fn reply(&mut self) -> Result<Value, Trouble> {
@@ -284,7 +293,7 @@ impl Asker for Client {
             self.open.remove(&(self.wish % self.load.nodes));
             self.wish += 1;
         }
-        let patience = if seeds.below(60) == 0 { between(&seeds, 1, 300) } else { PATIENCE };
+        let patience = if seeds.below(30) == 0 { between(&seeds, 1, 300) } else { PATIENCE };
         let mut open = match self.open.remove(&(self.wish % self.load.nodes)) {
             Some(open) => open,
             None => self.connect().await?,
@@ -310,13 +319,4 @@ impl Asker for Client {
         }
         reply
     }
-}
-
-/// When the last client gave up that waited for an element or an entry: what it was given comes back a while after.
-pub(crate) fn last_given_up(operations: &[Operation]) -> Duration {
-    let waits = |operation: &&Operation| {
-        matches!(operation.outcome, Outcome::Unknown(_))
-            && matches!(operation.action, Action::Pop { .. } | Action::Deliver { .. })
-    };
-    Duration::from_micros(operations.iter().filter(waits).map(Operation::left).max().unwrap_or_default())
 }

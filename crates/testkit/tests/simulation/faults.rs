@@ -9,16 +9,20 @@ use quorate::admin::Call;
 use quorate::{Node, Phase};
 
 use crate::clients;
-use crate::host::Order;
 use crate::plan::{Death, Fault, Victim};
 use crate::run::Run;
-use crate::world::host;
+use crate::sim;
+use crate::sim::network::{self, Way};
+use crate::world::between;
 
 /// Before a program that has ended is started again, as a supervisor does.
 const RESTART_PAUSE: Duration = Duration::from_millis(300);
 
-/// A power cut that is to hit a write waits so long for it.
+/// A power cut that is to hit a write or a message waits so long for it.
 const TORN_WITHIN: Duration = Duration::from_millis(100);
+
+/// A node that starts has heard from another one after this, if nothing is wrong between them.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(150);
 
 /// What is to be put right.
 #[derive(Debug, Clone, Copy)]
@@ -30,26 +34,23 @@ pub(crate) enum Repair {
         down: Duration,
     },
     Start(u32),
-    Join(u32, u32),
-    /// Nothing is held any more between a node and others.
-    Release(u32),
-    /// Clients reach a node again.
-    Admit(u32),
-    Latency,
-    /// A node is as near to others as they are to each other.
-    Near(u32),
-    Loss,
-    /// No connection of a node stands still any more.
-    Quick(u32),
+    /// Nothing: what is wrong with the network or stands still ends by itself.
+    Over,
     Pace(u32),
     Room(u32),
     Promote(u64),
-    PutBack(u32),
+    /// An image is put back, as soon as another node remembers more, and within so many tries.
+    PutBack(u32, u32),
+    /// Something else goes wrong.
+    Then(Fault),
 }
 
 impl Run {
     pub(crate) fn begin(&mut self, fault: Fault) {
-        let now = self.sim.elapsed();
+        if self.is_over {
+            return;
+        }
+        let now = sim::now();
         self.record.lock().fault(now, format!("{fault:?}"));
         match fault {
             Fault::Crash { victim, death, down } => self.crash(self.number(victim), death, down),
@@ -57,37 +58,49 @@ impl Run {
             Fault::Blackout { death, down } => {
                 (1..=self.nodes).for_each(|number| self.crash(number, death, down));
             }
-            Fault::Isolate { victim, length } => self.isolate(victim, length),
+            Fault::Pause { victim, length } => {
+                self.sim.pause(self.number(victim), length);
+                self.later(length, Repair::Over);
+            }
+            Fault::Isolate { victim, length } => {
+                let (number, with_clients) = (self.number(victim), self.seeds.below(2) == 0);
+                self.cut(length, |ends| ends.contains(&number) && (with_clients || of_nodes(ends)));
+            }
+            Fault::Split { side, length } => {
+                self.cut(length, |ends| of_nodes(ends) && (side >> ends[0]) & 1 != (side >> ends[1]) & 1);
+            }
             Fault::Sever { one, other, length } => {
-                self.sim.partition(host(one), host(other));
-                self.later(length, Repair::Join(one, other));
+                self.cut(length, |ends| ends.contains(&one) && ends.contains(&other));
             }
             Fault::Deafen { from, to, length } => {
-                self.sim.partition_oneway(host(from), host(to));
-                self.later(length, Repair::Join(from, to));
+                let to = self.number(to);
+                self.cut(length, |ends| ends == [from, to]);
             }
-            Fault::Hold { victim, length } => self.hold(victim, length),
+            Fault::Hold { victim, length } => {
+                let number = self.number(victim);
+                self.spoil(length, |ends| ends.contains(&number), |way, until| way.held_until = until);
+            }
             Fault::Slow { latency_max, length } => {
-                self.sim.set_max_message_latency(latency_max);
-                self.later(length, Repair::Latency);
+                self.spoil(length, |_| true, |way, until| way.slow = (until, latency_max));
             }
             Fault::Far { victim, latency_max, length } => {
                 let number = self.number(victim);
-                self.distance(number, latency_max);
-                self.later(length, Repair::Near(number));
+                let is_hit = |ends: [u32; 2]| of_nodes(ends) && ends.contains(&number);
+                self.spoil(length, is_hit, |way, until| way.slow = (until, latency_max));
             }
             Fault::Break { victim } => {
                 let number = self.number(victim);
-                self.host_mut(number).net.breaks.fetch_add(1, Ordering::Relaxed);
+                network::with(|network| network.break_connections(number));
             }
             Fault::Lag { victim, length } => {
-                let (number, seed) = (self.number(victim), self.seeds.draw());
-                *self.hosts[&number].net.lag.spell.lock() = (now, length, seed);
-                self.later(length, Repair::Quick(number));
+                let (to, only_made) = (self.number(victim), self.seeds.below(2) == 0);
+                network::with(|network| {
+                    (1..=self.nodes).for_each(|from| network.lag(from, to, length, only_made))
+                });
+                self.later(length, Repair::Over);
             }
             Fault::Lossy { thousandths, length } => {
-                self.sim.set_fail_rate(f64::from(thousandths) / 1_000.0);
-                self.later(length, Repair::Loss);
+                self.spoil(length, |_| true, |way, until| way.lossy = (until, thousandths));
             }
             Fault::BadDisk { victim, .. } | Fault::FullDisk { victim, .. }
                 if self.is_behind(self.number(victim)) => {}
@@ -111,7 +124,9 @@ impl Run {
             Fault::FullDisk { victim, room, length } => {
                 let number = self.number(victim);
                 let host = self.host_mut(number);
-                (host.disk_is_sound, host.is_full) = (false, true);
+                // A node needs room to start, and none to go on.
+                host.disk_is_sound &= host.node.lock().as_ref().is_some_and(|node| node.applied() > 0);
+                host.is_full = true;
                 host.disk.set_capacity(Some(host.disk.used_bytes() + room));
                 self.later(length, Repair::Room(number));
             }
@@ -137,7 +152,7 @@ impl Run {
                 if dies {
                     self.crash(number, Death::Kill, RESTART_PAUSE);
                 }
-                self.later(age, Repair::PutBack(number));
+                self.later(age, Repair::PutBack(number, 20));
             }
             Fault::Decay { victim, down } => {
                 let number = self.number(victim);
@@ -158,35 +173,38 @@ impl Run {
         match repair {
             Repair::Die { number, silent, down } => self.die(number, silent, down),
             Repair::Start(number) => self.start(number),
-            Repair::Join(one, other) => self.sim.repair(host(one), host(other)),
-            Repair::Release(number) => {
-                for other in self.others(number) {
-                    self.sim.release(host(number), other);
-                }
-            }
-            Repair::Admit(number) => self.sim.repair(host(number), clients::HOST),
-            Repair::Latency => self.sim.set_max_message_latency(self.latency_max),
-            Repair::Near(number) => self.distance(number, self.latency_max),
+            Repair::Over => {}
             Repair::Pace(number) => self.hosts[&number].pace.set(self.disk_pause),
-            Repair::Quick(number) => *self.hosts[&number].net.lag.spell.lock() = Default::default(),
-            Repair::Loss => {
-                self.sim.set_fail_rate(0.0);
-            }
             Repair::Room(number) => {
                 let host = self.host_mut(number);
                 host.is_full = false;
                 host.disk.set_capacity(None);
             }
             Repair::Promote(id) => self.order(Call::Promote { nodes: vec![id], force: true }),
-            Repair::PutBack(number) => self.put_back(number),
+            Repair::PutBack(number, tries @ 1..) if self.rememberer(number).is_none() => {
+                self.later(ANSWERS_WITHIN / 2, Repair::PutBack(number, tries - 1));
+            }
+            Repair::PutBack(number, _) => self.put_back(number),
+            Repair::Then(fault) => self.begin(fault),
         }
     }
 
-    /// How long messages take between a node and others.
-    fn distance(&mut self, number: u32, latency_max: Duration) {
-        for other in (1..=self.nodes).filter(|other| *other != number) {
-            self.sim.set_link_max_message_latency(host(number), host(other), latency_max);
+    /// Has something be wrong, until a time, with the ways that it hits: each is given by where it begins and ends.
+    fn spoil(
+        &mut self,
+        length: Duration,
+        is_hit: impl Fn([u32; 2]) -> bool,
+        spoil: impl Fn(&mut Way, Duration),
+    ) {
+        let ways = (0..=self.nodes).flat_map(|from| (0..=self.nodes).map(move |to| [from, to]));
+        for [from, to] in ways.filter(|ends| ends[0] != ends[1] && is_hit(*ends)) {
+            network::with(|network| spoil(network.way(from, to), sim::now() + length));
         }
+        self.later(length, Repair::Over);
+    }
+
+    fn cut(&mut self, length: Duration, is_hit: impl Fn([u32; 2]) -> bool) {
+        self.spoil(length, is_hit, |way, until| way.cut_until = way.cut_until.max(until));
     }
 
     /// An older image of its disk takes the place of what is there when it starts again.
@@ -208,11 +226,18 @@ impl Run {
         host.up = false;
         let silent = death != Death::Kill;
         host.disk_is_sound &= !silent;
-        let mut pause = Duration::ZERO;
-        if let Death::TornWrite(writes) = death {
-            host.disk.cut_power_after(writes);
-            pause = TORN_WITHIN;
-        }
+        let pause = match death {
+            Death::Kill | Death::PowerCut => Duration::ZERO,
+            Death::TornWrite(writes) => {
+                host.disk.cut_power_after(writes);
+                TORN_WITHIN
+            }
+            Death::MidSentence(messages) => {
+                let disk = host.disk.clone();
+                network::with(|network| network.cut_power_after(number, messages, move || disk.cut_power()));
+                TORN_WITHIN
+            }
+        };
         self.later(pause, Repair::Die { number, silent, down });
     }
 
@@ -221,35 +246,16 @@ impl Run {
         let is_behind = self.is_behind(number);
         let host = self.host_mut(number);
         if host.up && !is_behind {
-            host.orders.lock().push_back(Order::Stop);
+            host.stop.notify_waiters();
             host.stays_down = down;
         }
     }
 
-    fn isolate(&mut self, victim: Victim, length: Duration) {
-        let number = self.number(victim);
-        for other in (1..=self.nodes).filter(|other| *other != number) {
-            self.sim.partition(host(number), host(other));
-            self.later(length, Repair::Join(number, other));
-        }
-        // Half of the time clients reach it all the same.
-        if self.seeds.below(2) == 0 {
-            self.sim.partition(host(number), clients::HOST);
-            self.later(length, Repair::Admit(number));
-        }
-    }
-
-    fn hold(&mut self, victim: Victim, length: Duration) {
-        let number = self.number(victim);
-        for other in self.others(number) {
-            self.sim.hold(host(number), other);
-        }
-        self.later(length, Repair::Release(number));
-    }
-
     fn demote(&mut self, victim: Victim, length: Duration) {
         let number = self.number(victim);
-        if let Some(id) = self.id(number) {
+        // The clock that is wrong is never the only one that counts.
+        let stays = self.liar % self.nodes + 1;
+        if let Some(id) = self.id(number).filter(|_| number != stays) {
             self.order(Call::Demote { nodes: vec![id], force: true });
             self.later(length, Repair::Promote(id));
         }
@@ -259,19 +265,15 @@ impl Run {
     fn die(&mut self, number: u32, silent: bool, down: Duration) {
         if silent {
             self.host_mut(number).disk.cut_power();
-            // A computer without power does not close its connections.
-            for other in self.others(number) {
-                self.sim.partition(host(number), other);
-            }
+            network::with(|network| network.set_power(number, false));
         }
-        self.sim.crash(host(number));
+        self.sim.kill(number);
         let applied = self.invariants.applied(number);
         self.note(format_args!("node {number} dies with {applied} entries applied"));
         let host = self.host_mut(number);
         host.up = false;
         let dead = host.node.lock().take();
         drop(dead);
-        host.orders.lock().clear();
         if silent {
             host.disk.restart();
         } else {
@@ -282,7 +284,8 @@ impl Run {
 
     /// Its disk is another one when it starts, or damaged. A node may forget what it knew only while others remember it.
     fn forget(&mut self, number: u32) {
-        let (is_remembered, last) = (self.is_remembered(number), self.invariants.applied_anywhere());
+        let (rememberer, last) = (self.rememberer(number), self.invariants.applied_anywhere());
+        let is_remembered = rememberer.is_some();
         let host = self.host_mut(number);
         let decays = std::mem::take(&mut host.decays) && is_remembered;
         if let Some(image) = host.image.take().filter(|image| is_remembered || image.is_empty()) {
@@ -295,6 +298,12 @@ impl Run {
         }
         if host.has_forgotten {
             self.forgetful = Some((number, last));
+            if let Some(other) = rememberer.filter(|_| self.seeds.below(2) == 0) {
+                // Those that are left must not go on without what it has told of.
+                let fault =
+                    Fault::Pause { victim: Victim::Node(other), length: between(&self.seeds, 500, 2_500) };
+                self.later(ANSWERS_WITHIN, Repair::Then(fault));
+            }
         }
         if decays {
             self.decay(number);
@@ -311,21 +320,21 @@ impl Run {
         self.forgetful.is_some_and(|(other, last)| other == number && self.invariants.applied(number) < last)
     }
 
-    /// Whether another node can be asked that has applied whatever any node has.
-    fn is_remembered(&self, number: u32) -> bool {
+    /// Another node that can be asked, and has applied whatever any node has. There is none during an election: only its
+    /// candidate knows of a vote.
+    fn rememberer(&self, number: u32) -> Option<u32> {
+        if !self.invariants.is_leader_settled() {
+            return None;
+        }
         let is_far = |other: u32| {
-            self.repairs.iter().any(|(_, repair)| match repair {
-                Repair::Join(one, two) => [*one, *two] == [number, other] || [*two, *one] == [number, other],
-                Repair::Release(far) | Repair::Near(far) | Repair::Quick(far) => {
-                    [number, other].contains(far)
-                }
-                Repair::Latency | Repair::Loss => true,
-                _ => false,
-            })
+            let sound_from = |(from, to)| network::with(|network| network.way(from, to).sound_from());
+            let is_spoilt =
+                [(number, other), (other, number)].into_iter().any(|way| sound_from(way) > sim::now());
+            is_spoilt || self.sim.is_paused(other)
         };
-        self.hosts.iter().any(|(other, host)| {
+        self.hosts.iter().find_map(|(other, host)| {
             let knows = host.up && self.invariants.applied(*other) >= self.invariants.applied_anywhere();
-            *other != number && knows && !is_far(*other)
+            (*other != number && knows && !is_far(*other)).then_some(*other)
         })
     }
 
@@ -347,16 +356,18 @@ impl Run {
     fn start(&mut self, number: u32) {
         self.forget(number);
         self.invariants.reborn(number);
-        for other in self.others(number) {
-            self.sim.repair(host(number), other);
-        }
-        self.sim.bounce(host(number));
+        self.sim.start(number);
         let host = self.host_mut(number);
         // What was to fail while nobody used the disk.
         host.disk.calm();
         host.up = true;
         // One that finds its disk put back ends, and joins anew at its next start.
         host.disk_is_sound = !(host.is_full | std::mem::take(&mut host.has_forgotten));
+        if self.seeds.below(12) == 0 && !self.is_asking() {
+            // In the middle of its recovery.
+            let death = Death::TornWrite(self.seeds.below(12));
+            self.begin(Fault::Crash { victim: Victim::Node(number), death, down: Duration::ZERO });
+        }
     }
 
     /// Starts programs again that have ended, as a supervisor does. One that was removed finds its disk empty.
@@ -375,22 +386,21 @@ impl Run {
     }
 
     fn later(&mut self, pause: Duration, repair: Repair) {
-        self.repairs.push((self.sim.elapsed() + pause, repair));
+        self.repairs.push((sim::now() + pause, repair));
     }
 
     /// Has a node that is up carry out an administrator's call, wherever that leads.
     fn order(&mut self, call: Call) {
-        let up: Vec<u32> = self.hosts.iter().filter(|(_, host)| host.up).map(|(number, _)| *number).collect();
-        if !up.is_empty() {
-            let number = up[self.seeds.below(up.len() as u64) as usize];
-            self.host_mut(number).orders.lock().push_back(Order::Admin(call));
-        }
-    }
-
-    /// All hosts but that of a node.
-    fn others(&self, number: u32) -> Vec<String> {
-        let nodes = (1..=self.nodes).filter(|other| *other != number).map(host);
-        nodes.chain([clients::HOST.to_owned()]).collect()
+        let chosen = self.seeds.below(self.nodes().count() as u64);
+        let Some((number, node)) = self.nodes().nth(chosen as usize) else { return };
+        let record = self.record.clone();
+        self.sim.spawn(number, async move {
+            let done = node.admin(call.clone()).await;
+            record
+                .lock()
+                .trace
+                .note(sim::now().as_millis(), format_args!("node {number}: {call:?}: {done:?}"));
+        });
     }
 
     fn id(&self, number: u32) -> Option<u64> {
@@ -407,4 +417,9 @@ impl Run {
             }
         }
     }
+}
+
+/// Whether a way is between two nodes.
+fn of_nodes(ends: [u32; 2]) -> bool {
+    !ends.contains(&clients::HOST)
 }

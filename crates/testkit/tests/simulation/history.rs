@@ -8,11 +8,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_history::{Action, Fault, History, Operation, Outcome};
 
+use crate::many::COUNTED;
+use crate::sim;
+
 /// The trace of a run: every event with its simulated time, as one number, and in full if asked for.
 #[derive(Debug)]
 pub(crate) struct Trace {
     pub(crate) digest: u64,
-    pub(crate) events: u64,
     keep: Option<String>,
     /// Prints every event at once, for runs that do not end.
     print: bool,
@@ -22,7 +24,6 @@ impl Trace {
     fn new(keep: bool) -> Trace {
         Trace {
             digest: 0xcbf2_9ce4_8422_2325,
-            events: 0,
             keep: keep.then(String::new),
             print: std::env::var_os("QUORATE_PRINT").is_some(),
         }
@@ -34,7 +35,6 @@ impl Trace {
         for byte in line.bytes() {
             self.digest = (self.digest ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         }
-        self.events += 1;
         if self.print {
             eprint!("{line}");
         }
@@ -83,7 +83,7 @@ impl Record {
 
     /// The time of an event on the clients' host.
     fn stamp(&mut self) -> u64 {
-        let now = turmoil::sim_elapsed().unwrap_or_default().as_micros();
+        let now = sim::now().as_micros();
         self.last = u64::try_from(now).unwrap_or(u64::MAX).max(self.last + 1);
         self.last
     }
@@ -117,17 +117,21 @@ impl Record {
         self.history.faults.push(Fault { name: what, from: at, to: at, lasting: false });
     }
 
-    /// Counts of operations by outcome, in words.
-    pub(crate) fn summary(&self) -> String {
+    /// What has been counted, with the number of entries of the log, in words.
+    pub(crate) fn summary(&self, entries: u64) -> String {
         let count = |is: fn(&Outcome) -> bool| {
-            self.history.operations.iter().filter(|operation| is(&operation.outcome)).count()
+            self.history.operations.iter().filter(|operation| is(&operation.outcome)).count() as u64
         };
-        format!(
-            "{} answered, {} refused, {} unknown, {} events",
+        let counts: [u64; COUNTED.len()] = [
+            sim::now().as_millis() as u64,
+            self.history.faults.len() as u64,
+            entries,
             count(|outcome| matches!(outcome, Outcome::Answered(..))),
             count(|outcome| matches!(outcome, Outcome::Refused(..))),
             count(|outcome| matches!(outcome, Outcome::Unknown(_))),
-            self.trace.events
-        )
+        ];
+        let parts: Vec<String> =
+            counts.iter().zip(COUNTED).map(|(count, name)| format!("{count} {name}")).collect();
+        parts.join(", ")
     }
 }

@@ -1,40 +1,29 @@
 //! A node's host: what runs on it, what it is told to do, and how it lives and dies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::admin::Call;
 use quorate::{Node, Phase};
 use quorate_storage::disk::sim::SimDisk;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-use turmoil::Sim;
 
 use crate::history::SharedRecord;
 use crate::pace::Pace;
 use crate::port;
-use crate::world::{self, Seeds, SimNet, SkewedClock, host};
-
-/// What a clock gains at once.
-const LEAP: Duration = Duration::from_millis(3);
-
-/// What a host is told to do from outside.
-#[derive(Debug, Clone)]
-pub(crate) enum Order {
-    /// An administrator's call.
-    Admin(Call),
-    /// A planned stop.
-    Stop,
-}
+use crate::sim::{self, Sim};
+use crate::world::{self, Seeds, SimNet, SkewedClock};
 
 /// A node's host, as it is seen from outside.
 pub(crate) struct Host {
     pub(crate) disk: SimDisk,
     /// The node of the present life.
     pub(crate) node: Arc<Mutex<Option<Node>>>,
-    pub(crate) orders: Arc<Mutex<VecDeque<Order>>>,
+    /// Has it stop as planned.
+    pub(crate) stop: Arc<Notify>,
     pub(crate) clock_error_ms: Arc<AtomicI64>,
     pub(crate) up: bool,
     /// Whether the node has no reason to fail.
@@ -70,24 +59,19 @@ pub(crate) struct Nature {
     pub(crate) gain_per_thousand: u32,
     /// The longest time that its disk takes for a write.
     pub(crate) disk_pause: Duration,
-    /// Whether its first life is of an older program.
-    pub(crate) begins_old: bool,
+    /// By how many feature levels the program of its first life is older.
+    pub(crate) levels_behind: u32,
     /// How long it holds requests while there is no leader.
     pub(crate) hold: Duration,
 }
 
 impl Host {
     /// Adds a host to the simulation, and starts a node on it.
-    pub(crate) fn new(
-        sim: &mut Sim<'static>,
-        nature: Nature,
-        seeds: &Arc<Seeds>,
-        record: &SharedRecord,
-    ) -> Host {
+    pub(crate) fn new(sim: &mut Sim, nature: Nature, seeds: &Arc<Seeds>, record: &SharedRecord) -> Host {
         let outside = Host {
             disk: SimDisk::new(seeds.draw()),
             node: Arc::default(),
-            orders: Arc::default(),
+            stop: Arc::default(),
             clock_error_ms: Arc::new(AtomicI64::new(nature.clock_error_ms)),
             up: true,
             disk_is_sound: true,
@@ -104,31 +88,28 @@ impl Host {
         };
         let drift_per_million = nature.drift_per_million;
         let clock = SkewedClock { error_ms: outside.clock_error_ms.clone(), drift_per_million };
-        let (disk, slot, orders) = (outside.disk.clone(), outside.node.clone(), outside.orders.clone());
+        let (disk, slot, stop) = (outside.disk.clone(), outside.node.clone(), outside.stop.clone());
         let (net, pace, is_decayed) = (outside.net.clone(), outside.pace, outside.is_decayed.clone());
         let (seeds, record) = (seeds.clone(), record.clone());
         let lives = AtomicU64::new(0);
-        sim.host(host(nature.number), move || {
+        sim.add(nature.number, nature.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
             let mut options = world::options(nature.number, nature.nodes);
             options.limits.hold = nature.hold;
-            if is_first && nature.begins_old {
-                options.feature_level -= 1;
+            if is_first {
+                options.feature_level -= nature.levels_behind;
             }
-            let (slot, orders, record) = (slot.clone(), orders.clone(), record.clone());
+            let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let is_decayed = is_decayed.clone();
-            let (number, gain) = (nature.number, nature.gain_per_thousand);
+            let number = nature.number;
             async move {
-                if gain > 0 {
-                    tokio::spawn(hurry(gain));
-                }
                 let node = loop {
                     let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
                     match Node::start(options.clone(), components).await {
                         Ok(node) => break node,
                         Err(error) => {
-                            let now = turmoil::sim_elapsed().unwrap_or_default().as_millis();
+                            let now = sim::now().as_millis();
                             record
                                 .lock()
                                 .trace
@@ -144,28 +125,9 @@ impl Host {
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
-                loop {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                    let order = orders.lock().pop_front();
-                    match order {
-                        None => {}
-                        Some(Order::Stop) => {
-                            drain.cancel();
-                            node.stop().await;
-                        }
-                        Some(Order::Admin(call)) => {
-                            let (node, record) = (node.clone(), record.clone());
-                            tokio::spawn(async move {
-                                let done = node.admin(call.clone()).await;
-                                let now = turmoil::sim_elapsed().unwrap_or_default().as_millis();
-                                record
-                                    .lock()
-                                    .trace
-                                    .note(now, format_args!("node {number}: {call:?}: {done:?}"));
-                            });
-                        }
-                    }
-                }
+                stop.notified().await;
+                drain.cancel();
+                node.stop().await;
             }
         });
         outside
@@ -176,13 +138,5 @@ impl Host {
         let node = self.node.lock().clone()?;
         let phase = node.phase().borrow().clone();
         (!matches!(phase, Phase::Starting(_) | Phase::Serving)).then_some(phase)
-    }
-}
-
-/// Has the host's monotonic clock gain so much.
-async fn hurry(gain_per_thousand: u32) {
-    loop {
-        tokio::time::sleep(LEAP * 1_000 / gain_per_thousand).await;
-        tokio::time::advance(LEAP).await;
     }
 }

@@ -5,6 +5,7 @@
 //! QUORATE_SEEDS=500 cargo test --profile simulation …  so many seeds, optimised; 100..200 is a range
 //! QUORATE_SEED=17 cargo test …                         one seed, here and now
 //! QUORATE_SEED=17 QUORATE_TRACE=FILE cargo test …      and its every event
+//! QUORATE_SEED=17 QUORATE_PRINT=1 cargo test …         the same at once, with what the nodes log
 //! cargo test … -- mutations       whether it finds what is put into the product on purpose
 //! ```
 //!
@@ -19,44 +20,49 @@ mod handed;
 mod history;
 mod host;
 mod invariants;
-mod lag;
+mod many;
 mod mutations;
 mod pace;
 mod plan;
 mod port;
 mod run;
-mod wires;
+mod sim;
+mod worker;
 mod world;
 
 use std::path::Path;
-use std::process::{Command, ExitCode, Output};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::process::ExitCode;
 
 use rand::SeedableRng;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::prelude::*;
 
 /// Seeds that once found something: a line for each, with a word on what it was.
 const CORPUS: &str = include_str!("corpus");
 /// Seeds of a run without wishes, beside the corpus. A number and not a time, so that machines do not differ.
-const SEEDS: std::ops::Range<u64> = 1..7;
-/// Processes side by side.
-const PROCESSES: usize = 2;
+const SEEDS: std::ops::Range<u64> = 1..41;
 /// Some futures of a debug build are large.
 const STACK_BYTES: usize = 64 << 20;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     if let Ok(seed) = std::env::var("QUORATE_SEED") {
         return one(seed.parse().expect("QUORATE_SEED is a number"));
     }
     let mut args = std::env::args().skip(1);
-    if args.next().is_some_and(|arg| arg == "mutations") {
-        return mutations::find(&args.collect::<Vec<_>>());
+    match args.next().as_deref() {
+        Some("mutations") => return mutations::find(&args.collect::<Vec<_>>()),
+        Some(worker::ARGUMENT) => return worker::serve(one),
+        _ => {}
     }
-    let seeds = match std::env::var("QUORATE_SEEDS") {
+    let seeds: Vec<u64> = match std::env::var("QUORATE_SEEDS") {
         Ok(wish) => range(&wish).expect("QUORATE_SEEDS is a number or a range such as 100..200").collect(),
         Err(_) => corpus().chain(SEEDS).collect(),
     };
-    many(seeds)
+    many::run(&seeds)
 }
 
 fn corpus() -> impl Iterator<Item = u64> {
@@ -73,6 +79,9 @@ fn range(wish: &str) -> Option<std::ops::Range<u64>> {
 
 /// Runs one seed in this process.
 fn one(seed: u64) -> ExitCode {
+    if std::env::var_os("QUORATE_PRINT").is_some() {
+        print_logs();
+    }
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     let default_hook = std::panic::take_hook();
     // A task that panics must not be swallowed by the runtime.
@@ -105,49 +114,14 @@ fn fail(seed: u64, why: &str) -> ! {
     std::process::exit(1)
 }
 
-/// Runs many seeds, each in a process of its own, and the first one twice.
-fn many(seeds: Vec<u64>) -> ExitCode {
-    let Some(first) = seeds.first().copied() else { return ExitCode::SUCCESS };
-    let next = AtomicUsize::new(0);
-    let failed = Mutex::new(Vec::new());
-    let again = Mutex::new(String::new());
-    std::thread::scope(|scope| {
-        for _ in 0..PROCESSES {
-            scope.spawn(|| {
-                loop {
-                    let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)).copied() else { return };
-                    let output = process(seed);
-                    print!("{}", String::from_utf8_lossy(&output.stdout));
-                    if seed == first {
-                        again.lock().expect("no thread panics").push_str(&said(&output));
-                    }
-                    if !output.status.success() {
-                        eprint!("{}", String::from_utf8_lossy(&output.stderr));
-                        failed.lock().expect("no thread panics").push(seed);
-                    }
-                }
-            });
-        }
-    });
-    let (before, after) = (again.into_inner().expect("no thread panics"), said(&process(first)));
-    if before != after {
-        println!("seed {first} does not replay:\n  first  {before}  second {after}");
-        return ExitCode::FAILURE;
-    }
-    let failed = failed.into_inner().expect("no thread panics");
-    if failed.is_empty() {
-        println!("all {} hold, and seed {first} replays", seeds.len());
-        return ExitCode::SUCCESS;
-    }
-    println!("seeds that failed: {failed:?}");
-    ExitCode::FAILURE
-}
-
-fn process(seed: u64) -> Output {
-    let this = std::env::current_exe().expect("a process knows its program");
-    Command::new(this).env("QUORATE_SEED", seed.to_string()).output().expect("it can be started again")
-}
-
-fn said(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
+/// Prints what nodes log, as `RUST_LOG` says, with the simulated time and the node.
+fn print_logs() {
+    let stamp: fn(&mut Writer<'_>) -> std::fmt::Result =
+        |line| write!(line, "{} node {}", sim::now().as_millis(), sim::here());
+    let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "quorate=info".to_owned());
+    // Other filters make hash maps as they go, which changes the keys of the run's own.
+    let filter: Targets = filter.parse().expect("RUST_LOG is a list of TARGET=LEVEL");
+    let lines =
+        tracing_subscriber::fmt::layer().with_timer(stamp).with_ansi(false).with_writer(std::io::stderr);
+    tracing_subscriber::registry().with(filter).with(lines).init();
 }

@@ -9,16 +9,15 @@
 //!
 //! `QUORATE_SEEDS=100` gives up on one after so many seeds. What there is to be found: `quorate_mutations::Mutation`.
 
-use std::collections::BTreeMap;
-use std::process::{Command, ExitCode, Output};
+use std::process::ExitCode;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorate_mutations::{Mutation, VARIABLE};
+use quorate_mutations::Mutation;
 
-use crate::PROCESSES;
+use crate::many::side_by_side;
+use crate::worker::{Ran, Worker};
 
-/// What `quick` looks for: some that the first seed finds.
+/// What `quick` looks for: some that the first seeds find.
 const QUICK: [Mutation; 5] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
@@ -27,7 +26,7 @@ const QUICK: [Mutation; 5] = [
     Mutation::RepliesSwapped,
 ];
 /// A mutation that takes more seeds is not found.
-const SEEDS_MAX: u64 = 50;
+const SEEDS_MAX: u64 = 2_000;
 /// So much of what a run says fits a line.
 const SAID_MAX: usize = 110;
 
@@ -36,7 +35,7 @@ type Row = (Mutation, Option<(u64, String)>);
 
 /// Looks for those that are named, or all; fails if one is not found.
 pub(crate) fn find(names: &[String]) -> ExitCode {
-    if !cfg!(debug_assertions) {
+    if !quorate_mutations::ARE_BUILT {
         println!("nothing is wrong with an optimised program: build it without --release");
         return ExitCode::FAILURE;
     }
@@ -48,23 +47,16 @@ pub(crate) fn find(names: &[String]) -> ExitCode {
         _ => Mutation::ALL.iter().copied().filter(is_named).collect(),
     };
     assert!(wanted.len() >= names.len(), "one of these is no mutation: {names:?}");
-    let sound = Sound::default();
-    let (next, rows) = (AtomicUsize::new(0), Mutex::new(Vec::<(usize, Row)>::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..PROCESSES {
-            scope.spawn(|| {
-                loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(mutation) = wanted.get(place).copied() else { return };
-                    let found = (1..=seeds_max).find_map(|seed| {
-                        let said = failure(Some(mutation), seed)?;
-                        sound.holds(seed).then_some((seed, said))
-                    });
-                    println!("{}", line(mutation, found.as_ref()));
-                    rows.lock().expect("no thread panics").push((place, (mutation, found)));
-                }
-            });
-        }
+    let rows = Mutex::new(Vec::<(usize, Row)>::new());
+    side_by_side(&wanted, |sound, place, mutation| {
+        let mut mutated = Worker::start(Some(mutation));
+        let found = (1..=seeds_max).find_map(|seed| {
+            let ran = mutated.run(seed);
+            // A seed that fails without the mutation as well says nothing of it.
+            (!ran.status.success() && sound.run(seed).status.success()).then(|| (seed, said(&ran, seed)))
+        });
+        println!("{}", line(mutation, found.as_ref()));
+        rows.lock().expect("no thread panics").push((place, (mutation, found)));
     });
     let mut rows = rows.into_inner().expect("no thread panics");
     rows.sort_by_key(|(place, _)| *place);
@@ -94,32 +86,11 @@ fn report(rows: Vec<Row>, seeds_max: u64) -> ExitCode {
     if seeds.len() == rows.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs without a mutation, by seed: one that fails as well says nothing of a mutation.
-#[derive(Default)]
-struct Sound(Mutex<BTreeMap<u64, bool>>);
-
-impl Sound {
-    fn holds(&self, seed: u64) -> bool {
-        let mut known = self.0.lock().expect("no thread panics");
-        *known.entry(seed).or_insert_with(|| failure(None, seed).is_none())
-    }
-}
-
-/// What a run with this mutation fails with, if it does.
-fn failure(mutation: Option<Mutation>, seed: u64) -> Option<String> {
-    let this = std::env::current_exe().expect("a process knows its program");
-    let mut run = Command::new(this);
-    run.env("QUORATE_SEED", seed.to_string()).env_remove("QUORATE_SEEDS").env_remove(VARIABLE);
-    run.envs(mutation.map(|mutation| (VARIABLE, mutation.name())));
-    let output = run.output().expect("it can be started again");
-    (!output.status.success()).then(|| said(&output, seed))
-}
-
 /// What a run has said of its end: the kinds of anomalies, another violation, or the assertion of the product that did not
 /// hold.
-fn said(output: &Output, seed: u64) -> String {
-    let (told, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let mut after_panic = errors.lines().skip_while(|line| !line.contains("panicked at")).skip(1);
+fn said(ran: &Ran, seed: u64) -> String {
+    let told = &ran.said;
+    let mut after_panic = told.lines().skip_while(|line| !line.contains("panicked at")).skip(1);
     let anomalies: Vec<&str> = told.lines().filter_map(|line| Some(line.split_once(" × ")?.1)).collect();
     let prefix = format!("seed {seed}: ");
     let mut violation = told.lines().filter_map(|line| line.strip_prefix(&prefix));
@@ -127,7 +98,7 @@ fn said(output: &Output, seed: u64) -> String {
         (Some(assertion), _) => format!("an assertion of the product: {assertion}"),
         _ if !anomalies.is_empty() => format!("the clients: {}", anomalies.join(", ")),
         (None, Some(violation)) => format!("an invariant: {violation}"),
-        (None, None) => format!("its end: {}", output.status),
+        (None, None) => format!("its end: {}", ran.status),
     };
     if text.chars().count() > SAID_MAX { text.chars().take(SAID_MAX).chain(['…']).collect() } else { text }
 }

@@ -17,6 +17,8 @@ pub(crate) enum Death {
     PowerCut,
     /// Its power fails in the middle of the n-th write to its disk from now.
     TornWrite(u64),
+    /// Its power fails when it has sent so many more messages.
+    MidSentence(u64),
 }
 
 /// Which node it hits: one that was drawn, or the one that leads when it happens.
@@ -37,12 +39,16 @@ pub(crate) enum Fault {
     Stop { victim: Victim, down: Duration },
     /// All nodes die at once.
     Blackout { death: Death, down: Duration },
-    /// Nothing passes between a node and everybody else, clients included.
+    /// A host stands still as a whole, and goes on.
+    Pause { victim: Victim, length: Duration },
+    /// Nothing passes between a node and the other nodes, and half of the time its clients.
     Isolate { victim: Victim, length: Duration },
+    /// Nothing passes between the nodes whose bits are set and the others.
+    Split { side: u64, length: Duration },
     /// Nothing passes between two nodes.
     Sever { one: u32, other: u32, length: Duration },
     /// What one node sends to another is lost, but not what it is sent.
-    Deafen { from: u32, to: u32, length: Duration },
+    Deafen { from: u32, to: Victim, length: Duration },
     /// What a node is sent, and what it sends, arrives when this is over.
     Hold { victim: Victim, length: Duration },
     /// Messages take up to so long, each by itself: connections overtake each other.
@@ -53,8 +59,8 @@ pub(crate) enum Fault {
     Break { victim: Victim },
     /// Some connections of a node stand still, each for up to so long, and the others do not.
     Lag { victim: Victim, length: Duration },
-    /// Now and then a message is lost, and its connection stands still.
-    Lossy { thousandths: u32, length: Duration },
+    /// Now and then a message is lost, and its connection stands still until it is sent again.
+    Lossy { thousandths: u64, length: Duration },
     /// An operation of a disk fails. Its node ends, and is started again.
     BadDisk { victim: Victim, operation: Operation, skip: u64 },
     /// Each write to a disk takes up to so long.
@@ -81,57 +87,89 @@ pub(crate) enum Fault {
     Remove { victim: Victim },
 }
 
-/// The faults of a run in their order, each with the time at which it begins. `lags`: connections stand still again and again.
-pub(crate) fn draw(
-    seeds: &Seeds,
-    nodes: u32,
-    lags: bool,
-    from: Duration,
-    until: Duration,
-) -> Vec<(Duration, Fault)> {
-    let mut faults = Vec::new();
-    let mut at = from;
-    // Every run has at least one death of the leader and one partition. One node at most may forget what it knew.
-    let crash =
-        Fault::Crash { victim: Victim::Leader, death: death(seeds), down: between(seeds, 200, 3_000) };
-    let mut first = vec![crash, Fault::Isolate { victim: victim(seeds, nodes), length: length(seeds) }];
-    if seeds.below(3) == 0 {
-        // The next leader commits late what it finds.
-        let slow =
-            Fault::SlowDisks { pause_max: between(seeds, 100, 500), length: between(seeds, 2_000, 4_000) };
-        first.insert(1 + seeds.below(2) as usize, slow);
+/// A fault, and when it begins.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Planned {
+    /// After the one before.
+    pub(crate) after: Duration,
+    /// Whether it begins earlier if there is a new leader: one that has yet to commit anything.
+    pub(crate) meets_election: bool,
+    pub(crate) fault: Fault,
+}
+
+/// The faults of a run in their order. Most runs are short, as most mistakes need few faults to show.
+pub(crate) fn draw(seeds: &Seeds, nodes: u32, is_formed: bool) -> Vec<Planned> {
+    let count = if seeds.below(16) == 0 { 8 + seeds.below(16) } else { 1 + seeds.below(5) };
+    let mut faults: Vec<Fault> = (0..count).map(|_| fault(seeds, nodes)).collect();
+    // Every run loses a leader. One node at most may forget what it knew.
+    faults.insert(seeds.below(count + 1) as usize, overthrow(seeds));
+    if is_formed && seeds.below(4) == 0 {
+        faults.insert(seeds.below(count + 2) as usize, forgetting(seeds, nodes));
+        // It is a minority of three voters or more.
+        let mut spare = 3..nodes;
+        faults.retain(|fault| !matches!(fault, Fault::Demote { .. }) || spare.next().is_some());
     }
-    if seeds.below(3) == 0 {
-        first.insert(seeds.below(3) as usize, forgetting(seeds, nodes));
+    let mut plan: Vec<Planned> = Vec::new();
+    for fault in faults {
+        let meets_election = seeds.below(3) == 0;
+        let mut after = if meets_election { between(seeds, 100, 900) } else { short(seeds, 4, 1_000) };
+        if plan.last().map_or(!is_formed, |last| takes_steps(last.fault)) && seeds.below(2) == 0 {
+            after = between(seeds, 0, 60);
+        }
+        if let Some(fault) = prelude(seeds, nodes, fault) {
+            plan.push(Planned { after, meets_election, fault });
+            after = between(seeds, 2, 50);
+        }
+        plan.push(Planned { after, meets_election, fault });
     }
-    loop {
-        // Often several at once.
-        at += between(seeds, 20, 2_000);
-        if at >= until && first.is_empty() {
-            return faults;
+    plan
+}
+
+/// Whether nodes have work with it, in the middle of which the next one can strike.
+fn takes_steps(fault: Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Stop { .. }
+            | Fault::Transfer
+            | Fault::Snapshot { .. }
+            | Fault::Demote { .. }
+            | Fault::Remove { .. }
+    )
+}
+
+/// What makes a fault worse if it comes just before.
+fn prelude(seeds: &Seeds, nodes: u32, fault: Fault) -> Option<Fault> {
+    let any = 1 + seeds.below(u64::from(nodes)) as u32;
+    match fault {
+        // An old leader hears late that there is a new one, or the new one what the old one has committed.
+        Fault::Transfer if seeds.below(2) == 0 => {
+            Some(Fault::Lag { victim: victim(seeds, nodes), length: between(seeds, 100, 800) })
         }
-        let next = first.last().copied().unwrap_or_else(|| fault(seeds, nodes));
-        if lags || (next == Fault::Transfer && seeds.below(2) == 0) {
-            // An old leader hears late that there is a new one, or the new one what the old one has committed.
-            let length = between(seeds, 100, 800);
-            faults.push((at, Fault::Lag { victim: victim(seeds, nodes), length }));
-            at += between(seeds, 2, 50);
-            match seeds.below(4) {
-                0 if lags => continue,
-                1 if lags => {
-                    faults.push((at, Fault::Transfer));
-                    continue;
-                }
-                _ => {}
-            }
+        // It goes on, and hears from the others before it hears from their new leader.
+        Fault::Pause { victim, length } if seeds.below(2) == 0 => {
+            Some(Fault::Deafen { from: any, to: victim, length: length + between(seeds, 60, 200) })
         }
-        if let Fault::OldImage { age, .. } = next {
-            // One forgets, and another has heard nothing for a while.
-            let victim = Victim::Node(1 + seeds.below(u64::from(nodes)) as u32);
-            faults.push((at, Fault::Isolate { victim, length: age + between(seeds, 0, 500) }));
+        // Answers to many entries are still to come.
+        Fault::Hold { .. } if seeds.below(2) == 0 => {
+            Some(Fault::SlowDisks { pause_max: between(seeds, 20, 200), length: between(seeds, 60, 200) })
         }
-        first.pop();
-        faults.push((at, next));
+        // One forgets, and another has heard nothing for a while.
+        Fault::OldImage { age, .. } if seeds.below(3) > 0 => {
+            Some(Fault::Isolate { victim: Victim::Node(any), length: age + between(seeds, 0, 500) })
+        }
+        _ => None,
+    }
+}
+
+/// One after which another node leads.
+fn overthrow(seeds: &Seeds) -> Fault {
+    let (victim, length) = (Victim::Leader, between(seeds, 550, 1_400));
+    match seeds.below(7) {
+        0..=2 => Fault::Crash { victim, death: death(seeds), down: short(seeds, 10, 2_000) },
+        3 => Fault::Isolate { victim, length },
+        4 => Fault::Pause { victim, length },
+        5 => Fault::Hold { victim, length },
+        _ => Fault::Transfer,
     }
 }
 
@@ -140,42 +178,53 @@ fn fault(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
     let one = 1 + seeds.below(u64::from(nodes)) as u32;
     let other = 1 + (one + seeds.below(u64::from(nodes - 1)) as u32) % nodes;
-    match seeds.below(60) {
-        0..=9 => Fault::Crash { victim, death: death(seeds), down: length },
-        10 | 11 => Fault::Stop { victim, down: length },
-        12 | 50 | 51 => Fault::Blackout { death: death(seeds), down: length },
-        13..=15 => Fault::Isolate { victim, length },
-        16 | 17 => Fault::Sever { one, other, length },
-        18 | 19 => Fault::Deafen { from: one, to: other, length },
-        20..=22 => Fault::Hold { victim, length },
-        23 | 24 => Fault::Slow { latency_max: between(seeds, 20, 200), length },
-        25 | 26 => Fault::Lossy { thousandths: 1 + seeds.below(20) as u32, length },
-        27 | 28 => Fault::BadDisk { victim, operation: operation(seeds), skip: seeds.below(30) },
-        29 | 30 => Fault::FullDisk { victim, room: seeds.below(8 << 10), length },
-        31 | 32 => Fault::Clock { leap_ms: seeds.below(200_000) as i64 - 100_000 },
-        33..=35 | 48 | 49 => Fault::Transfer,
-        36 | 37 => Fault::Snapshot { all: seeds.below(2) == 0 },
-        38 | 39 => Fault::Demote { victim, length },
-        40..=42 => Fault::Far { victim, latency_max: between(seeds, 20, 300), length },
-        43..=45 => Fault::Break { victim },
-        52..=59 => Fault::Lag { victim, length: between(seeds, 50, 1_000) },
-        _ => Fault::SlowDisk { victim, pause_max: between(seeds, 10, 500), length },
-    }
+    let weighted = [
+        (10, Fault::Crash { victim, death: death(seeds), down: length }),
+        (2, Fault::Stop { victim, down: length }),
+        (3, Fault::Blackout { death: death(seeds), down: length }),
+        (4, Fault::Pause { victim, length }),
+        (3, Fault::Isolate { victim, length }),
+        (2, Fault::Split { side: seeds.below(1 << nodes) << 1, length }),
+        (2, Fault::Sever { one, other, length }),
+        (2, Fault::Deafen { from: one, to: victim, length }),
+        (3, Fault::Hold { victim, length }),
+        (2, Fault::Slow { latency_max: between(seeds, 20, 200), length }),
+        (2, Fault::Lossy { thousandths: 1 + seeds.below(300), length }),
+        (3, Fault::Far { victim, latency_max: between(seeds, 20, 300), length }),
+        (3, Fault::Break { victim }),
+        (5, Fault::Lag { victim, length: between(seeds, 50, 1_000) }),
+        (2, Fault::BadDisk { victim, operation: operation(seeds), skip: seeds.below(15) }),
+        (3, Fault::FullDisk { victim, room: seeds.below(8 << 10), length }),
+        (3, Fault::SlowDisk { victim, pause_max: between(seeds, 10, 500), length }),
+        (2, Fault::SlowDisks { pause_max: between(seeds, 10, 500), length }),
+        (2, Fault::Clock { leap_ms: seeds.below(200_000) as i64 - 100_000 }),
+        (5, Fault::Transfer),
+        (3, Fault::Snapshot { all: seeds.below(2) == 0 }),
+        (3, Fault::Demote { victim, length }),
+    ];
+    let mut lots = weighted.iter().flat_map(|(weight, fault)| std::iter::repeat_n(*fault, *weight));
+    lots.nth(seeds.below(lots.clone().count() as u64) as usize).expect("it is one of them")
 }
 
 /// One after which a node has lost what it knew.
 fn forgetting(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
-    match seeds.below(6) {
+    match seeds.below(7) {
         0 => Fault::LostDisk { victim, down: length(seeds) },
-        1 | 2 => Fault::OldImage { victim, dies: seeds.below(3) > 0, age: between(seeds, 1_000, 4_000) },
-        3 | 4 => Fault::Decay { victim, down: length(seeds) },
+        1..=3 => Fault::OldImage { victim, dies: seeds.below(3) == 0, age: between(seeds, 200, 1_500) },
+        4 | 5 => Fault::Decay { victim, down: length(seeds) },
         _ => Fault::Remove { victim },
     }
 }
 
+/// Now and then so long that a node is given up.
 fn length(seeds: &Seeds) -> Duration {
-    between(seeds, 100, 4_000)
+    if seeds.below(24) == 0 { between(seeds, 2_000, 7_000) } else { short(seeds, 20, 2_500) }
+}
+
+/// A time between two bounds in milliseconds, the shorter the likelier.
+fn short(seeds: &Seeds, from: u64, to: u64) -> Duration {
+    between(seeds, from, from + seeds.below(to - from))
 }
 
 fn victim(seeds: &Seeds, nodes: u32) -> Victim {
@@ -186,10 +235,11 @@ fn victim(seeds: &Seeds, nodes: u32) -> Victim {
 }
 
 fn death(seeds: &Seeds) -> Death {
-    match seeds.below(3) {
-        0 => Death::Kill,
-        1 => Death::PowerCut,
-        _ => Death::TornWrite(seeds.below(6)),
+    match seeds.below(6) {
+        0 | 1 => Death::Kill,
+        2 => Death::PowerCut,
+        3 => Death::MidSentence(seeds.below(12)),
+        _ => Death::TornWrite(seeds.below(10)),
     }
 }
 

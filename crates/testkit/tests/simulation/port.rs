@@ -1,6 +1,5 @@
 //! The port for clients of a simulated node: connections as the server has them, on the simulated network.
 
-use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,10 +7,10 @@ use quorate::Node;
 use quorate::session::{Admission, Backend, ClientOrigin};
 use quorate_server::resp::serve_stream;
 use tokio_util::sync::CancellationToken;
-use turmoil::net::TcpListener;
 
 use crate::handed::Kept;
 use crate::history::SharedRecord;
+use crate::sim::sockets::{Listener, Stream};
 
 /// Of each node, on its own host.
 pub(crate) const CLIENT_PORT: u16 = 6379;
@@ -20,9 +19,9 @@ pub(crate) const CLIENT_PORT: u16 = 6379;
 const TICK: Duration = Duration::from_millis(500);
 
 /// Serves clients until `drain`; then requests that are under way are finished.
-pub(crate) async fn listen(node: Node, record: SharedRecord, drain: CancellationToken) -> io::Result<()> {
+pub(crate) async fn listen(node: Node, record: SharedRecord, drain: CancellationToken) {
     let backend = Arc::new(node);
-    let listener = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
+    let listener = Listener::bind(CLIENT_PORT);
     let messages = Arc::clone(&backend);
     tokio::spawn(async move { messages.front().carry_messages().await });
     let settings = Arc::clone(&backend);
@@ -34,17 +33,16 @@ pub(crate) async fn listen(node: Node, record: SharedRecord, drain: Cancellation
         }
     });
     loop {
-        let (stream, peer) = tokio::select! {
+        let Stream { reader, writer, peer } = tokio::select! {
             biased;
-            () = drain.cancelled() => return Ok(()),
-            accepted = listener.accept() => accepted?,
+            () = drain.cancelled() => return,
+            accepted = listener.next() => accepted,
         };
         if backend.admission() == Admission::Draining {
             continue;
         }
-        let laddr = stream.local_addr()?.to_string();
+        let laddr = listener.address().to_string();
         let origin = ClientOrigin { addr: peer.to_string(), laddr, fd: -1, unix: false, local: true };
-        let (reader, writer) = stream.into_split();
         let writer = Kept::new(writer, &record);
         tokio::spawn(serve_stream(Arc::clone(&backend), origin, reader, writer, drain.clone()));
     }

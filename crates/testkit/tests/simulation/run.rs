@@ -8,27 +8,31 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use quorate::session::{Backend, ReadMode};
 use quorate::{Error, Node, Phase};
 use quorate_chaos::{Common, Load};
 use quorate_history::{History, Rules, judge};
-use turmoil::Sim;
 
 use crate::clients::{self, Workload};
 use crate::faults::Repair;
 use crate::handed;
 use crate::history::{Record, SharedRecord};
 use crate::host::{Host, Nature};
-use crate::invariants::Invariants;
-use crate::plan;
+use crate::invariants::{Invariants, membership};
+use crate::plan::{self, Planned};
+use crate::sim::network::{self, Network};
+use crate::sim::{self, Sim};
 use crate::world::{Seeds, between};
 
-/// How long things go wrong.
-const TROUBLE: Duration = Duration::from_secs(8);
+/// Clients are lively for so long before a fault, and after a fault, a repair or an election.
+const LIVELY: Duration = Duration::from_millis(30);
 /// How long the cluster may take to form.
 const FORMS_WITHIN: Duration = Duration::from_secs(20);
+/// After this a new cluster uses all that its programs know.
+const GROWS_UP: Duration = Duration::from_millis(500);
 /// After everything was put right, every node serves within this.
 const SERVES_WITHIN: Duration = Duration::from_secs(10);
 /// How long clients may take to end, and to read what is left.
@@ -44,8 +48,8 @@ const DRIFT: u64 = 8;
 const CLIENTS: usize = 10;
 /// The simulation's smallest time. Each tick costs as much as a message.
 const TICK: Duration = Duration::from_millis(2);
-/// A node is looked at every so many ticks.
-const LOOK_EVERY: u64 = 4;
+/// A node is looked at after each tick in which it has applied something, and after every so many.
+const LOOK_EVERY: u64 = 8;
 /// How often a node may try to connect to others, per simulated second.
 const ATTEMPTS_MAX: u64 = 400;
 
@@ -64,7 +68,7 @@ pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
     quorate_raft::seed_simulation(seed);
     let mut run = Run::new(seed, keep_trace);
     let violation = run.through().err();
-    let simulated = run.sim.elapsed();
+    let entries = run.invariants.applied_anywhere();
     let record = Arc::clone(&run.record);
     let nodes = run.nodes;
     // Nodes that end outside the simulation find no network to say so. Their process ends in a moment.
@@ -74,13 +78,13 @@ pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
         trace: record.trace.digest,
         text: record.trace.text().map(str::to_owned),
         history: record.history.clone(),
-        summary: format!("{nodes} nodes, {}, {simulated:?} simulated", record.summary()),
+        summary: format!("{nodes} nodes, {}", record.summary(entries)),
         violation,
     }
 }
 
 pub(crate) struct Run {
-    pub(crate) sim: Sim<'static>,
+    pub(crate) sim: Sim,
     pub(crate) seeds: Arc<Seeds>,
     pub(crate) record: SharedRecord,
     pub(crate) nodes: u32,
@@ -88,13 +92,17 @@ pub(crate) struct Run {
     pub(crate) invariants: Invariants,
     /// What is to be put right, and when.
     pub(crate) repairs: Vec<(Duration, Repair)>,
-    pub(crate) latency_max: Duration,
     pub(crate) disk_pause: Duration,
     /// The last node that has lost what it knew, and the last entry that there was then.
     pub(crate) forgetful: Option<(u32, u64)>,
     /// The one node whose wall clock may be wrong.
     pub(crate) liar: u32,
+    /// No further fault begins.
+    pub(crate) is_over: bool,
     load: Arc<Workload>,
+    lively_until: Duration,
+    /// How nodes that are behind are made to read, if at all.
+    witness: Option<ReadMode>,
     steps: u64,
 }
 
@@ -103,18 +111,12 @@ impl Run {
         let seeds = Seeds::new(seed);
         let latency_max = between(&seeds, 2, 15);
         let nodes = if seeds.below(6) == 0 { 5 } else { 3 };
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(seeds.draw())
-            .tick_duration(TICK)
-            .min_message_latency(Duration::from_millis(1))
-            .max_message_latency(latency_max)
-            .tcp_capacity(1 << 16)
-            .enable_random_order()
-            .build();
+        let window_bytes = (4 << 10) << seeds.below(8);
+        let mut sim = Sim::new(TICK, Network::new(seeds.draw(), latency_max, window_bytes));
         let record = Record::new(seed, nodes, keep_trace);
         let liar = 1 + seeds.below(u64::from(nodes)) as u32;
-        let hold = between(&seeds, 500, 5_000);
-        let begins_old = (seeds.below(4) == 0).then(|| 1 + seeds.below(u64::from(nodes)) as u32);
+        let hold = between(&seeds, 300, 2_500);
+        let is_mixed = seeds.below(5) == 0;
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let hosts = (1..=nodes).map(|number| {
@@ -126,7 +128,7 @@ impl Run {
                 // Leases hold as long as clocks differ by less than an eighth.
                 gain_per_thousand: if seeds.below(2) == 0 { seeds.below(60) as u32 } else { 0 },
                 disk_pause,
-                begins_old: begins_old == Some(number),
+                levels_behind: if is_mixed { seeds.below(3) as u32 } else { 0 },
                 hold,
             };
             (number, Host::new(&mut sim, nature, &seeds, &record))
@@ -137,8 +139,9 @@ impl Run {
             seeds: seeds.clone(),
             common: Common::default(),
             nodes,
-            pause_max: if seeds.below(4) == 0 { clients::PAUSE_BUSY } else { 20 + seeds.below(200) },
-            has_readers: seeds.below(4) == 0,
+            pause_max: if seeds.below(4) == 0 { clients::PAUSE_BUSY } else { 20 + seeds.below(100) },
+            is_lively: Default::default(),
+            rouse: Default::default(),
             has_leases: seeds.below(2) == 0,
             next_client: Default::default(),
             next_connection: Default::default(),
@@ -149,6 +152,11 @@ impl Run {
             finale: Default::default(),
             is_read: Default::default(),
         });
+        let mode = if load.has_leases { ReadMode::Lease } else { ReadMode::Index };
+        // Some runs have no calm: only there it shows that a key lives too long.
+        let is_dense = seeds.below(32) == 0 && load.pause_max != clients::PAUSE_BUSY;
+        let lively_until = if is_dense { Duration::MAX } else { Duration::ZERO };
+        let witness = (seeds.below(2) == 0).then_some(mode);
         Run {
             sim,
             seeds,
@@ -157,60 +165,67 @@ impl Run {
             hosts,
             invariants: Invariants::default(),
             repairs: Vec::new(),
-            latency_max,
             disk_pause,
             forgetful: None,
             liar,
+            is_over: false,
+            witness,
             load,
+            lively_until,
             steps: 0,
         }
     }
 
     fn through(&mut self) -> Result<(), String> {
-        self.until("the cluster forms", FORMS_WITHIN, Run::all_serve)?;
+        let is_formed = self.seeds.below(16) > 0;
+        if is_formed {
+            self.until("the cluster forms", FORMS_WITHIN, Run::all_serve)?;
+        }
+        if is_formed && self.seeds.below(8) > 0 {
+            // Most clusters are older than a moment, and have raised their feature level.
+            let grown = sim::now() + GROWS_UP;
+            self.until("time passes", PATIENCE, |_| sim::now() >= grown)?;
+        }
         self.add_clients();
-        let from = self.sim.elapsed();
-        let faults = plan::draw(&self.seeds, self.nodes, self.load.has_readers, from, from + TROUBLE);
-        for (at, fault) in faults {
-            while self.sim.elapsed() < at {
-                self.step()?;
-            }
-            if !self.is_asking() {
-                self.begin(fault);
-            }
+        for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
+            self.strike(planned)?;
         }
         while !self.repairs.is_empty() {
             self.step()?;
         }
+        self.is_over = true;
+        self.hosts.values().for_each(|host| host.disk.calm());
         *self.load.asked.lock() = (1..=self.nodes).collect();
         self.until("all nodes serve again, and answer", SERVES_WITHIN, |run| {
             run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
         })?;
+        // The rest is to take little time.
+        network::with(Network::resend);
+        self.witness = None;
         self.load.enough.store(true, Ordering::Relaxed);
+        self.load.rouse.notify_waiters();
+        self.restore_membership()?;
         self.until("all clients end", PATIENCE, |run| run.load.running.load(Ordering::Relaxed) == 0)?;
-        let given_back = clients::last_given_up(&self.record.lock().history.operations) + HELD_MAX;
-        while self.sim.elapsed() < given_back {
-            self.step()?;
-        }
+        self.until("all has arrived that clients sent", PATIENCE, |_| {
+            !network::with(|network| network.carries(clients::HOST))
+        })?;
+        self.until("all is back that nobody got", HELD_MAX, Run::all_settled)?;
         self.load.finale.store(true, Ordering::Relaxed);
         self.until("all is read", PATIENCE, |run| run.load.is_read.load(Ordering::Relaxed))?;
         self.until("all nodes have applied the same", PATIENCE, Run::all_agree)?;
         let record = self.record.lock();
         let verdict = judge(&record.history, &Rules { drift: DRIFT, ..Rules::default() });
-        if !verdict.holds() {
+        if !verdict.anomalies.iter().all(|anomaly| self.invariants.time.explains(anomaly, &record.history)) {
             return Err(verdict.describe(&record.history));
         }
         handed::check(&record.history, &record.told, record.goes_back_from.unwrap_or(u64::MAX))
     }
 
-    /// A client of each kind of load and some more, or all of two kinds, which then see more of each other, or many that look
-    /// at the same few keys all the time: they see what is wrong for a moment.
+    /// A client of each kind of load and some more, or all of two kinds, which then see more of each other.
     fn add_clients(&mut self) {
         let mut kinds: Vec<Load> = Load::ALL.iter().map(|(_, load)| *load).collect();
         let drawn = || kinds[self.seeds.below(kinds.len() as u64) as usize];
-        if self.load.has_readers {
-            kinds = vec![if self.seeds.below(4) == 0 { Load::Expiry } else { Load::Keys }; CLIENTS];
-        } else if self.seeds.below(2) == 0 {
+        if self.seeds.below(3) > 0 {
             let pair = [drawn(), drawn()];
             kinds = pair.into_iter().cycle().take(CLIENTS).collect();
         } else {
@@ -218,21 +233,51 @@ impl Run {
             kinds.extend(more);
         }
         let load = self.load.clone();
-        self.sim.host(clients::HOST, move || {
-            let (load, kinds) = (load.clone(), kinds.clone());
-            async move {
-                clients::run(load, kinds).await;
-                std::future::pending().await
-            }
-        });
+        self.sim.add(clients::HOST, 0, move || clients::run(load.clone(), kinds.clone()));
     }
 
-    fn until(&mut self, what: &str, within: Duration, reached: fn(&Run) -> bool) -> Result<(), String> {
-        let deadline = self.sim.elapsed() + within;
+    /// Begins a fault when its time has come.
+    fn strike(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
+        let (at, leader) = (sim::now() + after, self.invariants.leader());
+        while sim::now() < at && !(meets_election && self.invariants.leader() != leader) {
+            if at - sim::now() <= LIVELY {
+                self.rouse();
+            }
+            self.step()?;
+        }
+        if !self.is_asking() {
+            self.begin(fault);
+        }
+        Ok(())
+    }
+
+    fn restore_membership(&mut self) -> Result<(), String> {
+        let (done, voters) = (Arc::new(AtomicU32::new(0)), self.nodes);
+        // At two nodes, as one may be about to hear that it was removed.
+        for (number, node) in self.nodes().take(2) {
+            let done = Arc::clone(&done);
+            self.sim.spawn(number, async move {
+                membership::restore(&node, voters).await;
+                done.fetch_add(1, Ordering::Relaxed);
+            });
+        }
+        self.until("all nodes vote", SERVES_WITHIN, |_| done.load(Ordering::Relaxed) > 0)
+    }
+
+    /// Has clients be lively for a moment.
+    fn rouse(&mut self) {
+        self.lively_until = self.lively_until.max(sim::now() + LIVELY);
+        if !self.load.is_lively.swap(true, Ordering::Relaxed) {
+            self.load.rouse.notify_waiters();
+        }
+    }
+
+    fn until(&mut self, what: &str, within: Duration, reached: impl Fn(&Run) -> bool) -> Result<(), String> {
+        let deadline = sim::now() + within;
         while !reached(self) {
-            if self.sim.elapsed() > deadline {
+            if sim::now() > deadline {
                 let reports: Vec<_> = self.nodes().map(|(number, node)| (number, node.report())).collect();
-                return Err(format!("it did not come to pass within {within:?} that {what}: {reports:#?}"));
+                return Err(format!("it did not come to pass within {within:?} that {what}: {reports:?}"));
             }
             self.step()?;
         }
@@ -252,34 +297,69 @@ impl Run {
         self.nodes().filter(serving).count() == self.nodes as usize
     }
 
+    /// Whether no request is under way, nobody waits, and nothing is handed over.
+    fn all_settled(&self) -> bool {
+        let is_settled = |(_, node): &(u32, Node)| {
+            node.applied() == self.invariants.applied_anywhere()
+                && node.pipeline_gauges() == Default::default()
+                && node
+                    .with_state(|state| state.waiters.iter().count() + state.hand_overs.iter().count() == 0)
+        };
+        self.nodes().filter(is_settled).count() == self.nodes as usize
+    }
+
     fn all_agree(&self) -> bool {
-        let digests: Vec<_> = self.nodes().map(|(_, node)| node.digest()).collect();
+        let last = self.nodes().filter(|(_, node)| node.applied() == self.invariants.applied_anywhere());
+        let digests: Vec<_> = last.map(|(_, node)| node.digest()).collect();
         digests.len() == self.nodes as usize && digests.iter().all(|one| one.is_some() && *one == digests[0])
+    }
+
+    /// Checks the invariants on each node.
+    fn look(&mut self) -> Result<(), String> {
+        let (now, mut record) = (sim::now(), self.record.lock());
+        for (number, host) in &self.hosts {
+            let Some(node) = &*host.node.lock() else { continue };
+            if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(LOOK_EVERY) {
+                continue;
+            }
+            self.invariants.check(*number, node, now.as_millis(), &mut record.trace)?;
+            if record.goes_back_from.is_none() && handed::goes_back(node) {
+                record.goes_back_from = u64::try_from(now.as_micros()).ok();
+            }
+        }
+        self.invariants.reads.check()
+    }
+
+    /// Has each node read that lacks what another has applied.
+    fn read_behind(&self, mode: ReadMode) {
+        let applied = self.invariants.applied_anywhere();
+        for (number, node) in self.nodes() {
+            // Only a node that reads has a lease.
+            if node.applied() < applied || mode == ReadMode::Lease {
+                self.sim.spawn(number, self.invariants.reads.read(number, node, mode, applied));
+            }
+        }
     }
 
     /// A tick passes.
     fn step(&mut self) -> Result<(), String> {
-        let now = self.sim.elapsed();
-        let (due, later) = std::mem::take(&mut self.repairs).into_iter().partition(|(at, _)| *at <= now);
-        self.repairs = later;
-        let due: Vec<(Duration, Repair)> = due;
-        for (_, repair) in due {
+        let now = sim::now();
+        while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now) {
+            let (_, repair) = self.repairs.remove(due);
             self.repair(repair);
+            self.rouse();
         }
-        self.sim.step().map_err(|error| format!("a host ended: {error}"))?;
+        self.load.is_lively.store(now < self.lively_until, Ordering::Relaxed);
+        self.sim.step();
         self.steps += 1;
-        let mut record = self.record.lock();
-        for (number, host) in &self.hosts {
-            if u64::from(*number) % LOOK_EVERY != self.steps % LOOK_EVERY {
-                continue;
-            }
-            let Some(node) = host.node.lock().clone() else { continue };
-            self.invariants.check(*number, &node, now.as_millis(), &mut record.trace)?;
-            if record.goes_back_from.is_none() && handed::goes_back(&node) {
-                record.goes_back_from = u64::try_from(now.as_micros()).ok();
-            }
+        let (leader, applied) = (self.invariants.leader(), self.invariants.applied_anywhere());
+        self.look()?;
+        if self.invariants.leader() != leader {
+            self.rouse();
         }
-        drop(record);
+        if let Some(mode) = self.witness.filter(|_| self.invariants.applied_anywhere() > applied) {
+            self.read_behind(mode);
+        }
         if self.steps.is_multiple_of(16) {
             self.check_ends()?;
             self.supervise();
@@ -316,6 +396,6 @@ impl Run {
     }
 
     pub(crate) fn note(&self, what: std::fmt::Arguments<'_>) {
-        self.record.lock().trace.note(self.sim.elapsed().as_millis(), what);
+        self.record.lock().trace.note(sim::now().as_millis(), what);
     }
 }

@@ -18,9 +18,8 @@ use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
 
-use crate::lag::{Lag, Late};
 use crate::pace::Pace;
-use crate::wires::Wire;
+use crate::sim::{self, sockets};
 
 /// The port that every node listens on, each on its own host.
 const PEER_PORT: u16 = 7000;
@@ -39,9 +38,9 @@ pub(crate) fn options(number: u32, nodes: u32) -> NodeOptions {
     let mut options =
         NodeOptions::new("", Membership::Static { number, peers }, format!("0.0.0.0:{PEER_PORT}"));
     options.announce.peer = address(number);
-    options.segment_bytes = 64 << 10;
-    options.snapshot_log_bytes = 24 << 10;
-    options.log_kept_bytes_max = 16 << 10;
+    options.segment_bytes = 16 << 10;
+    options.snapshot_log_bytes = 8 << 10;
+    options.log_kept_bytes_max = 4 << 10;
     // Several batches of a node are on their way at once.
     options.limits.batch_bytes_eager = 1 << 10;
     options
@@ -98,7 +97,7 @@ pub(crate) struct SkewedClock {
 
 impl WallClock for SkewedClock {
     fn now(&self) -> Millis {
-        let since = turmoil::sim_elapsed().unwrap_or_default().as_millis() as i64;
+        let since = sim::now().as_millis() as i64;
         let error = self.error_ms.load(Ordering::Relaxed);
         Millis(EPOCH + since + error + since * self.drift_per_million / 1_000_000)
     }
@@ -109,53 +108,34 @@ impl WallClock for SkewedClock {
 pub(crate) struct SimNet {
     /// Counts attempts to connect.
     pub(crate) attempts: Arc<AtomicU64>,
-    /// How often all connections have broken that this node had made.
-    pub(crate) breaks: Arc<AtomicU64>,
-    /// How late it is what others send to this node.
-    pub(crate) lag: Arc<Lag>,
 }
 
 impl Net for SimNet {
     fn connect(&self, _from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>> {
         self.attempts.fetch_add(1, Ordering::Relaxed);
-        let (breaks, lag) = (Arc::clone(&self.breaks), Arc::clone(&self.lag));
         Box::pin(async move {
-            let stream = turmoil::net::TcpStream::connect(addr).await?;
-            let peer = stream.peer_addr()?;
-            let (reader, writer) = stream.into_split();
-            let (reader, writer) =
-                (Late::new(Wire::new(reader, &breaks), &lag, true), Wire::new(writer, &breaks));
-            Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
+            let number = addr.split(['-', ':']).nth(1).and_then(|number| number.parse().ok());
+            sockets::Stream::connect(number.ok_or(io::ErrorKind::NotFound)?, PEER_PORT).await.map(connection)
         })
     }
 
     fn bind(&self, addr: SocketAddr, _only_v6: bool) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
-        let lag = Arc::clone(&self.lag);
-        Box::pin(async move {
-            let listener = turmoil::net::TcpListener::bind(addr).await?;
-            Ok(Box::new(SimPort { listener, lag }) as Box<dyn Listener>)
-        })
+        Box::pin(async move { Ok(Box::new(sockets::Listener::bind(addr.port())) as Box<dyn Listener>) })
     }
 }
 
-struct SimPort {
-    listener: turmoil::net::TcpListener,
-    lag: Arc<Lag>,
-}
-
-impl Listener for SimPort {
+impl Listener for sockets::Listener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Connection>> {
-        Box::pin(async move {
-            let (stream, peer) = self.listener.accept().await?;
-            let (reader, writer) = stream.into_split();
-            let reader = Late::new(reader, &self.lag, false);
-            Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
-        })
+        Box::pin(async move { Ok(connection(self.next().await)) })
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(self.address())
     }
+}
+
+fn connection(sockets::Stream { reader, writer, peer }: sockets::Stream) -> Connection {
+    Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
 }
 
 /// A time between two bounds, in milliseconds.

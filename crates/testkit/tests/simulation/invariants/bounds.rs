@@ -1,21 +1,20 @@
 //! Everything that waits or is kept has a bound, whatever goes wrong.
 
-use quorate::Limits;
+use std::sync::LazyLock;
+
+use quorate::NodeOptions;
 
 use super::Look;
 use crate::world;
 
-/// Segments of a log beside what it has to keep: the one that is written, one made ready, those whose snapshot is under way.
-const SEGMENTS_MORE: u64 = 8;
-/// Raft knows where in the log how many bytes lie to within so many, and keeps what it is not sure of.
-const UNSURE_BYTES: u64 = 1 << 20;
+/// What a log may have beside what it has to keep: a snapshot is begun once a second at most, and a slow disk takes its time.
+const LOG_BYTES_MORE: u64 = 512 << 10;
+
+static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1));
 
 pub(super) fn check(look: &Look) -> Result<(), String> {
-    let (limits, options) = (Limits::default(), world::options(look.number, look.number));
-    let log_max = options.snapshot_log_bytes
-        + options.log_kept_bytes_max
-        + SEGMENTS_MORE * options.segment_bytes
-        + UNSURE_BYTES;
+    let limits = &OPTIONS.limits;
+    let log_max = OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max + LOG_BYTES_MORE;
     let figures = [
         ("bytes that wait", look.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
         ("batches in flight", look.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),

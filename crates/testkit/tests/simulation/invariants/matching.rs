@@ -14,6 +14,11 @@ pub(super) struct Matching {
 }
 
 impl Matching {
+    /// Who proposed the last entry that was seen applied.
+    pub(super) fn last_proposer(&self) -> LeaderId {
+        self.proposers.values().next_back().copied().unwrap_or_default()
+    }
+
     pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
         let Some(entry) = look.entry else { return Ok(()) };
         let (leader, index) = (entry.leader, entry.index);

@@ -9,6 +9,8 @@ mod bounds;
 mod completeness;
 mod leaders;
 mod matching;
+pub(crate) mod membership;
+mod reads;
 mod states;
 mod time;
 
@@ -31,9 +33,9 @@ pub(crate) struct Look {
     pub(crate) report: NodeReport,
     /// The last applied entry, as consensus last told.
     pub(crate) entry: Option<LogId>,
-    /// The last applied index, and a digest of the state there.
-    pub(crate) state: Option<(u64, u64)>,
-    /// The agreed time in that state, in milliseconds since 1970.
+    /// A digest of the state, at some entries: it costs more than all the rest.
+    pub(crate) digest: Option<u64>,
+    /// The agreed time in the state, in milliseconds since 1970.
     pub(crate) clock: i64,
     pub(crate) gauges: Gauges,
 }
@@ -45,7 +47,10 @@ pub(crate) struct Invariants {
     matching: matching::Matching,
     completeness: completeness::Completeness,
     states: states::States,
-    time: time::Time,
+    pub(crate) time: time::Time,
+    pub(crate) reads: reads::Reads,
+    /// The highest that any node has been in.
+    term: u64,
     /// By node, in its present life: term, leader, last applied entry.
     nodes: BTreeMap<u32, (u64, Option<u64>, u64)>,
 }
@@ -55,6 +60,7 @@ impl Invariants {
     pub(crate) fn reborn(&mut self, number: u32) {
         self.nodes.remove(&number);
         self.leaders.reborn(number);
+        self.time.reborn();
     }
 
     /// The last index that a node was seen to have applied.
@@ -70,6 +76,12 @@ impl Invariants {
     /// The node that leads in the highest term that is known.
     pub(crate) fn leader(&self) -> Option<u64> {
         self.leaders.highest().map(|(_, node)| node)
+    }
+
+    /// Whether there has been no election since the last entry that was applied.
+    pub(crate) fn is_leader_settled(&self) -> bool {
+        let last = self.matching.last_proposer();
+        self.term == last.term && self.leader() == Some(last.node)
     }
 
     /// Looks at a node after a step; notes in the trace what has changed.
@@ -99,15 +111,21 @@ impl Invariants {
             id: node.id().map(|id| id.0),
             now,
             entry: node.last_applied(),
-            state: node.digest(),
+            digest: self
+                .states
+                .wants(report.applied)
+                .then(|| node.digest())
+                .flatten()
+                .map(|(_, digest)| digest),
             clock: node.with_state(|state| state.clock.0),
             gauges: node.pipeline_gauges(),
             report,
         };
         let (term, leader, applied) = seen;
+        self.term = self.term.max(term);
         trace.note(
             now,
-            format_args!("node {number} is in term {term} of {leader:?}, at {applied}: {:x?}", look.state),
+            format_args!("node {number} is in term {term} of {leader:?}, at {applied}: {:x?}", look.digest),
         );
         self.leaders.check(&look)?;
         self.matching.check(&look)?;

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use super::Look;
 
+/// Entries from one comparison to the next.
+const EVERY: u64 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct States {
     /// The digest by log index, and who had it.
@@ -11,8 +14,13 @@ pub(super) struct States {
 }
 
 impl States {
+    /// Whether states are compared at this entry. What differs once goes on to, and the last entry is always compared.
+    pub(super) fn wants(&self, index: u64) -> bool {
+        index.is_multiple_of(EVERY)
+    }
+
     pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let Some((index, digest)) = look.state else { return Ok(()) };
+        let (index, Some(digest)) = (look.report.applied, look.digest) else { return Ok(()) };
         let (known, other) = *self.digests.entry(index).or_insert((digest, look.number));
         if known != digest {
             return Err(format!("at entry {index} the states of nodes {other} and {} differ", look.number));

@@ -1,0 +1,29 @@
+//! Once the faults are over, a change of membership that they cut short is no obstacle: each node can be made a voter again,
+//! and one that has lost its disk takes the place of its former self unasked.
+
+use std::time::Duration;
+
+use quorate::Node;
+use quorate::admin::Call;
+
+/// Between two looks at the status.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Does what an administrator would, until the cluster consists of so many voters.
+pub(crate) async fn restore(node: &Node, voters: u32) {
+    loop {
+        let status = node.status().await;
+        let members = || status.nodes.values();
+        if !status.joint
+            && members().all(|one| one.voter && one.alive)
+            && members().count() == voters as usize
+        {
+            return;
+        }
+        let is_alone = |number: u32| members().filter(|one| one.number == number).count() == 1;
+        if let Some(learner) = members().find(|one| !one.voter && one.alive && is_alone(one.number)) {
+            let _seen_in_status = node.admin(Call::Promote { nodes: vec![learner.id], force: true }).await;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}

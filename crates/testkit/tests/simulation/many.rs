@@ -1,0 +1,84 @@
+//! Many seeds, each in a process of its own, on all cores.
+
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::worker::Worker;
+
+/// Every so many seeds one is run twice, and the sums so far are printed.
+const ROUND: usize = 1_000;
+
+/// What a run counts, in the order of its summary.
+pub(crate) const COUNTED: [&str; 6] = ["ms", "faults", "entries", "answered", "refused", "unknown"];
+
+#[derive(Default)]
+struct Tally {
+    seeds: usize,
+    sums: [u64; COUNTED.len()],
+    failed: Vec<u64>,
+}
+
+impl Tally {
+    fn add(&mut self, summary: &str) {
+        self.seeds += 1;
+        for (sum, name) in self.sums.iter_mut().zip(COUNTED) {
+            let count = |part: &str| part.strip_suffix(name)?.trim().parse::<u64>().ok();
+            *sum += summary.split([',', '\n']).find_map(count).unwrap_or_default();
+        }
+    }
+
+    fn print(&self) {
+        let [millis, faults, entries, answered, refused, unknown] = self.sums;
+        let (seeds, failed, hours) = (self.seeds, self.failed.len(), millis as f64 / 3.6e6);
+        println!(
+            "{seeds} seeds, {failed} failed: {hours:.2} simulated hours, {faults} faults, {entries} entries; \
+             {answered} requests answered, {refused} refused, {unknown} without an answer"
+        );
+    }
+}
+
+/// Runs them all, whatever fails.
+pub(crate) fn run(seeds: &[u64]) -> ExitCode {
+    let tally = Mutex::new(Tally::default());
+    side_by_side(seeds, |worker, place, seed| {
+        let ran = worker.run(seed);
+        let replays = !place.is_multiple_of(ROUND) || Worker::start(None).run(seed) == ran;
+        let mut tally = tally.lock();
+        if !replays {
+            println!("seed {seed}: a second run differs from the first");
+        }
+        if !replays || !ran.status.success() {
+            print!("{}", ran.said);
+            tally.failed.push(seed);
+        }
+        tally.add(&ran.said);
+        if tally.seeds.is_multiple_of(ROUND) || tally.seeds == seeds.len() {
+            tally.print();
+        }
+    });
+    let failed = tally.into_inner().failed;
+    if failed.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    println!("seeds that failed: {failed:?}");
+    ExitCode::FAILURE
+}
+
+/// Does `work` for each item, which it is given with its place, on as many threads as there are cores. Each has a worker.
+pub(crate) fn side_by_side<T: Copy + Sync>(items: &[T], work: impl Fn(&mut Worker, usize, T) + Sync) {
+    let next = AtomicUsize::new(0);
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                let mut worker = Worker::start(None);
+                loop {
+                    let place = next.fetch_add(1, Ordering::Relaxed);
+                    let Some(item) = items.get(place) else { return };
+                    work(&mut worker, place, *item);
+                }
+            });
+        }
+    });
+}

@@ -1,0 +1,136 @@
+//! Computers in one thread: each has a runtime with a clock of its own, and all go on tick by tick.
+//!
+//! A computer can stand still while its clock goes on, and die with or without a word to others. What passes between
+//! them is [`network`]'s, and what their programs hold of it is in [`sockets`].
+//!
+//! Invariant: nothing arrives within the tick in which it was sent, so the order of computers in a tick decides nothing.
+
+pub(crate) mod network;
+pub(crate) mod sockets;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Instant, advance, sleep_until};
+
+use self::network::Network;
+
+thread_local! {
+    static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static RUNNING: Cell<u32> = const { Cell::new(0) };
+}
+
+/// The computer that the caller runs on.
+pub(crate) fn here() -> u32 {
+    RUNNING.get()
+}
+
+/// The true time at the beginning of this tick.
+pub(crate) fn now() -> Duration {
+    NOW.get()
+}
+
+/// All computers, by their numbers.
+pub(crate) struct Sim {
+    tick: Duration,
+    computers: BTreeMap<u32, Computer>,
+}
+
+struct Computer {
+    program: Box<dyn Fn() -> BoxFuture<'static, ()>>,
+    /// How much too fast its monotonic clock runs.
+    gain_per_thousand: u32,
+    life: Option<Life>,
+}
+
+struct Life {
+    runtime: Runtime,
+    /// When it began, in truth and by its own clock.
+    began: (Duration, Instant),
+    stands_until: Option<Duration>,
+}
+
+impl Sim {
+    /// The simulation of this thread, from time zero on.
+    pub(crate) fn new(tick: Duration, network: Network) -> Sim {
+        NOW.set(Duration::ZERO);
+        network.install();
+        Sim { tick, computers: BTreeMap::new() }
+    }
+
+    /// Adds a computer, which runs `program` now and at each further start.
+    pub(crate) fn add<F>(&mut self, number: u32, gain_per_thousand: u32, program: impl Fn() -> F + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let program = Box::new(move || Box::pin(program()) as BoxFuture<'static, ()>);
+        self.computers.insert(number, Computer { program, gain_per_thousand, life: None });
+        self.start(number);
+    }
+
+    pub(crate) fn start(&mut self, number: u32) {
+        self.kill(number);
+        network::with(|network| network.set_power(number, true));
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime = runtime.expect("it needs nothing of the system");
+        let began = (now(), runtime.block_on(async { Instant::now() }));
+        let computer = self.computer(number);
+        runtime.spawn((computer.program)());
+        computer.life = Some(Life { runtime, began, stands_until: None });
+    }
+
+    /// Ends its program where it is. Its connections are closed, of which others hear if it has power.
+    pub(crate) fn kill(&mut self, number: u32) {
+        // First, so that nothing is sent by what is dropped.
+        network::with(|network| network.close_all(number));
+        self.computer(number).life = None;
+    }
+
+    /// Nothing runs on it for so long. Its sockets take what arrives, and its clocks go on.
+    pub(crate) fn pause(&mut self, number: u32, length: Duration) {
+        if let Some(life) = &mut self.computer(number).life {
+            life.stands_until = life.stands_until.max(Some(now() + length));
+        }
+    }
+
+    /// Whether it stands still.
+    pub(crate) fn is_paused(&self, number: u32) -> bool {
+        self.computers[&number].life.as_ref().is_some_and(|life| life.stands_until.is_some())
+    }
+
+    /// Gives its program another task, if it runs.
+    pub(crate) fn spawn(&self, number: u32, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(life) = &self.computers[&number].life {
+            life.runtime.spawn(task);
+        }
+    }
+
+    /// A tick passes.
+    pub(crate) fn step(&mut self) {
+        let (from, until) = (now(), now() + self.tick);
+        network::with(Network::deliver);
+        for (number, Computer { gain_per_thousand, life, .. }) in &mut self.computers {
+            let Some(life) = life.as_mut().filter(|life| life.stands_until <= Some(from)) else { continue };
+            let (began, has_stood) = (life.began, life.stands_until.take().is_some());
+            let shown = |time: Duration| {
+                let millis = (time - began.0).as_millis() as u64;
+                began.1 + Duration::from_millis(millis + millis * u64::from(*gain_per_thousand) / 1_000)
+            };
+            RUNNING.set(*number);
+            life.runtime.block_on(async {
+                if has_stood {
+                    advance(shown(from) - Instant::now()).await;
+                }
+                sleep_until(shown(until)).await;
+            });
+        }
+        NOW.set(until);
+    }
+
+    fn computer(&mut self, number: u32) -> &mut Computer {
+        self.computers.get_mut(&number).expect("it was added")
+    }
+}

@@ -1,0 +1,424 @@
+//! TCP between simulated computers, as far as programs can tell.
+//!
+//! A connection is two pipes. Each keeps its order, and takes no more than a window. What is lost is sent again, after
+//! pauses that double: so a message may arrive seconds after a cut has healed, long after later ones on other connections.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, ErrorKind, IoSlice};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use tokio::io::ReadBuf;
+
+use super::now;
+use crate::world::Seeds;
+
+/// Computers are numbered below this.
+const COMPUTERS_MAX: usize = 8;
+/// The first pause before what was lost is sent again, and the longest.
+const RESEND_MIN: Duration = Duration::from_millis(200);
+const RESEND_MAX: Duration = Duration::from_millis(3_200);
+/// A connection on which nothing is sent finds out after this that its other end has lost its power.
+const KEEPALIVE: Duration = Duration::from_secs(7);
+
+thread_local! {
+    static NETWORK: RefCell<Option<Network>> = const { RefCell::new(None) };
+}
+
+/// The network of this thread's simulation.
+pub(crate) fn with<T>(work: impl FnOnce(&mut Network) -> T) -> T {
+    NETWORK.with_borrow_mut(|network| work(network.as_mut().expect("a simulation runs")))
+}
+
+pub(crate) struct Network {
+    seeds: Arc<Seeds>,
+    /// Bytes that are sent and not read, at which a writer has to wait.
+    window_bytes: usize,
+    ways: [[Way; COMPUTERS_MAX]; COMPUTERS_MAX],
+    power: [Power; COMPUTERS_MAX],
+    /// An end of a connection writes to the pipe of its number, and reads from [`opposite`]. Who connects has the even one.
+    pipes: Vec<Pipe>,
+    /// Those with something on its way.
+    busy: Vec<usize>,
+    ports: BTreeMap<(u32, u16), Port>,
+}
+
+/// From one computer to another.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Way {
+    latency_max: Duration,
+    /// Until then everything is lost.
+    pub(crate) cut_until: Duration,
+    /// Until then nothing arrives, and then all of it at once.
+    pub(crate) held_until: Duration,
+    /// Until then a message takes up to so long.
+    pub(crate) slow: (Duration, Duration),
+    /// Until then so many of a thousand messages are lost.
+    pub(crate) lossy: (Duration, u64),
+    /// Until then some connections stand still.
+    lags_until: Duration,
+}
+
+impl Way {
+    /// From when on nothing is wrong with it.
+    pub(crate) fn sound_from(&self) -> Duration {
+        self.cut_until.max(self.held_until).max(self.slow.0).max(self.lossy.0).max(self.lags_until)
+    }
+}
+
+#[derive(Default)]
+enum Power {
+    #[default]
+    On,
+    /// It fails when so many more messages are sent, and takes something with it.
+    Failing(u64, Box<dyn FnOnce()>),
+    Off,
+}
+
+enum Segment {
+    /// Asks for a connection to a port.
+    Open(u16),
+    Opened,
+    Data(Bytes),
+    End,
+    Reset,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Flow {
+    #[default]
+    Opening,
+    Open,
+    Ended,
+    Reset,
+}
+
+#[derive(Default)]
+struct Pipe {
+    from: u32,
+    to: u32,
+    /// Each with the time at which it arrives, if it is not lost.
+    sent: VecDeque<(Duration, Segment)>,
+    /// The last pause before the first of them was sent again.
+    resend: Duration,
+    stands_until: Duration,
+    arrived: VecDeque<Bytes>,
+    unread_bytes: usize,
+    /// As the reading end knows it.
+    flow: Flow,
+    /// The writing end has said that nothing follows.
+    is_shut: bool,
+    /// The writing end is no more.
+    is_closed: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+#[derive(Default)]
+struct Port {
+    /// Ends of connections that wait to be taken.
+    backlog: VecDeque<usize>,
+    taker: Option<Waker>,
+}
+
+fn opposite(pipe: usize) -> usize {
+    pipe ^ 1
+}
+
+fn wake(waker: &mut Option<Waker>) {
+    if let Some(waker) = waker.take() {
+        waker.wake();
+    }
+}
+
+/// What a run does to it.
+impl Network {
+    pub(crate) fn new(seed: u64, latency_max: Duration, window_bytes: usize) -> Network {
+        Network {
+            seeds: Seeds::new(seed),
+            window_bytes,
+            ways: [[Way { latency_max, ..Way::default() }; COMPUTERS_MAX]; COMPUTERS_MAX],
+            power: Default::default(),
+            pipes: Vec::new(),
+            busy: Vec::new(),
+            ports: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn install(self) {
+        NETWORK.set(Some(self));
+    }
+
+    pub(crate) fn way(&mut self, from: u32, to: u32) -> &mut Way {
+        &mut self.ways[from as usize][to as usize]
+    }
+
+    pub(crate) fn set_power(&mut self, computer: u32, is_on: bool) {
+        self.power[computer as usize] = if is_on { Power::On } else { Power::Off };
+    }
+
+    /// A computer gets so many more messages out. Then its power fails, and `then` is called.
+    pub(crate) fn cut_power_after(&mut self, computer: u32, messages: u64, then: impl FnOnce() + 'static) {
+        self.power[computer as usize] = Power::Failing(messages, Box::new(then));
+    }
+
+    /// Connections stand still on this way, each for up to so long: those that the sender has made, or any half of them.
+    pub(crate) fn lag(&mut self, from: u32, to: u32, length: Duration, only_made: bool) {
+        let way = self.way(from, to);
+        way.lags_until = way.lags_until.max(now() + length);
+        for (number, pipe) in self.pipes.iter_mut().enumerate() {
+            let is_hit = || if only_made { number.is_multiple_of(2) } else { self.seeds.below(2) == 0 };
+            if (pipe.from, pipe.to) == (from, to) && is_hit() {
+                pipe.stands_until = now() + length * self.seeds.below(1_000) as u32 / 1_000;
+            }
+        }
+    }
+
+    /// Breaks the connections that a computer has made. What it has sent arrives, and it hears no answer: so it sends that again.
+    pub(crate) fn break_connections(&mut self, computer: u32) {
+        for end in (0..self.pipes.len()).step_by(2) {
+            if self.pipes[end].from == computer {
+                self.close(end);
+            }
+        }
+    }
+
+    /// What was lost is sent again now.
+    pub(crate) fn resend(&mut self) {
+        for pipe in self.pipes.iter_mut().filter(|pipe| !pipe.resend.is_zero()) {
+            pipe.sent.iter_mut().take(1).for_each(|(due, _)| *due = now());
+        }
+    }
+
+    /// Whether anything that a computer has sent has yet to arrive.
+    pub(crate) fn carries(&self, from: u32) -> bool {
+        self.busy.iter().any(|pipe| self.pipes[*pipe].from == from)
+    }
+
+    /// The program of a computer has ended.
+    pub(super) fn close_all(&mut self, computer: u32) {
+        self.ports.retain(|(owner, _), _| *owner != computer);
+        for end in 0..self.pipes.len() {
+            if self.pipes[end].from == computer {
+                self.close(end);
+            }
+        }
+    }
+
+    /// Everything arrives whose time has come.
+    pub(super) fn deliver(&mut self) {
+        let mut place = 0;
+        while let Some(pipe) = self.busy.get(place).copied() {
+            while let Some(segment) = self.next_arrival(pipe) {
+                self.arrive(pipe, segment);
+            }
+            if self.pipes[pipe].sent.is_empty() {
+                self.busy.swap_remove(place);
+            } else {
+                place += 1;
+            }
+        }
+    }
+
+    fn next_arrival(&mut self, pipe: usize) -> Option<Segment> {
+        let (now, pipe) = (now(), &mut self.pipes[pipe]);
+        let (due, _) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
+        let way = &self.ways[pipe.from as usize][pipe.to as usize];
+        if now < way.held_until.max(pipe.stands_until) {
+            return None;
+        }
+        let is_lost = now < way.cut_until
+            || matches!(self.power[pipe.to as usize], Power::Off)
+            || (now < way.lossy.0 && self.seeds.below(1_000) < way.lossy.1);
+        if is_lost {
+            pipe.resend = (pipe.resend * 2).clamp(RESEND_MIN, RESEND_MAX);
+            *due = now + pipe.resend;
+            return None;
+        }
+        pipe.resend = Duration::ZERO;
+        pipe.sent.pop_front().map(|(_, segment)| segment)
+    }
+
+    fn arrive(&mut self, number: usize, segment: Segment) {
+        let end = opposite(number);
+        let is_gone = self.pipes[end].is_closed;
+        let pipe = &mut self.pipes[number];
+        wake(&mut pipe.reader);
+        match segment {
+            Segment::Reset => {
+                pipe.flow = Flow::Reset;
+                wake(&mut self.pipes[end].writer);
+            }
+            Segment::End if is_gone => {}
+            _ if is_gone => self.refuse(end),
+            Segment::Open(port) => {
+                let Some(port) = self.ports.get_mut(&(pipe.to, port)) else { return self.refuse(end) };
+                pipe.flow = Flow::Open;
+                port.backlog.push_back(end);
+                wake(&mut port.taker);
+                self.send(end, Segment::Opened);
+            }
+            Segment::Opened => pipe.flow = Flow::Open,
+            Segment::Data(bytes) => pipe.arrived.push_back(bytes),
+            Segment::End => pipe.flow = Flow::Ended,
+        }
+    }
+
+    /// Tells the other end that this one is not there.
+    fn refuse(&mut self, end: usize) {
+        let (soon, pipe) = (self.arrival(end), &mut self.pipes[end]);
+        (pipe.is_shut, pipe.is_closed) = (true, true);
+        match pipe.sent.back_mut() {
+            Some((due, Segment::Reset)) => *due = soon.min(*due),
+            _ => self.send_at(end, soon, Segment::Reset),
+        }
+    }
+
+    /// When a message arrives that is sent now. Most are quick.
+    fn arrival(&self, end: usize) -> Duration {
+        let way = &self.ways[self.pipes[end].from as usize][self.pipes[end].to as usize];
+        let most = if now() < way.slow.0 { way.slow.1 } else { way.latency_max };
+        now() + Duration::from_micros(1 + self.seeds.below(self.seeds.below(most.as_micros() as u64)))
+    }
+
+    fn send(&mut self, end: usize, segment: Segment) {
+        let power = &mut self.power[self.pipes[end].from as usize];
+        match std::mem::replace(power, Power::Off) {
+            Power::Off => return,
+            Power::Failing(0, then) => return then(),
+            Power::Failing(left, then) => *power = Power::Failing(left - 1, then),
+            Power::On => *power = Power::On,
+        }
+        self.send_at(end, self.arrival(end), segment);
+    }
+
+    fn send_at(&mut self, end: usize, due: Duration, segment: Segment) {
+        if self.pipes[end].sent.is_empty() {
+            self.busy.push(end);
+        }
+        self.pipes[end].sent.push_back((due, segment));
+    }
+}
+
+/// What sockets ask of it.
+impl Network {
+    pub(super) fn listen(&mut self, computer: u32, port: u16) {
+        self.ports.entry((computer, port)).or_default();
+    }
+
+    pub(super) fn stop_listening(&mut self, computer: u32, port: u16) {
+        for end in self.ports.remove(&(computer, port)).unwrap_or_default().backlog {
+            self.close(end);
+        }
+    }
+
+    /// The end of a connection, and the computer that has made it.
+    pub(super) fn poll_accept(&mut self, computer: u32, port: u16, waker: &Waker) -> Poll<(usize, u32)> {
+        let port = self.ports.get_mut(&(computer, port)).expect("it listens");
+        port.taker = Some(waker.clone());
+        port.backlog.pop_front().map_or(Poll::Pending, |end| Poll::Ready((end, self.pipes[end].to)))
+    }
+
+    pub(super) fn connect(&mut self, from: u32, to: u32, port: u16) -> usize {
+        let end = self.pipes.len();
+        self.pipes.extend([(from, to), (to, from)].map(|(from, to)| Pipe { from, to, ..Pipe::default() }));
+        self.send(end, Segment::Open(port));
+        end
+    }
+
+    pub(super) fn poll_connected(&mut self, end: usize, waker: &Waker) -> Poll<io::Result<()>> {
+        let pipe = &mut self.pipes[opposite(end)];
+        pipe.reader = Some(waker.clone());
+        match pipe.flow {
+            Flow::Opening => Poll::Pending,
+            Flow::Open | Flow::Ended => Poll::Ready(Ok(())),
+            Flow::Reset => Poll::Ready(Err(ErrorKind::ConnectionRefused.into())),
+        }
+    }
+
+    pub(super) fn poll_read(
+        &mut self,
+        end: usize,
+        to: &mut ReadBuf<'_>,
+        waker: &Waker,
+    ) -> Poll<io::Result<()>> {
+        let pipe = &mut self.pipes[opposite(end)];
+        match pipe.flow {
+            _ if !pipe.arrived.is_empty() => wake(&mut pipe.writer),
+            Flow::Ended => {}
+            Flow::Reset => return Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+            Flow::Opening | Flow::Open => {
+                pipe.reader = Some(waker.clone());
+                return Poll::Pending;
+            }
+        }
+        while let Some(bytes) = pipe.arrived.front_mut().filter(|_| to.remaining() > 0) {
+            let taken = bytes.len().min(to.remaining());
+            to.put_slice(&bytes[..taken]);
+            bytes.advance(taken);
+            pipe.unread_bytes -= taken;
+            if bytes.is_empty() {
+                pipe.arrived.pop_front();
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    pub(super) fn poll_write(
+        &mut self,
+        end: usize,
+        from: &[IoSlice<'_>],
+        waker: &Waker,
+    ) -> Poll<io::Result<usize>> {
+        if self.pipes[end].is_shut || self.pipes[opposite(end)].flow == Flow::Reset {
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        }
+        let pipe = &mut self.pipes[end];
+        let room = self.window_bytes - pipe.unread_bytes;
+        if room == 0 {
+            pipe.writer = Some(waker.clone());
+            return Poll::Pending;
+        }
+        let taken = room.min(from.iter().map(|slice| slice.len()).sum());
+        let mut bytes = Vec::with_capacity(taken);
+        for slice in from {
+            bytes.extend_from_slice(&slice[..slice.len().min(taken - bytes.len())]);
+        }
+        pipe.unread_bytes += taken;
+        if taken > 0 {
+            self.send(end, Segment::Data(bytes.into()));
+        }
+        Poll::Ready(Ok(taken))
+    }
+
+    pub(super) fn shut(&mut self, end: usize) {
+        if !std::mem::replace(&mut self.pipes[end].is_shut, true) {
+            self.send(end, Segment::End);
+        }
+    }
+
+    pub(super) fn close(&mut self, end: usize) {
+        if std::mem::replace(&mut self.pipes[end].is_closed, true) {
+            return;
+        }
+        self.shut(end);
+        wake(&mut self.pipes[end].writer);
+        let read = &mut self.pipes[opposite(end)];
+        let is_unread = !std::mem::take(&mut read.arrived).is_empty();
+        read.flow = Flow::Reset;
+        wake(&mut read.reader);
+        let pipe = &mut self.pipes[end];
+        if matches!(self.power[pipe.from as usize], Power::Off) {
+            // Nobody is left to send again what was lost.
+            if !pipe.resend.is_zero() {
+                pipe.sent.clear();
+            }
+            self.send_at(end, now() + KEEPALIVE, Segment::Reset);
+        } else if is_unread {
+            self.send(end, Segment::Reset);
+        }
+    }
+}
