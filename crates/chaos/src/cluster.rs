@@ -12,8 +12,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use crate::clock;
 use crate::network::Network;
 
 /// Above the port for clients of the same node.
@@ -23,8 +24,9 @@ const PEER_ABOVE: u16 = 40;
 const SECRET: &str = "secret";
 /// For a planned stop; killed beyond.
 const STOP_MAX: Duration = Duration::from_secs(20);
-/// Each disk, where nodes have disks of their own: enough for a few segments of the log beside snapshots.
-const DISK_BYTES: u64 = 256 << 20;
+/// Each disk, where nodes have disks of their own: enough for a few segments of the log beside snapshots, and for as
+/// much that is set aside.
+const DISK_BYTES: u64 = 640 << 20;
 
 /// How the cluster is to be.
 #[derive(Debug, Clone)]
@@ -41,6 +43,8 @@ pub struct Layout {
     pub serve_flags: Vec<OsString>,
     /// Whether each is to be a host of its own, in the network of [`crate::enter_own_network`], with a disk of its own.
     pub own_hosts: bool,
+    /// libfaketime, if each is to have a wall clock of its own: see [`crate::find_faketime`].
+    pub faketime: Option<PathBuf>,
 }
 
 /// A running cluster.
@@ -149,6 +153,17 @@ impl Cluster {
         self.folder(node).join("data")
     }
 
+    /// Deletes the data that it has set aside, as an administrator does after a look at it.
+    pub(crate) fn tidy(&self, node: usize) -> io::Result<()> {
+        for entry in fs::read_dir(self.data(node))? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with("aside-") {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Where an image of a disk is kept.
     pub(crate) fn image(&self) -> PathBuf {
         self.layout.dir.join("image")
@@ -161,6 +176,15 @@ impl Cluster {
 
     fn log(&self, node: usize) -> PathBuf {
         self.layout.dir.join(format!("node-{}.log", node + 1))
+    }
+
+    fn clock(&self, node: usize) -> PathBuf {
+        self.layout.dir.join(format!("node-{}.clock", node + 1))
+    }
+
+    /// Sets its wall clock ahead of the machine's.
+    pub(crate) fn set_clock(&self, node: usize, ahead_seconds: i64) -> io::Result<()> {
+        clock::set(&self.clock(node), ahead_seconds)
     }
 
     pub(crate) fn spawn(&mut self, node: usize) -> io::Result<()> {
@@ -176,6 +200,10 @@ impl Cluster {
             std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("QUORATE_"))
         {
             command.env_remove(name);
+        }
+        if let Some(library) = &self.layout.faketime {
+            self.set_clock(node, 0)?;
+            clock::follow(&mut command, library, &self.clock(node));
         }
         command.args(["serve", "--stop-with-stdin", "--roles", "any", "--drain-max", "2s"]);
         command.args(["--node", &(node + 1).to_string(), "--peers", &peers.join(",")]);
@@ -240,9 +268,21 @@ impl Cluster {
         ran(&self.layout.program, words.chain([OsString::from("--token-file"), self.secret().into()]))
     }
 
+    /// Whether each node is a member once: one that has lost its disk has taken its own place again.
+    pub(crate) fn check_members(&self) -> io::Result<()> {
+        let status = self.status()?;
+        let is_whole =
+            status["joint"] == false && status["nodes"].as_object().map(Map::len) == Some(self.len());
+        if is_whole { Ok(()) } else { Err(io::Error::other("a change of membership is half done")) }
+    }
+
+    fn status(&self) -> io::Result<Value> {
+        Ok(serde_json::from_slice(&self.admin(&["--json", "status"])?)?)
+    }
+
     /// The members by node, as far as they are known.
     pub(crate) fn members(&self) -> io::Result<Vec<Option<Member>>> {
-        let status: Value = serde_json::from_slice(&self.admin(&["--json", "status"])?)?;
+        let status = self.status()?;
         let mut members = vec![None; self.len()];
         for member in status["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values()) {
             let (Some(id), Some(number)) = (member["id"].as_u64(), member["number"].as_u64()) else {

@@ -19,6 +19,8 @@ use crate::network::Cut;
 /// After a fault all servers have so long to answer again.
 const HEALS_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How far a wrong clock is ahead.
+const CLOCK_ERRORS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
 
 /// What can be done to a cluster that belongs to the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub enum Trick {
     Image,
     /// The disk of a node is lost.
     Wipe,
+    /// The wall clock of a node is wrong, by seconds or by years.
+    Clock,
     /// A node is cut off from the others; its clients are not.
     Cut,
     /// A node hears the others, and they do not hear it.
@@ -49,21 +53,33 @@ pub enum Trick {
     FullDisk,
 }
 
+/// What a trick needs beside the processes of the nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// It can always be done.
+    Nothing,
+    /// See [`crate::Layout::faketime`].
+    Faketime,
+    /// See [`crate::Layout::own_hosts`].
+    OwnHosts,
+}
+
 impl Trick {
-    /// Each, with its name, and whether it needs hosts of their own.
-    pub const ALL: [(&str, Trick, bool); 12] = [
-        ("kill", Trick::Kill, false),
-        ("kill-all", Trick::KillAll, false),
-        ("pause", Trick::Pause, false),
-        ("restart", Trick::Restart, false),
-        ("transfer", Trick::Transfer, false),
-        ("membership", Trick::Membership, false),
-        ("image", Trick::Image, false),
-        ("wipe", Trick::Wipe, false),
-        ("cut", Trick::Cut, true),
-        ("cut-one-way", Trick::CutOneWay, true),
-        ("loss", Trick::Loss, true),
-        ("full-disk", Trick::FullDisk, true),
+    /// Each, with its name and what it needs.
+    pub const ALL: [(&str, Trick, Need); 13] = [
+        ("kill", Trick::Kill, Need::Nothing),
+        ("kill-all", Trick::KillAll, Need::Nothing),
+        ("pause", Trick::Pause, Need::Nothing),
+        ("restart", Trick::Restart, Need::Nothing),
+        ("transfer", Trick::Transfer, Need::Nothing),
+        ("membership", Trick::Membership, Need::Nothing),
+        ("image", Trick::Image, Need::Nothing),
+        ("wipe", Trick::Wipe, Need::Nothing),
+        ("clock", Trick::Clock, Need::Faketime),
+        ("cut", Trick::Cut, Need::OwnHosts),
+        ("cut-one-way", Trick::CutOneWay, Need::OwnHosts),
+        ("loss", Trick::Loss, Need::OwnHosts),
+        ("full-disk", Trick::FullDisk, Need::OwnHosts),
     ];
 }
 
@@ -134,7 +150,9 @@ impl Faults {
         let target = &run.options.target;
         loop {
             let answer = match &self.cluster {
-                Some(cluster) => (0..cluster.len()).try_for_each(|node| target.serves(node)),
+                Some(cluster) => (0..cluster.len())
+                    .try_for_each(|node| target.serves(node))
+                    .and_then(|()| cluster.check_members()),
                 None => target.check(),
             };
             if answer.is_ok() || run.elapsed() > end {
@@ -187,6 +205,7 @@ impl Faults {
                 // Not on the node's own disk, which may be small.
                 let (data, image) = (cluster.data(node), cluster.image());
                 cluster.kill(node);
+                cluster.tidy(node)?;
                 if image.exists() {
                     fs::remove_dir_all(&image)?;
                 }
@@ -204,6 +223,13 @@ impl Faults {
                 fs::remove_dir_all(cluster.data(node))?;
                 wait(0, 2000);
                 cluster.spawn(node)?;
+            }
+            Trick::Clock => {
+                let ahead = CLOCK_ERRORS_SECONDS[chance.place(CLOCK_ERRORS_SECONDS.len())];
+                cluster.set_clock(node, ahead)?;
+                thread::sleep(Duration::from_millis(chance.between(3000, 8000)));
+                cluster.set_clock(node, 0)?;
+                return Ok(format!("{name} {ahead:+} s"));
             }
             Trick::Cut | Trick::CutOneWay | Trick::Loss => {
                 let cut = match trick {

@@ -17,6 +17,7 @@
 
 mod chance;
 mod client;
+mod clock;
 mod cluster;
 mod commands;
 mod connection;
@@ -38,9 +39,10 @@ use std::time::{Duration, Instant};
 
 use quorate_history::{Fault, History, Operation};
 
+pub use clock::find_faketime;
 pub use cluster::{Cluster, Layout};
 pub use commands::{Line, Trouble, carry_out};
-pub use faults::{Faults, Trick};
+pub use faults::{Faults, Need, Trick};
 pub use last::{Asker, read_all};
 pub use mind::{Common, Load, Mind};
 pub use network::enter_own_network;

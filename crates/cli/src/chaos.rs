@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use quorate_chaos::{Cluster, Faults, Layout, Live, Load, Login, Options, Sentinels, Target, Trick};
+use quorate_chaos::{Cluster, Faults, Layout, Live, Load, Login, Need, Options, Sentinels, Target, Trick};
 use quorate_history::{History, Rules, Verdict};
 
 use crate::exit::{Code, Failure};
@@ -56,8 +56,9 @@ pub(crate) struct ChaosArgs {
     /// With --start: another program than this one to serve.
     #[arg(long, value_name = "FILE", requires = "start")]
     program: Option<PathBuf>,
-    /// With --start: what to do to the nodes, of kill, kill-all, pause, restart, transfer, membership, image, wipe, cut,
-    /// cut-one-way, loss, full-disk, none [default: all that can be done; the last four need --own-hosts].
+    /// With --start: what to do to the nodes, of kill, kill-all, pause, restart, transfer, membership, image, wipe, clock,
+    /// cut, cut-one-way, loss, full-disk, none [default: all that can be done; clock needs libfaketime, the last four need
+    /// --own-hosts].
     #[arg(long, requires = "start", value_delimiter = ',', value_parser = trick)]
     faults: Vec<Tricks>,
     /// A command that does something to the servers, and lasts as long as that; may be repeated.
@@ -229,7 +230,7 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     let target = match (&args.sentinel, args.start) {
         (Some(Found(sentinels)), _) => Target::master(sentinels.clone(), login, args.timeout),
         (None, Some(nodes)) => {
-            let started = cluster.insert(start(args, nodes)?);
+            let started = cluster.insert(start(args, nodes, &tricks)?);
             Target::servers(started.addresses(), login, args.timeout)
         }
         (None, None) => Target::servers(addresses(args)?, login, args.timeout),
@@ -279,24 +280,25 @@ fn tricks(args: &ChaosArgs) -> Result<Vec<Trick>, Failure> {
     if args.start.is_none() {
         return Ok(Vec::new());
     }
-    let possible: Vec<Trick> = Trick::ALL
-        .iter()
-        .filter(|(_, _, own_host)| args.own_hosts || !own_host)
-        .map(|(_, trick, _)| *trick)
-        .collect();
+    let lacks = |need: Need| match need {
+        Need::Nothing => None,
+        Need::Faketime => quorate_chaos::find_faketime().is_none().then_some("the package libfaketime"),
+        Need::OwnHosts => (!args.own_hosts).then_some("--own-hosts, and root"),
+    };
     if args.faults.is_empty() {
-        return Ok(possible);
+        let possible = Trick::ALL.iter().filter(|(.., need)| lacks(*need).is_none());
+        return Ok(possible.map(|(_, trick, _)| *trick).collect());
     }
     let wanted: Vec<Trick> = args.faults.iter().filter_map(|Tricks(trick)| *trick).collect();
-    if let Some((name, ..)) =
-        Trick::ALL.iter().find(|(_, trick, _)| wanted.contains(trick) && !possible.contains(trick))
-    {
-        return Err(usage(format!("--faults {name} needs --own-hosts, and root")));
+    for (name, _, need) in Trick::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
+        if let Some(lacking) = lacks(*need) {
+            return Err(usage(format!("--faults {name} needs {lacking}")));
+        }
     }
     Ok(wanted)
 }
 
-fn start(args: &ChaosArgs, nodes: u16) -> Result<Cluster, Failure> {
+fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Failure> {
     if std::fs::read_dir(&args.dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(usage(format!("{} is not empty; choose another --dir", args.dir.display())));
     }
@@ -311,6 +313,7 @@ fn start(args: &ChaosArgs, nodes: u16) -> Result<Cluster, Failure> {
         base_port: args.base_port,
         serve_flags: args.serve_flags.clone(),
         own_hosts: args.own_hosts,
+        faketime: quorate_chaos::find_faketime().filter(|_| tricks.contains(&Trick::Clock)),
     };
     let mut cluster = Cluster::start(layout).context("cannot start a cluster")?;
     cluster.wait_ready(START_MAX).context("the cluster does not come up")?;

@@ -1,0 +1,35 @@
+//! Wall clocks that are wrong for one process alone.
+//!
+//! libfaketime is loaded into each node, and reads from a file how wrong its clock is. The machine's own clock is never
+//! set, and clocks that measure durations stay right.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Its variant for programs with threads.
+const LIBRARY: &str = "libfaketimeMT.so.1";
+
+/// Where libfaketime is, if it is installed.
+pub fn find_faketime() -> Option<PathBuf> {
+    let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    let folders = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"].map(Path::new);
+    let places = folders.into_iter().flat_map(|folder| [folder.join("faketime"), folder.to_owned()]);
+    places.map(|place| place.join(LIBRARY)).find(|library| library.exists())
+}
+
+/// Has a program's clock follow `file`, within a second.
+pub(crate) fn follow(command: &mut Command, library: &Path, file: &Path) {
+    command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", file).env_remove("FAKETIME");
+    command.env("FAKETIME_CACHE_DURATION", "0").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    command.env("NO_FAKE_STAT", "1");
+}
+
+/// Sets the clock that follows `file` ahead by so many seconds.
+pub(crate) fn set(file: &Path, ahead_seconds: i64) -> io::Result<()> {
+    // It must never be read half written.
+    let new = file.with_extension("new");
+    fs::write(&new, format!("{ahead_seconds:+}\n"))?;
+    fs::rename(new, file)
+}
