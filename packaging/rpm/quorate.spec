@@ -23,6 +23,7 @@ install -D -m 644 %{source}/packaging/systemd/quorate.service %{buildroot}%{_uni
 install -D -m 640 %{source}/packaging/quorate.toml %{buildroot}/etc/quorate/quorate.toml
 install -D -m 644 -t %{buildroot}/usr/share/quorate/hsts %{source}/packaging/hsts/hsts.conf %{source}/packaging/hsts/quorate.toml
 # All of them, as they link to each other.
+install -D -m 755 -t %{buildroot}/usr/share/quorate %{source}/packaging/quorate-break
 install -d %{buildroot}/usr/share/doc/quorate
 cp -R %{source}/docs/. %{buildroot}/usr/share/doc/quorate
 chmod -R u=rwX,go=rX %{buildroot}/usr/share/doc/quorate

@@ -17,6 +17,9 @@ from cluster import NODES, TOKEN_FILE, Cluster
 from daemon import IMAGE, Daemon, build_image, docker
 from resp import Closed, Counters, Failed, Late, Refused, expect, until
 
+sys.path.append(str(pathlib.Path(__file__).parents[1]))
+import breaking
+
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 # The default of `hold-max`, and as much again for a slow machine.
 HOLD_SECONDS_MAX = 25
@@ -49,6 +52,15 @@ def runs_without_privileges(cluster: Cluster):
         expect(f"capabilities of {node}", 0, int(facts["CapPrm"], 16) | int(facts["CapBnd"], 16))
         expect(f"{node} gets no new privileges", "1", facts["NoNewPrivs"].strip())
         expect(f"process 1 of {node}", "1", facts["NSpid"].split()[-1])
+
+
+def faults_for_chaos_take_effect_and_are_undone(cluster: Cluster):
+    os.environ["QUORATE_TOKEN_FILE"] = TOKEN_FILE
+    node = f"container:{cluster.container('node1')[:12]}"
+    for fault in ("kill", "pause", "cut", "membership", "image"):
+        breaking.check(fault, node, lambda: cluster.status("node2"))
+    breaking.check_refused("clock", node, "no clock of its own")
+    cluster.healthy()
 
 
 def keeps_its_secrets(cluster: Cluster):
@@ -300,6 +312,7 @@ TESTS = [
     new_container_keeps_its_identity,
     all_stopped_and_started_again,
     all_killed_and_started_again,
+    faults_for_chaos_take_effect_and_are_undone,
     nodes_agree_in_the_end,
     keeps_its_secrets,
 ]
