@@ -33,12 +33,17 @@ class Report:
 
     def __init__(self, log: pathlib.Path):
         self.log = log
+        self.read_bytes = 0
+        self.read: list[dict[str, Any]] = []
 
     def events(self, kind: str) -> Iterator[dict[str, Any]]:
-        lines = self.log.read_text().splitlines()
-        # The last one may be half-written.
-        events = (json.loads(line) for line in lines if line.startswith("{") and line.endswith("}"))
-        return (event for event in events if event["event"] == kind)
+        with open(self.log, "rb") as file:
+            file.seek(self.read_bytes)
+            # The last one may be half-written.
+            lines = [line for line in file.read().splitlines(keepends=True) if line.endswith(b"\n")]
+        self.read_bytes += sum(map(len, lines))
+        self.read += [json.loads(line) for line in lines if line.startswith(b"{") and line.endswith(b"}\n")]
+        return (event for event in self.read if event["event"] == kind)
 
     def started(self, node: int) -> dict[str, Any]:
         """The last start of a node: `pid`, `admin` and more."""
