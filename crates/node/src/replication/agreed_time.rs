@@ -86,6 +86,8 @@ pub(crate) struct AgreedTime {
 struct State {
     /// None until a leader's stamp has been heard of since this start of the node.
     clock: Option<LeaderClock>,
+    /// The leader whose time that is.
+    follows: LeaderId,
     /// What was heard last, and when that began.
     heard: Option<Millis>,
     listens_since: Option<Instant>,
@@ -202,6 +204,21 @@ impl AgreedTime {
         }
     }
 
+    /// Goes by the time of the leader that has made this stamp, if that is a new one. It may have begun a little behind, as
+    /// stamps reached it late. A node that stayed ahead of it would shorten the life of its keys when it leads itself.
+    pub(crate) fn follow(&self, leader: LeaderId, stamp: Millis) {
+        let mut state = self.state.lock();
+        if leader <= state.follows {
+            return;
+        }
+        state.follows = leader;
+        if let Some(clock) = &mut state.clock {
+            // A stamp that is further behind has been lying about.
+            let least = Millis(clock.now().0.saturating_sub(APART_MAX.as_millis() as i64));
+            *clock = LeaderClock::showing(stamp.max(least), Instant::now());
+        }
+    }
+
     /// Answers a node that leads now: what this one knows, once it hands out nothing more as an earlier leader.
     pub(crate) fn tell(&self, successor: LeaderId) -> Option<Word> {
         let mut state = self.state.lock();
@@ -314,6 +331,7 @@ impl AgreedTime {
         }
         clock.raise(began);
         *led = leader;
+        state.follows = leader;
         let (members, stamps_decide) = (members.clone(), found.stamps_decide);
         state.office = Some(Office { leader, began, members, stamps_decide, told: Millis(0) });
         Ok(())

@@ -228,7 +228,9 @@ impl Leader {
     /// last week.
     fn listen(&self, shared: &SharedState, now: Leadership, old: u64) {
         let present = now.leader.map(|leader| LeaderId { term: now.term, node: leader.0 });
-        if present == Some(shared.proposers().stamped) && shared.applied() > old {
+        let stamped = shared.proposers().stamped;
+        if present == Some(stamped) && shared.applied() > old {
+            self.time.follow(stamped, shared.clock());
             self.time.hear(shared.clock());
         }
     }
@@ -255,6 +257,7 @@ impl Leader {
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
         let stamps_decide = shared.level() >= level::STAMPS_DECIDE;
         let found = Found { applied: shared.clock(), last: shared.proposers().before, stamps_decide };
+        self.time.follow(shared.proposers().stamped, found.applied);
         let ask = |node| self.peers.time(node, term, ASK_MAX);
         self.time.take_over(leader, found, raft.members_watch(), ask).await;
         Some(())

@@ -431,6 +431,21 @@ async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_th
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_does_not_stay_ahead_of_a_new_leader() {
+    let cluster = Cluster::new([0; 3], Millis(EPOCH));
+    let time = &cluster.hosts[0].time;
+    let behind = |term, stamp_behind| {
+        time.follow(LeaderId { term, node: 2 }, Millis(EPOCH - stamp_behind));
+        time.hear(Millis(EPOCH - stamp_behind));
+        time.until(Millis(EPOCH)).as_millis()
+    };
+    assert_eq!(behind(1, 0), 0);
+    assert_eq!(behind(1, 100), 0, "a stamp of the same leader has come late");
+    assert_eq!(behind(2, 150), 150);
+    assert_eq!(behind(3, DAY), 1_150, "a second at most");
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_is_told_is_what_right_clocks_say() {
     for (wrong_by, told) in [(0, 0), (DAY, -20)] {
         let cluster = Cluster::new([wrong_by; 3], Millis(EPOCH));
