@@ -41,7 +41,9 @@ impl Ends {
         let ttl = ttl_ms * 1000;
         let until = |time: u64| {
             let count = self.pauses.partition_point(|(end, _)| *end <= time);
-            count.checked_sub(1).map_or(0, |last| self.pauses[last].1)
+            let over = count.checked_sub(1).map_or(0, |last| self.pauses[last].1);
+            // Of a pause that still lasts, what has passed.
+            self.pauses.get(count).map_or(over, |(end, sum)| sum.saturating_sub(end - time).max(over))
         };
         let paused = until(now.saturating_add(PAUSE_MIN)).saturating_sub(until(from));
         from + ttl + ttl / self.rules.drift + self.rules.late_micros + paused

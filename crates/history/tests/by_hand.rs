@@ -195,6 +195,14 @@ fn an_element_is_taken_back_only_from_a_server_that_may_have_been_silent() {
 }
 
 #[test]
+fn a_key_may_outlive_its_time_while_nobody_is_answered() {
+    let lend = Action::Lend { key: "k".into(), ttl_ms: 100 };
+    let set = (1, lend, Outcome::Answered(2, Reply::text("OK")));
+    let look = (3_000_000, Action::Look { key: "k".into() }, Outcome::Answered(4_000_000, Reply::text("k")));
+    check("asked in the middle of the pause", vec![set, look], &[]);
+}
+
+#[test]
 fn locks_and_keys_last_their_time() {
     let ms = 1000;
     let acquire = |called: u64, token: &str, is_free: bool| {
