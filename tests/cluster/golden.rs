@@ -9,10 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_commands::State;
 use quorate_conformance::golden::{Server, Target, replay};
 use quorate_resp::{Protocol, Value};
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster};
 
 use crate::{QUORATE, calm, count};
 
@@ -26,11 +25,6 @@ const TRIES_MAX: usize = 12;
 #[test]
 fn every_node_answers_the_golden_scripts_to_the_letter() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    // Until then, what older nodes would not know is refused.
-    until("the feature level is there", COMES_UP, || {
-        let status = cluster.nodes[0].get("/v1/cluster").ok()?;
-        (status["feature_level"].as_u64()? >= State::NEWER_PAYLOADS.into()).then_some(())
-    });
     let mut differences = Vec::new();
     let (mut steps, mut marked, mut cut) = (0, 0, 0);
     let all = count(0, 1) == 1;

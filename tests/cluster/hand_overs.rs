@@ -13,7 +13,6 @@ use crate::{QUORATE, calm, count};
 #[test]
 fn jobs_that_a_dead_nodes_clients_were_in_line_for_go_to_those_who_live_in_their_old_order() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    noted(&cluster);
     let jobs = 20;
     for round in 0..count(2, 20) {
         // Leaders and followers die in turn.
@@ -63,7 +62,6 @@ fn jobs_that_a_dead_nodes_clients_were_in_line_for_go_to_those_who_live_in_their
 #[test]
 fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    noted(&cluster);
     let victim = cluster.follower();
     let living: Vec<usize> = (0..3).filter(|node| *node != victim).collect();
     let workers = |node: usize, cluster: &Cluster| -> Vec<Client> {
@@ -96,7 +94,6 @@ fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
 #[test]
 fn workers_that_close_while_they_wait_take_nothing_with_them() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    noted(&cluster);
     let rounds = count(6, 50);
     let per_round = 20;
     let mut producer = cluster.client(0);
@@ -125,7 +122,6 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
 #[test]
 fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    noted(&cluster);
     let (slow, asked) = (cluster.follower(), cluster.leader());
     let mut waiting = cluster.client(slow);
     waiting.send(&[&["BLPOP", "jobs", "0"]]).expect("an open connection");
@@ -148,7 +144,6 @@ fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
 #[test]
 fn receipts_ride_on_what_is_sent_anyway() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    noted(&cluster);
     let (mut producer, jobs) = (cluster.client(0), 500);
     let applied = |client: &mut Client| -> i64 {
         let info = client.text(&["INFO", "quorate"]).expect("a text");
@@ -168,14 +163,6 @@ fn receipts_ride_on_what_is_sent_anyway() {
     assert!(entries <= 2 * jobs + others, "{entries} entries for {jobs} jobs in {took:?}");
     wait_until_info(&mut producer, "quorate_hand_overs:0");
     assert!(Duration::ZERO < took);
-}
-
-/// Waits until the cluster notes what it gives to whom.
-fn noted(cluster: &Cluster) {
-    until("the feature level is there", COMES_UP, || {
-        let status = cluster.nodes[0].get("/v1/cluster").ok()?;
-        (status["feature_level"].as_u64()? >= 2).then_some(())
-    });
 }
 
 /// The texts of a flat reply.

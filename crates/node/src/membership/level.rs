@@ -33,6 +33,9 @@
 /// The highest level that this program knows.
 pub const LEVEL: u32 = 3;
 
+/// That of a cluster whose members have not all said yet what they know.
+pub(crate) const NEW: u32 = 0;
+
 /// From here on every member keeps the promises behind a lease.
 pub(crate) const READERS_LEVEL: u32 = 3;
 

@@ -4,6 +4,9 @@
 //! Until then it goes by what its own disk holds: users who have been deleted meanwhile, and passwords that have been
 //! changed. So nobody logs in there, and nothing but the way to a login is served, however open it was when it stopped.
 //!
+//! In a new cluster it also waits for the first feature level. Without one, newer commands are refused, and an element on its
+//! way to a client is lost with its node.
+//!
 //! What it leaves to others: what clients hear meanwhile ([`crate::session`]), reads later on
 //! ([`crate::replication::barrier`]).
 //!
@@ -16,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::membership::level;
 use crate::node::Inner;
 use crate::replication::barrier::{Barrier, Source};
 
@@ -23,6 +27,8 @@ use crate::replication::barrier::{Barrier, Source};
 const ASK_MAX: Duration = Duration::from_millis(1500);
 /// The pause after a question without an answer, if the leadership does not change before.
 const PAUSE: Duration = Duration::from_millis(10);
+/// How long the first feature level is waited for. A member that is down holds it back, and the others have to serve.
+const LEVEL_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until the node is settled, or until no leader has answered for as long as requests are held.
 pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
@@ -64,6 +70,11 @@ async fn told(source: &Source) -> Barrier {
 
 async fn settle(inner: &Inner, source: &Source, barrier: Barrier) {
     source.shared.wait_applied(barrier.index).await;
+    let mut applied = source.shared.applied.subscribe();
+    let has_level = applied.wait_for(|_| source.shared.level() > level::NEW);
+    if tokio::time::timeout(LEVEL_MAX, has_level).await.is_err() {
+        tracing::warn!("a member of this new cluster does not answer; newer features wait until it does");
+    }
     // Before anybody is told: sessions go by a copy.
     source.shared.read_patiently(|replicated| inner.front.refresh(&replicated.state)).await;
     inner.is_settled.store(true, Ordering::Release);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::session::ReadMode;
-use quorate::{Node, NodeOptions, level};
+use quorate::{Node, NodeOptions};
 
 use crate::site::{Site, in_memory};
 
@@ -17,10 +17,6 @@ async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
     }
     for node in &nodes {
         node.serving().await.expect("it serves");
-        // Below it other rules hold, for older programs.
-        while node.status().await.feature_level < level::LEVEL {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
     }
     nodes
 }

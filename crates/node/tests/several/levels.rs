@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::admin::Call;
 use quorate::{Components, Node, Phase, level};
 
-use crate::site::Site;
+use crate::site::{Site, in_memory};
 
 /// So many entries go by while nothing is to happen: ticks of an idle cluster, in which the leader looks after its
 /// members several times.
@@ -30,6 +30,22 @@ async fn levels(nodes: &[&Node]) -> Vec<u32> {
         levels.push(node.status().await.feature_level);
     }
     levels
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_has_its_level_before_it_serves() {
+    let site = Site::new("first-level");
+    let mut nodes = Vec::new();
+    for number in 1..=3 {
+        nodes.push(in_memory(site.options(number), number).await.0);
+    }
+    for node in &nodes {
+        node.serving().await.expect("it serves");
+        assert_eq!(levels(&[node]).await, [level::LEVEL]);
+    }
+    for node in nodes {
+        node.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

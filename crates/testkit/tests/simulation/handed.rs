@@ -13,7 +13,7 @@ use tokio::io::AsyncWrite;
 
 use crate::history::SharedRecord;
 
-/// From this feature level on it goes back. A cluster reaches it soon after it was formed.
+/// From this feature level on it goes back. Older programs hold it back.
 const FROM_LEVEL: u32 = 2;
 
 /// Whether the cluster has reached that level, as a node has it in its log. Before the first batch that says nothing.

@@ -31,8 +31,6 @@ use crate::world::{Seeds, between};
 const LIVELY: Duration = Duration::from_millis(30);
 /// How long the cluster may take to form.
 const FORMS_WITHIN: Duration = Duration::from_secs(20);
-/// After this a new cluster uses all that its programs know.
-const GROWS_UP: Duration = Duration::from_millis(500);
 /// After everything was put right, every node serves within this.
 const SERVES_WITHIN: Duration = Duration::from_secs(10);
 /// How long clients may take to end, and to read what is left.
@@ -180,11 +178,6 @@ impl Run {
         let is_formed = self.seeds.below(16) > 0;
         if is_formed {
             self.until("the cluster forms", FORMS_WITHIN, Run::all_serve)?;
-        }
-        if is_formed && self.seeds.below(8) > 0 {
-            // Most clusters are older than a moment, and have raised their feature level.
-            let grown = sim::now() + GROWS_UP;
-            self.until("time passes", PATIENCE, |_| sim::now() >= grown)?;
         }
         self.add_clients();
         for planned in plan::draw(&self.seeds, self.nodes, is_formed) {

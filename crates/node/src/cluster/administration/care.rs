@@ -35,12 +35,20 @@ impl Cluster {
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut leading, mut lost) = (0_u32, 0_u32);
         let mut is_announced = false;
+        let mut leadership = self.raft.leadership();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = look.tick() => {}
+                // The nodes of a new cluster wait for their first level.
+                Ok(()) = leadership.changed(), if self.shared.level() == level::NEW => {
+                    if leadership.borrow().leader_is_me {
+                        self.raise_level().await;
+                    }
+                    continue;
+                }
             }
-            let Leadership { leader, leader_is_me: leads, .. } = *self.raft.leadership().borrow();
+            let Leadership { leader, leader_is_me: leads, .. } = *leadership.borrow();
             if leader.is_some() && !is_announced {
                 match self.announce().await {
                     Ok(()) => is_announced = true,
