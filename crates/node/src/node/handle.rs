@@ -365,6 +365,15 @@ impl Node {
         self.inner.running.get()?.raft.metrics().applied
     }
 
+    /// For simulations: tells of each batch that runs here its log index, its node's id and incarnation, and its number.
+    /// A node keeps its first observer.
+    #[doc(hidden)]
+    pub fn observe_batches(&self, observe: impl Fn(u64, (u64, u64), u64) + Send + Sync + 'static) {
+        self.inner.shared.batch_observer.get_or_init(|| {
+            Box::new(move |index, origin, number| observe(index, (origin.node.0, origin.incarnation), number))
+        });
+    }
+
     /// The first part of a planned stop: the leadership goes to another node, and new connections are refused, whether
     /// or not there was one to take it.
     pub async fn drain(&self) {

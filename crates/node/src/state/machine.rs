@@ -126,6 +126,9 @@ impl Machine {
                 match replicated.origins.admit(origin, sequence) {
                     Order::Next => {
                         assert!(replicated.origins.last(origin) == sequence, "a batch takes effect once");
+                        if let Some(observe) = self.shared.batch_observer.get() {
+                            observe(id.index, origin, sequence);
+                        }
                         if sequence == 1 {
                             // Clients that the node had before its start are gone.
                             replicated.state.subscriptions.forget(origin.node.0);

@@ -9,8 +9,8 @@
 //! Called by: the apply task, which writes; everybody else reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
@@ -19,6 +19,7 @@ use quorate_keyspace::{DbIndex, Millis, Seed};
 use quorate_raft::{LeaderId, NodeId};
 use tokio::sync::{Notify, watch};
 
+use crate::log::batch::Origin;
 use crate::log::origins::Origins;
 use crate::requests::long_commands::apart;
 
@@ -66,6 +67,9 @@ pub(crate) struct Proposers {
     pub(crate) stamped: LeaderId,
 }
 
+/// Is told the log index, the origin and the number of each batch that runs.
+pub(crate) type BatchObserver = Box<dyn Fn(u64, Origin, u64) + Send + Sync>;
+
 /// This node's copy of the replicated state, shared by the apply task and all readers.
 pub(crate) struct SharedState {
     replicated: RwLock<Replicated>,
@@ -85,6 +89,7 @@ pub(crate) struct SharedState {
     pub(crate) evicted: AtomicU64,
     pub(crate) out_of_memory: AtomicBool,
     pub(crate) has_more_to_evict: AtomicBool,
+    pub(crate) batch_observer: OnceLock<BatchObserver>,
 }
 
 impl SharedState {
@@ -105,6 +110,7 @@ impl SharedState {
             evicted: AtomicU64::new(0),
             out_of_memory: AtomicBool::new(false),
             has_more_to_evict: AtomicBool::new(false),
+            batch_observer: OnceLock::new(),
         })
     }
 

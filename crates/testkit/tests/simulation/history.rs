@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_history::{Action, Fault, History, Operation, Outcome};
 
+use crate::invariants::origins::Ran;
 use crate::many::COUNTED;
 use crate::sim;
 
@@ -57,6 +58,8 @@ pub(crate) struct Record {
     pub(crate) trace: Trace,
     /// All that nodes have written to clients.
     pub(crate) told: Vec<u8>,
+    /// Batches that have run since the last step.
+    pub(crate) batches: Vec<Ran>,
     /// Since when elements go back that clients did not get, in microseconds.
     pub(crate) goes_back_from: Option<u64>,
     /// The time of the last event, in microseconds.
@@ -76,6 +79,7 @@ impl Record {
             history,
             trace: Trace::new(keep_trace),
             told: Vec::new(),
+            batches: Vec::new(),
             goes_back_from: None,
             last: 0,
         }))

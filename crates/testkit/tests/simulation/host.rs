@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::history::SharedRecord;
+use crate::invariants::origins::Ran;
 use crate::pace::Pace;
 use crate::port;
 use crate::sim::{self, Sim};
@@ -122,6 +123,10 @@ impl Host {
                         }
                     }
                 };
+                let observed = record.clone();
+                node.observe_batches(move |index, origin, number| {
+                    observed.lock().batches.push(Ran { index, origin, number });
+                });
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));

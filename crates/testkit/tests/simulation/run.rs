@@ -40,7 +40,7 @@ const HELD_MAX: Duration = Duration::from_secs(11);
 
 /// A key may end early by a part in so many of its time: clocks of hosts run up to 6 % too fast, and the agreed time is corrected
 /// by a sixteenth.
-const DRIFT: u64 = 8;
+pub(crate) const DRIFT: u64 = 8;
 
 /// Clients that ask, beside those that listen and probe.
 const CLIENTS: usize = 10;
@@ -208,7 +208,8 @@ impl Run {
         self.until("all nodes have applied the same", PATIENCE, Run::all_agree)?;
         let record = self.record.lock();
         let verdict = judge(&record.history, &Rules { drift: DRIFT, ..Rules::default() });
-        if !verdict.anomalies.iter().all(|anomaly| self.invariants.time.explains(anomaly, &record.history)) {
+        let is_allowed = |anomaly| self.invariants.time.explains(anomaly, &record.history, self.nodes);
+        if !verdict.anomalies.iter().all(is_allowed) {
             return Err(verdict.describe(&record.history));
         }
         handed::check(&record.history, &record.told, record.goes_back_from.unwrap_or(u64::MAX))
@@ -310,6 +311,7 @@ impl Run {
     /// Checks the invariants on each node.
     fn look(&mut self) -> Result<(), String> {
         let (now, mut record) = (sim::now(), self.record.lock());
+        record.batches.drain(..).try_for_each(|batch| self.invariants.origins.check(batch))?;
         for (number, host) in &self.hosts {
             let Some(node) = &*host.node.lock() else { continue };
             if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(LOOK_EVERY) {

@@ -2,14 +2,15 @@
 //!
 //! To add one: a file with a type that remembers what it needs and a `check` that is given a [`Look`], and a line here.
 //!
-//! That nothing acknowledged is lost, that nothing takes effect twice, and that no refusal lied, is seen by clients: the
-//! checkers of `quorate-history` judge that in the end.
+//! That nothing acknowledged is lost, and that no refusal lied, is seen by clients: the checkers of `quorate-history` judge
+//! that in the end.
 
 mod bounds;
 mod completeness;
 mod leaders;
 mod matching;
 pub(crate) mod membership;
+pub(crate) mod origins;
 mod reads;
 mod states;
 mod time;
@@ -47,6 +48,7 @@ pub(crate) struct Invariants {
     matching: matching::Matching,
     completeness: completeness::Completeness,
     states: states::States,
+    pub(crate) origins: origins::Origins,
     pub(crate) time: time::Time,
     pub(crate) reads: reads::Reads,
     /// The highest that any node has been in.
@@ -60,7 +62,7 @@ impl Invariants {
     pub(crate) fn reborn(&mut self, number: u32) {
         self.nodes.remove(&number);
         self.leaders.reborn(number);
-        self.time.reborn();
+        self.time.reborn(number);
     }
 
     /// The last index that a node was seen to have applied.

@@ -1,18 +1,17 @@
 //! The agreed time never runs backwards, from entry to entry on whatever node, and is never ahead of the right time while
 //! no more than one clock is wrong: so no key ends early.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_history::{Anomaly, History, Kind};
+use quorate_history::{Action, Anomaly, History, Kind};
 
 use super::Look;
+use crate::run::DRIFT;
 use crate::sim;
 use crate::world::EPOCH;
 
 /// What clocks that are right may be wrong, with what is between two samples of them, in milliseconds.
 const AHEAD_MAX: i64 = 1_000;
-/// Less than this is no error, in milliseconds.
-const BEHIND_MIN: i64 = 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct Time {
@@ -20,27 +19,31 @@ pub(crate) struct Time {
     clocks: BTreeMap<u64, i64>,
     /// The latest one that any node had applied, by simulated milliseconds.
     latest: BTreeMap<u128, i64>,
-    /// When nodes have started again.
-    starts: Vec<u128>,
+    /// When nodes have started again, and which.
+    starts: Vec<(u128, u32)>,
 }
 
 impl Time {
-    pub(super) fn reborn(&mut self) {
-        self.starts.push(sim::now().as_millis());
+    pub(super) fn reborn(&mut self, number: u32) {
+        self.starts.push((sim::now().as_millis(), number));
     }
 
-    /// Whether a key has ended early in the one way that is allowed: it was set while the agreed time was behind, and a
-    /// leader that had just started has put that right.
-    pub(crate) fn explains(&self, anomaly: &Anomaly, history: &History) -> bool {
+    /// Whether a key has ended early in the one way that is allowed: it was set while the agreed time was behind, most of
+    /// the nodes have started anew since, and it has lost no more than the time was behind.
+    pub(crate) fn explains(&self, anomaly: &Anomaly, history: &History, nodes: u32) -> bool {
         let (Kind::Early | Kind::HeldByTwo, [set, gone]) = (anomaly.kind, &anomaly.operations[..]) else {
             return false;
         };
         let (set, gone) = (&history.operations[*set], &history.operations[*gone]);
+        let (Action::Lend { ttl_ms, .. } | Action::Acquire { ttl_ms, .. }) = set.action else { return false };
         let [called, over, seen] =
             [set.called, set.over(), gone.over()].map(|micros| u128::from(micros / 1_000));
-        let stamp = self.latest.range(..=over).next_back().map_or(i64::MAX, |(_, clock)| *clock);
-        stamp < EPOCH + called as i64 - BEHIND_MIN
-            && self.starts.iter().any(|start| (called..=seen).contains(start))
+        let Some((_, stamp)) = self.latest.range(..=over).next_back() else { return false };
+        let behind = EPOCH + over as i64 - stamp;
+        let lost = (ttl_ms - ttl_ms / DRIFT) as i64 - (seen - called) as i64;
+        let started = self.starts.iter().filter(|(at, _)| (called..=seen).contains(at));
+        let started: BTreeSet<u32> = started.map(|(_, number)| *number).collect();
+        started.len() > nodes as usize / 2 && lost <= behind
     }
 
     pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
