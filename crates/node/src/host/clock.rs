@@ -22,6 +22,8 @@ use quorate_raft::NodeId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::membership::rules;
+
 /// How far above the newest applied stamp a read barrier's time may lie. Below the shortest election,
 /// above the longest distance of two stamps (see `leader.rs`).
 pub const GRANT: Duration = Duration::from_millis(450);
@@ -91,7 +93,11 @@ impl SharedClock {
     pub fn sample(&self, node: NodeId, said: Millis, round_trip: Duration) {
         let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
         let offset = said.0.saturating_add(half).saturating_sub(self.monotonic());
-        self.samples.lock().insert(node, Sample { offset, taken: Instant::now() });
+        let mut samples = self.samples.lock();
+        // A host that has lost its disk is back under a new id, with the same clock.
+        samples.retain(|other, _| rules::number_of(*other) != rules::number_of(node));
+        samples.insert(node, Sample { offset, taken: Instant::now() });
+        drop(samples);
         self.sampled.notify_waiters();
     }
 
@@ -291,6 +297,14 @@ mod tests {
         advance(Duration::from_secs(31)).await;
         own.store(1_031_000, Ordering::Relaxed);
         assert_eq!((clock.sampled(), clock.now()), (0, Millis(1_031_000)), "old samples do not count");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_under_two_ids_has_one_clock() {
+        let clock = SharedClock::new(Box::new(Hand(Arc::new(AtomicI64::new(1_000)))));
+        clock.sample(NodeId(2), Millis(9_000), Duration::ZERO);
+        clock.sample(NodeId(1002), Millis(9_000), Duration::ZERO);
+        assert_eq!((clock.sampled(), clock.now()), (1, Millis(1_000)));
     }
 
     #[tokio::test(start_paused = true)]
