@@ -58,6 +58,25 @@ async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_has_lost_what_it_confirmed_is_sent_it_again() {
+    let mut cluster = Cluster::formed(3, quick()).await;
+    propose_surely(&cluster, 0).await;
+    cluster.agree(1).await;
+    let follower = cluster.leader().await.id.0 % 3 + 1;
+    let image = cluster.disks[follower as usize - 1].image();
+    for number in 1..10 {
+        propose_surely(&cluster, number).await;
+    }
+    cluster.agree(10).await;
+    cluster.stop(follower).await;
+    cluster.disks[follower as usize - 1].put_back(&image);
+    cluster.boot(follower).await;
+    propose_surely(&cluster, 10).await;
+    cluster.agree(11).await;
+    cluster.shutdown().await;
+}
+
 /// Takes all room of some disks, and proposes more than their open segments hold.
 async fn fill(cluster: &Cluster, leader: &Node, full: &[u64]) {
     for node in full {
