@@ -14,6 +14,12 @@ from typing import Self
 
 NODES = (1, 2, 3)
 START_MAX = 120
+# What the threads of a node do, by their names.
+THREADS = {"tokio-rt-worker": "connections", "quorate-raft": "consensus", "quorate-log": "log"}
+
+
+def table(head: list[str], rows: list[list[str]]) -> str:
+    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
 
 
 def ask(port: int, request: str) -> str:
@@ -118,6 +124,9 @@ class Cluster:
 
     def at(self, node: int) -> int:
         return self.port + 3 * (node - 1)
+
+    def pid(self, node: int) -> int:
+        return self.servers.processes[f"{self.name}-{node}"].pid
 
     def names(self) -> list[str]:
         return [f"{self.name}-{node}" for node in self.nodes]

@@ -2,7 +2,7 @@
 """Quorate beside Redis, Valkey and etcd, in one interleaved run on one machine.
 
     benches/compare/compare.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 1] [--only NAME] [--svg FILE]
-                               [--valkey PROGRAM] [--port 27001]
+                               [--before PROGRAM] [--valkey PROGRAM] [--port 27001]
 
 Starts all at once on loopback, on 100 ports from `--port` on, and loads them in turn with `quorate bench`, 128-byte
 values, one thread:
@@ -14,6 +14,8 @@ values, one thread:
     etcd             three nodes, over its JSON gateway, if etcd and wrk are installed
     Quorate          three nodes; clients of a follower
     Quorate, lease   the same, with --read-mode lease
+    Quorate, spread  the same, with clients on all nodes; a lone one is on the leader
+    Quorate, before  like Quorate, with the older program that --before names
 
 Prints medians: requests a second, and in parentheses the median delay in µs and the processor time of all its servers,
 in seconds for a million requests. Then ratios of Quorate to each, round by round. Ratios carry over between machines,
@@ -35,7 +37,7 @@ from dataclasses import dataclass, field
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 from picture import draw
-from servers import NODES, Cluster, Figure, Servers, ask, wait_for
+from servers import NODES, Cluster, Figure, Servers, ask, table, wait_for
 
 KEYS = 100_000
 
@@ -70,6 +72,8 @@ class Contender:
     names: list[str]
     # What a write ends with.
     then: list[str] = field(default_factory=list)
+    # Further addresses that get their share of the clients.
+    others: list[str] = field(default_factory=list)
     # Speaks HTTP and not RESP.
     is_etcd: bool = False
 
@@ -121,7 +125,7 @@ def etcd(servers: Servers, port: int) -> list[str]:
     return [f"etcd-{node}" for node in NODES]
 
 
-def contenders(servers: Servers, quorate: str, valkey: str | None, port: int) -> list[Contender]:
+def contenders(servers: Servers, quorate: str, before: str | None, valkey: str | None, port: int) -> list[Contender]:
     found = [
         Contender("Redis", port, [redis(servers, "redis-server", port)]),
         Contender("HA Redis", port + 10, replicated(servers, port + 10, "everysec")),
@@ -131,11 +135,18 @@ def contenders(servers: Servers, quorate: str, valkey: str | None, port: int) ->
         found.append(Contender("Valkey", port + 30, [redis(servers, valkey, port + 30)]))
     if shutil.which("etcd") and shutil.which("wrk"):
         found.append(Contender("etcd", port + 40, etcd(servers, port + 40), is_etcd=True))
-    for name, at, options in (("Quorate", port + 60, []), ("Quorate, lease", port + 80, ["--read-mode", "lease"])):
-        cluster = Cluster(servers, quorate, at, *options, name=name.replace(", ", "-"))
-        leader = cluster.leader()
-        follower = next(node for node in NODES if node != leader)
-        found.append(Contender(name, cluster.at(follower), cluster.names()))
+    for name, program, at, options in (
+        ("Quorate, before", before, port + 70, []),
+        ("Quorate", quorate, port + 60, []),
+        ("Quorate, lease", quorate, port + 80, ["--read-mode", "lease"]),
+    ):
+        if program:
+            cluster = Cluster(servers, program, at, *options, name=name.replace(", ", "-"))
+            leader = cluster.leader()
+            follower = next(node for node in NODES if node != leader)
+            found.append(Contender(name, cluster.at(follower), cluster.names()))
+    others = [f"127.0.0.1:{cluster.at(node)}" for node in NODES if node != leader]
+    found.append(Contender("Quorate, spread", cluster.at(leader), cluster.names(), others=others))
     return found
 
 
@@ -145,7 +156,7 @@ def measure(servers: Servers, quorate: str, contender: Contender, work: Work, se
         return gateway(servers, contender, work, seconds) if is_possible else None
     options = ["--mix", work.command, "--keys", str(KEYS), "-c", str(work.connections), "-p", str(work.pipeline)]
     then = [] if work.command == "get" else contender.then
-    return servers.load(quorate, contender.port, contender.names, seconds, *options, *then)
+    return servers.load(quorate, contender.port, contender.names, seconds, *options, *then, *contender.others)
 
 
 def gateway(servers: Servers, contender: Contender, work: Work, seconds: float) -> Figure:
@@ -167,10 +178,6 @@ def gateway(servers: Servers, contender: Contender, work: Work, seconds: float) 
     return Figure(int(count) / float(took), float(delay) * {"us": 1, "ms": 1e3, "s": 1e6}[unit], used)
 
 
-def table(names: list[str], rows: list[list[str]]) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in (["work", *names], ["---"] * (len(names) + 1), *rows))
-
-
 def cell(figures: list[Figure]) -> str:
     rate, delay, work = (statistics.median(getattr(f, name) for f in figures) for name in ("rate", "delay", "work"))
     return f"{rate:,.0f} ({delay:,.0f}; {work:,.0f})"
@@ -183,6 +190,7 @@ def ratio(figures: list[Figure], others: list[Figure]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/dist/quorate")
+    parser.add_argument("--before")
     parser.add_argument("--valkey")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=1.0)
@@ -195,7 +203,7 @@ def main() -> None:
     # By the name of the work and of the contender.
     figures: dict[str, dict[str, list[Figure]]] = {work.name: {} for work in all_works}
     with tempfile.TemporaryDirectory(prefix="quorate-compare-") as folder, Servers(pathlib.Path(folder)) as servers:
-        everybody = contenders(servers, quorate, options.valkey, options.port)
+        everybody = contenders(servers, quorate, options.before, options.valkey, options.port)
         for each in everybody:
             if not each.is_etcd:
                 fill = [quorate, "bench", f"127.0.0.1:{each.port}", "--prefill", "--keys", str(KEYS), "-n", "1"]
@@ -207,16 +215,18 @@ def main() -> None:
             print(work.name, file=sys.stderr)
     names = [each.name for each in everybody]
     rows = [[work, *(cell(of[name]) if name in of else "–" for name in names)] for work, of in figures.items()]
-    print(table(names, rows))
-    print("\nQuorate's requests a second, to each of the others:\n")
-    rows = [
-        [work, *(ratio(of["Quorate"], of[name]) if name in of else "–" for name in names)]
-        for work, of in figures.items()
-    ]
-    print(table(names, rows))
+    print(table(["work", *names], rows))
+    for ours, command in (("Quorate", ""), ("Quorate, lease", "GET"), ("Quorate, spread", "GET")):
+        print(f"\nRequests a second of '{ours}', to each of the others:\n")
+        rows = [
+            [work, *(ratio(of[ours], of[name]) if name in of else "–" for name in names)]
+            for work, of in figures.items()
+            if work.startswith(command)
+        ]
+        print(table(["work", *names], rows))
     if options.svg:
         rates = {
-            work: {name: statistics.median(figure.rate for figure in of[name]) for name in of}
+            work: {name: statistics.median(figure.rate for figure in of[name]) for name in of if "before" not in name}
             for work, of in figures.items()
         }
         options.svg.write_text(draw(rates))

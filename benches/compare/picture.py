@@ -15,6 +15,7 @@ WHAT = {
     "HA Redis": "HA Redis, may lose writes",
     "HA Redis, safe": "HA Redis, synced, WAIT 1",
     "Quorate, lease": "Quorate, reads by lease",
+    "Quorate, spread": "the same, clients on all nodes",
 }
 
 
