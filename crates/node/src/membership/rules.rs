@@ -244,9 +244,10 @@ fn free_number(members: &Members, known: &Known) -> Result<u32, Refusal> {
 }
 
 /// A member that came back with an empty disk and still waits to take the place of its former id: `(old, new)`.
+/// It may vote already, if somebody has promoted it.
 pub(crate) fn reborn(members: &Members) -> Option<(NodeId, NodeId)> {
     let voters = voters(members);
-    members.learners.iter().rev().find_map(|new| {
+    members.nodes.keys().rev().find_map(|new| {
         Some((*voters.iter().find(|old| number_of(**old) == number_of(*new) && *old < new)?, *new))
     })
 }
@@ -329,6 +330,9 @@ mod tests {
         assert_eq!(remains(&after), ids(&[]));
         let alive = known(&[(1, 0), (2, 0), (1003, 3)]);
         assert_eq!(replace(&after, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
+        let promoted = members(&[1, 2, 3, 1003], &[]);
+        assert_eq!(reborn(&promoted), Some((NodeId(3), NodeId(1003))));
+        assert_eq!(replace(&promoted, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let demoted = members(&[1, 2, 1003], &[3]);
         assert_eq!((reborn(&demoted), remains(&demoted)), (None, ids(&[3])));
         let done = members(&[1, 2, 1003], &[]);
