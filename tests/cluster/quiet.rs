@@ -1,12 +1,13 @@
 //! What a node's log tells while another node is away: that it is, and that it is back. Nothing else.
 
+use quorate_resp::Value;
 use quorate_testkit::process::COMES_UP;
 use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
 
-/// Entries that an idle cluster commits in some seconds, at four a second.
-const ENTRIES: u64 = 16;
+/// For how long the leader runs on without the node.
+const SECONDS: u64 = 16;
 
 #[test]
 fn a_node_that_is_away_costs_its_peers_two_lines() {
@@ -21,9 +22,11 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
 
     cluster.kill(follower);
     until("the leader misses the node", COMES_UP, || (told(&cluster, "not heard of") > 0).then_some(()));
-    let committed = || cluster.nodes[leader].get("/v1/cluster").ok()?["committed"].as_u64();
-    let goal = until("a position", COMES_UP, committed) + ENTRIES;
-    until("the cluster goes on", COMES_UP, || committed().filter(|now| *now >= goal));
+    let mut client = cluster.client(leader);
+    for _ in 0..SECONDS {
+        // It begins and ends with an entry of the log.
+        assert_eq!(client.call(&["BLPOP", "nothing", "1"]).ok(), Some(Value::Null), "the cluster goes on");
+    }
     assert_eq!(told(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));
     assert_eq!(told(&cluster, &about), 1, "{}", cluster.log_tail(number));
 

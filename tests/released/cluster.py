@@ -139,7 +139,7 @@ class Node:
             self.ask("/readyz")
             cluster = self.ask("/v1/cluster")
             own = next(node for node in cluster["nodes"].values() if node["number"] == self.number)
-            return own["report"]["applied"] >= cluster["committed"] - 8  # An idle cluster commits four a second.
+            return own["report"]["applied"] >= cluster["committed"] - 8  # Idle nodes of 0.1.0 commit four a second.
 
         until(f"node {self.number} is ready", serves, seconds, self.last_lines)
 

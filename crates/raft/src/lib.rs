@@ -33,6 +33,7 @@ mod metrics;
 mod options;
 mod policy;
 mod raft;
+mod rounds;
 mod runtime;
 pub mod transport;
 mod types;
@@ -52,6 +53,7 @@ pub use self::{
         Components, Raft,
         reading::{Alone, Lease, Support},
     },
+    rounds::Rounds,
     runtime::seed_simulation,
     transport::{
         CallError, Channel, ForwardAnswer, ForwardAnswers, ForwardSender, Net, Peer, PeerIdentity,

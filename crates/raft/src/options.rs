@@ -9,7 +9,7 @@ use crate::Error;
 /// Plain values; times of all members of a cluster should be the same.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// Between two heartbeats of a leader. A heartbeat's answer counts only if it comes within the same time, so it must
+    /// Between two heartbeats of a leader that is not idle. A heartbeat's answer counts only if it comes within the same time, so it must
     /// be longer than a round trip to the peers.
     pub heartbeat: Duration,
     /// Shortest wait of a follower before it stands for election, on top of the lease. Also how long a vote may take.

@@ -10,17 +10,16 @@ use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
 use quorate_storage::LogState;
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    Rounds,
     glue::{ORaft, Shared},
     raft::membership::hand_over,
 };
 
-pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, stopped: CancellationToken) {
-    let mut ticks = interval(shared.options.policy_interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: Rounds, stopped: CancellationToken) {
+    let mut ticks = rounds.every(shared.options.policy_interval);
     // The end of the log when it was first seen to wait for room: past what this node could write.
     let mut stuck_at = None;
     loop {

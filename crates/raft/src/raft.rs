@@ -133,15 +133,26 @@ impl Raft {
         );
         essential.spawn("leadership", servers);
         essential.spawn("pulse", {
-            let (stop, pulse) =
-                (stop.clone(), pulse::run(raft.clone(), Arc::clone(&shared), leadership_watch.clone()));
+            let (stop, pulse) = (
+                stop.clone(),
+                pulse::run(raft.clone(), Arc::clone(&shared), transport.rounds(), leadership_watch.clone()),
+            );
             async move {
                 stop.run_until_cancelled(pulse).await;
             }
         });
-        let metrics = watching::follow_metrics(raft.clone(), Arc::clone(&shared), metrics, stop.clone());
+        let metrics = watching::follow_metrics(
+            raft.clone(),
+            Arc::clone(&shared),
+            transport.rounds(),
+            metrics,
+            stop.clone(),
+        );
         essential.spawn("metrics", metrics);
-        essential.spawn("snapshots", policy::run(raft.clone(), Arc::clone(&shared), stop.clone()));
+        essential.spawn(
+            "snapshots",
+            policy::run(raft.clone(), Arc::clone(&shared), transport.rounds(), stop.clone()),
+        );
         transport.set_raft(Some(Arc::new(Service::new(raft.clone(), Arc::clone(&shared)))));
         Ok(Self {
             raft,

@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use openraft::{ServerState, async_runtime::WatchReceiver as _, vote::RaftVote};
+use openraft::{ServerState, async_runtime::WatchReceiver as _, metrics::RaftDataMetrics, vote::RaftVote};
 use quorate_storage::NodeId;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Fault, Leadership, Members, Metrics, Role, Transport,
+    Fault, Leadership, Members, Metrics, Role, Rounds, Transport,
     glue::{ORaft, Shared},
     types::{self, TypeConfig},
 };
@@ -16,6 +19,8 @@ use crate::{
 /// Figures are reported this often, and changes of votes, leaders and members at once: openraft has new figures for each
 /// group of entries.
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
+/// The same while the log stands still.
+const REPORT_PAUSE_IDLE: Duration = Duration::from_secs(1);
 
 /// Follows leadership and membership without delay.
 pub(crate) async fn follow_servers(
@@ -59,16 +64,31 @@ pub(crate) async fn follow_servers(
 pub(crate) async fn follow_metrics(
     raft: ORaft,
     shared: Arc<Shared>,
+    rounds: Rounds,
     metrics: watch::Sender<Metrics>,
     stopped: CancellationToken,
 ) {
     let mut reports = raft.server_metrics();
+    let mut figures = raft.data_metrics();
+    let places = |of: &RaftDataMetrics<TypeConfig>| [of.last_log, of.last_applied, of.snapshot, of.purged];
+    let mut last = None;
     loop {
         drop(reports.borrow_and_update());
+        let now = places(&figures.borrow_and_update());
+        let is_still = last.replace(now) == Some(now);
+        let pause = async {
+            if !is_still {
+                return sleep(REPORT_PAUSE).await;
+            }
+            tokio::select! {
+                Ok(_) = figures.wait_until(|figures| places(figures) != now) => {}
+                () = sleep_until(rounds.next(REPORT_PAUSE_IDLE)) => {}
+            }
+        };
         metrics.send_replace(gather(&raft, &shared));
         tokio::select! {
             () = stopped.cancelled() => return,
-            () = sleep(REPORT_PAUSE) => {}
+            () = pause => {}
             changed = reports.changed() => if changed.is_err() {
                 // The last report says why Raft stopped.
                 metrics.send_replace(gather(&raft, &shared));

@@ -133,7 +133,8 @@ settings! {
         STALENESS_MAX: Number = "staleness-max", 5_000, Millis.from(1);
     }
     "Times" {
-        /// The leader's heartbeat interval. The same on all nodes.
+        /// The leader's heartbeat interval. While nothing is written it is a quarter of `election`, if that is longer. The same on
+        /// all nodes.
         HEARTBEAT: Number = "heartbeat", 50, Millis.from(5);
         /// A leader that a majority has not heard of for so long is replaced. Nodes wait longer where heartbeats come late,
         /// or where one leader after the other is lost. At least three heartbeats, and the same on all nodes.

@@ -47,8 +47,8 @@ const TCP_KEEPALIVE: SettingId = SettingId::of("tcp-keepalive");
 const TRACKING_TABLE_MAX_KEYS: SettingId = SettingId::of("tracking-table-max-keys");
 const TIMEOUT: SettingId = SettingId::of("timeout");
 
-/// Ticks for which a peak is remembered.
-const PEAK_TICKS: u64 = 100;
+/// For how long a peak is remembered at most.
+const PEAK_SECONDS: u64 = 10;
 
 /// What all sessions of a node share.
 #[derive(Debug)]
@@ -83,7 +83,8 @@ pub struct Front {
     version: AtomicU64,
     peak_bytes: AtomicU64,
     output_bytes: AtomicUsize,
-    ticks: AtomicU64,
+    /// The number of the [`PEAK_SECONDS`] since the start that the peaks of buffers are of.
+    peak_period: AtomicU64,
     /// How long a request runs that is to be noted anywhere.
     notable_micros: AtomicU64,
     /// Most connections that this node has room for, whatever the setting says.
@@ -156,7 +157,7 @@ impl Front {
             version: AtomicU64::new(0),
             peak_bytes: AtomicU64::new(0),
             output_bytes: AtomicUsize::new(0),
-            ticks: AtomicU64::new(0),
+            peak_period: AtomicU64::new(0),
             clients_room: AtomicUsize::new(usize::MAX),
         }
     }
@@ -225,7 +226,8 @@ impl Front {
     /// What is done regularly, about every 100 ms: samples rates and lets old peaks go.
     pub fn tick(&self, now: Instant) {
         self.stats.sample(now);
-        if self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(PEAK_TICKS) {
+        let period = now.saturating_duration_since(self.started).as_secs() / PEAK_SECONDS;
+        if self.peak_period.swap(period, Ordering::Relaxed) != period {
             self.stats.input_buffer_bytes_peak.store(0, Ordering::Relaxed);
             self.stats.output_buffer_bytes_peak.store(0, Ordering::Relaxed);
         }

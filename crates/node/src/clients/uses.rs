@@ -10,7 +10,7 @@
 //! Invariants: nothing is noted, at the price of one atomic load a read, unless the policy goes by uses; a key
 //! is told of at most once a round; what exceeds the bounds is forgotten, which costs precision and nothing else.
 //!
-//! Called by: sessions (`note`), one task of the node (`take`).
+//! Called by: sessions (`note`), one task of the node (`next`).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_commands::{Args, Command, KeyFlag, Read, Settings};
 use quorate_keyspace::DbIndex;
+use tokio::sync::Notify;
 
 /// Keys that wait to be told of.
 const KEYS_MAX: usize = 8192;
@@ -31,6 +32,8 @@ pub(crate) struct Uses {
     wanted: AtomicBool,
     /// In an order that is the same in every simulation.
     noted: Mutex<Noted>,
+    /// There is a first one.
+    begun: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +55,7 @@ impl Uses {
             return;
         }
         let Some(positions) = quorate_commands::keys(command, args) else { return };
-        let clock = read.state.access_clock(read.now);
+        let clock = read.state.access_clock(read.shown.time());
         for position in positions.iter().filter(|position| position.flags.has(KeyFlag::Access)) {
             let key = &args[position.index];
             let is_news = read.get(key).is_some_and(|entry| clock.is_news(entry.accessed()));
@@ -69,11 +72,15 @@ impl Uses {
             && noted.keys.insert((db, Bytes::copy_from_slice(key)))
         {
             noted.bytes += key.len();
+            if noted.keys.len() == 1 {
+                self.begun.notify_one();
+            }
         }
     }
 
-    /// What was noted since the last call, by database.
-    pub(crate) fn take(&self) -> Vec<(DbIndex, Bytes)> {
+    /// What was noted since the last call, by database. Waits until there is something.
+    pub(crate) async fn next(&self) -> Vec<(DbIndex, Bytes)> {
+        self.begun.notified().await;
         std::mem::take(&mut *self.noted.lock()).keys.into_iter().collect()
     }
 }

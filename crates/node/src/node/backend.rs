@@ -111,7 +111,7 @@ impl Backend for Node {
                 let shown = running.shared.clock();
                 // Right after the start only wall clocks tell.
                 let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
-                if heard && is_recent(shown, now, bound) {
+                if heard && (is_recent(shown, now, bound) || running.contact.is_within(bound)) {
                     Ok(shown)
                 } else {
                     Err(Failure::Refused(TOO_STALE.into()))
@@ -330,7 +330,7 @@ impl Backend for Node {
 impl Running {
     /// What this node must have applied to answer a read by its lease, which is renewed in time.
     fn alone(&self) -> Option<Alone> {
-        let alone = self.raft.alone()?;
+        let alone = self.source.alone()?;
         if alone.ends_soon {
             self.barriers.renew();
         }
@@ -384,7 +384,7 @@ async fn sleep_until(until: Option<tokio::time::Instant>) {
 /// Whether a state whose clock shows this is no older than the bound.
 ///
 /// A leader that was cut off goes on believing that it leads, and so do the nodes that hear no other. But it commits
-/// no ticks, so the clock of the state stands still there.
+/// nothing, so the clock of the state stands still there.
 fn is_recent(shown: Millis, now: Millis, bound: Duration) -> bool {
     i128::from(now.0) - i128::from(shown.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
 }

@@ -41,6 +41,7 @@ use crate::node::runtime::OwnRuntime;
 use crate::node::service::Service;
 use crate::node::start::Startup;
 use crate::replication::barrier::{Barriers, Source};
+use crate::replication::contact::Contact;
 use crate::replication::leader::Leader;
 use crate::replication::peers::Peers;
 use crate::replication::progress::Progress;
@@ -139,6 +140,7 @@ pub(crate) struct Running {
     pub(crate) leader: Arc<Leader>,
     pub(crate) barriers: Arc<Barriers>,
     pub(crate) source: Source,
+    pub(crate) contact: Arc<Contact>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) directory: Mutex<Option<DataDir>>,
 }

@@ -34,6 +34,7 @@ use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
 use crate::replication::agreed_time::AgreedTime;
 use crate::replication::barrier::{Barriers, Source};
+use crate::replication::contact::Contact;
 use crate::replication::forwarding::Driver;
 use crate::replication::leader::Leader;
 use crate::replication::ledger;
@@ -272,7 +273,7 @@ impl Startup {
         let _aborted = teller.await;
         let raft = started.map_err(raft_error)?;
         let time = AgreedTime::new(inner.clock.clone(), shared.clock());
-        let (leader, proposals) = Leader::new(time, inner.peers.clone(), inner.options.staleness_max);
+        let (leader, proposals) = Leader::new(time, inner.peers.clone());
         let barriers = Barriers::new(inner.options.limits.hold);
         let source = Source {
             raft: raft.clone(),
@@ -280,6 +281,8 @@ impl Startup {
             shared: shared.clone(),
             peers: inner.peers.clone(),
             is_unanswered: Arc::default(),
+            wall: inner.clock.clone(),
+            lease_ends: Arc::default(),
         };
         let cluster = Arc::new(Cluster {
             me,
@@ -324,6 +327,12 @@ impl Startup {
         let (running_barriers, running_source, barrier_stop) =
             (barriers.clone(), source.clone(), stop.clone());
         tasks.spawn("barriers", async move { running_barriers.run(running_source, barrier_stop).await });
+        let contact = Arc::new(Contact::default());
+        let (asking, asked, asking_stop) = (contact.clone(), source.clone(), stop.clone());
+        let staleness_max = inner.options.staleness_max;
+        tasks.spawn("contact", async move {
+            asking_stop.run_until_cancelled(asking.run(asked, staleness_max)).await.unwrap_or_default();
+        });
         let (first_pipeline, first_source) = (pipeline.clone(), source.clone());
         let running = Running {
             identity,
@@ -333,6 +342,7 @@ impl Startup {
             leader,
             barriers,
             source,
+            contact,
             cluster,
             directory: Mutex::new(Some(directory)),
         };

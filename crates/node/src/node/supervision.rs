@@ -105,15 +105,13 @@ pub(crate) async fn leadership(raft: Raft, stop: CancellationToken) {
 
 /// Tells the log which keys this node's reads have used.
 pub(crate) async fn uses(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
-    let mut rounds = tokio::time::interval(TELL_USES);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = inner.stop.cancelled() => return,
-            _ = rounds.tick() => {}
+    let telling = async {
+        loop {
+            upkeep::touch(&inner.front.uses.next().await, &pipeline).await;
+            tokio::time::sleep(TELL_USES).await;
         }
-        upkeep::touch(&inner.front.uses.take(), &pipeline).await;
-    }
+    };
+    inner.stop.run_until_cancelled(telling).await;
 }
 
 /// Tells the log of subscriptions that have ended.
@@ -131,8 +129,7 @@ pub(crate) async fn subscriptions(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
 
 /// As the leader, has the subscriptions of nodes forgotten that have not been heard of for long.
 pub(crate) async fn absent(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Pipeline>) {
-    let mut rounds = tokio::time::interval(PING);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = inner.peers.transport().rounds().every(PING);
     let me = pipeline.origin().node;
     let began = Instant::now();
     loop {
@@ -159,8 +156,7 @@ pub(crate) async fn absent(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Pipeline
 /// and what they have taken go back.
 pub(crate) async fn silent_waiters(inner: Arc<Inner>, raft: Raft, leader: Arc<Leader>) {
     let me = inner.peers.transport().identity().node;
-    let mut rounds = tokio::time::interval(PING);
-    rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = inner.peers.transport().rounds().every(PING);
     let mut leading_since: Option<Instant> = None;
     loop {
         tokio::select! {
@@ -215,11 +211,11 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
     let mut unheard = Unheard::default();
     let mut clocks = Clocks::default();
     let node = Node { inner: inner.clone() };
-    let mut pause = Duration::ZERO;
+    let mut next = Instant::now();
     loop {
         tokio::select! {
             () = inner.stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(next) => {}
         }
         let members = raft.members();
         let voters = rules::voters(&members);
@@ -228,7 +224,7 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
         }
         inner.peers.rooms.judge(voters.iter().copied(), me);
         let knows_time = !voters.is_empty() && inner.clock.sampled() >= rules::others_in_quorum(&members);
-        pause = if knows_time { PING } else { PING_FIRST };
+        next = inner.peers.transport().rounds().next(if knows_time { PING } else { PING_FIRST });
         for node in members.nodes.into_keys().filter(|node| *node != me) {
             match unheard.look(node, inner.peers.heard_of(node), Instant::now()) {
                 Some(Change::Silent) => {

@@ -1,7 +1,7 @@
 //! The agreed time on one node, and how it goes on when the leader changes.
 //!
-//! The leader hands time out in the stamps of entries. Every node goes on with what the last stamp said, so the next
-//! leader begins where the last leader was, and time neither leaps nor waits.
+//! The leader hands time out in the stamps of entries. Every node goes on with what the last stamp said, or
+//! what it has asked since, so the next leader begins where the last leader was, and time neither leaps nor waits.
 //!
 //! ```text
 //! leader   ──stamp─────────stamp──┐ dies, or hands over
@@ -48,7 +48,7 @@ mod older;
 const CLOCKS_MAX: Duration = Duration::from_secs(3);
 /// The same where they differ by little.
 const CLOCKS_SOON: Duration = Duration::from_millis(1_200);
-/// A node that has listened to stamps for so long has heard one when it was made: leaders make them more often. The
+/// A node that has listened to stamps for so long has heard one when it was made, or has asked the leader. The
 /// first ones after a start may have been in the log for a while.
 const SURE_AFTER: Duration = Duration::from_secs(2);
 /// What this node tells of the time is what the clocks say, if they are no further from the agreed time than this.
@@ -201,6 +201,14 @@ impl AgreedTime {
         match &mut state.clock {
             Some(clock) => clock.hear(time),
             None => state.clock = Some(LeaderClock::showing(time, Instant::now())),
+        }
+    }
+
+    /// Hears what the leader's clock showed a moment ago, where no stamp tells of it.
+    pub(crate) fn keep_up(&self, time: Millis) {
+        let mut state = self.state.lock();
+        if let State { clock: Some(clock), office: None, .. } = &mut *state {
+            clock.hear(time);
         }
     }
 

@@ -10,7 +10,9 @@
 //! follows from that time as well: a key that was seen expired anywhere is expired everywhere after.
 //!
 //! With the mode `lease` a barrier also brings this node a lease, and until it is over reads need no barrier
-//! (`quorate_raft::Raft::alone`). It is renewed while somebody reads.
+//! (`quorate_raft::Raft::alone`). It is renewed while somebody reads. A lease also ends when the wall clock says so: on a
+//! host that was suspended the monotonic clock has stood still, and the wall clock is set before programs go on. A wall
+//! clock that is wrong can only end a lease early.
 //!
 //! Invariants: a waiter is only ever released by a barrier that began after the waiter arrived; none waits once the
 //! task has ended.
@@ -18,18 +20,18 @@
 //! Called by: connection tasks (`wait`), its own task (`run`), the peer service on the leader (`answer`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_keyspace::Millis;
 use quorate_mutations::Mutation;
-use quorate_raft::{Lease, NodeId, Raft, Refused, Support};
+use quorate_raft::{Alone, Lease, NodeId, Raft, Refused, Support};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::host::clock;
+use crate::host::clock::{self, SharedClock};
 use crate::membership::level::{READERS_LEVEL, STAMPS_DECIDE};
 use crate::replication::leader::Leader;
 use crate::replication::peers::Peers;
@@ -199,9 +201,19 @@ pub(crate) struct Source {
     /// Whether the last question for a lease is without an answer. Each comes with a promise to the leader, and if it has
     /// died, no other is elected before that is over.
     pub(crate) is_unanswered: Arc<AtomicBool>,
+    pub(crate) wall: Arc<SharedClock>,
+    /// What the wall clock shows when this node's lease is over.
+    pub(crate) lease_ends: Arc<AtomicI64>,
 }
 
 impl Source {
+    /// What this node must have applied to answer a read alone that begins now, if it has a lease by both of its clocks.
+    pub(crate) fn alone(&self) -> Option<Alone> {
+        // Read before the lease, and written after it: the end of a new one never prolongs an old one.
+        let ends = self.lease_ends.load(Ordering::Acquire);
+        self.raft.alone().filter(|_| self.wall.wall().0 < ends)
+    }
+
     /// One barrier, from the node that leads, applied here; and a lease, if it is to be had.
     async fn barrier(&self, wants_lease: bool) -> Option<Millis> {
         let asked = Instant::now();
@@ -221,7 +233,7 @@ impl Source {
     pub(crate) async fn ask(&self, wants_lease: bool) -> Option<Barrier> {
         let wants_lease = wants_lease && self.shared.level() >= READERS_LEVEL;
         let leadership = *self.raft.leadership().borrow();
-        let asked = Instant::now();
+        let (asked, wall) = (Instant::now(), self.wall.wall());
         let (barrier, lease) = if leadership.leader_is_me {
             self.answer(None, wants_lease).await.ok()?
         } else {
@@ -239,6 +251,7 @@ impl Source {
         };
         if let Some(lease) = lease {
             self.raft.hold(lease, asked);
+            self.lease_ends.store(wall.0.saturating_add(lease.lasts.as_millis() as i64), Ordering::Release);
         }
         Some(barrier)
     }
@@ -276,20 +289,57 @@ mod tests {
     use quorate_storage::disk::sim::SimDisk;
 
     use super::*;
+    use crate::host::clock::{SystemClock, WallClock};
     use crate::{Components, Membership, Node, NodeOptions};
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn who_waits_when_the_node_ends_is_refused() {
+    /// The system's clock, and the milliseconds for which the host was suspended.
+    #[derive(Clone, Default)]
+    struct Suspended(Arc<AtomicI64>);
+
+    impl WallClock for Suspended {
+        fn now(&self) -> Millis {
+            Millis(SystemClock.now().0 + self.0.load(Ordering::Relaxed))
+        }
+    }
+
+    /// A cluster of one.
+    async fn start(clock: Suspended) -> (Node, Source) {
         let held = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = held.local_addr().expect("bound").to_string();
         drop(held);
         let membership = Membership::Static { number: 1, peers: [(1, address.clone())].into() };
         let disk = Arc::new(SimDisk::new(1));
-        let components = Components { disk: Some(disk), ..Components::real() };
+        let components = Components { disk: Some(disk), clock: Box::new(clock), ..Components::real() };
         let node = Node::start(NodeOptions::new("", membership, address), components).await.expect("a node");
         node.serving().await.expect("it serves");
         let source = node.inner.running.get().expect("it serves").source.clone();
+        (node, source)
+    }
 
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_lease_does_not_outlast_a_host_that_was_suspended() {
+        let clock = Suspended::default();
+        let (node, source) = start(clock.clone()).await;
+        // On a busy machine a lease may end by itself meanwhile, which shows nothing.
+        let shown = async {
+            loop {
+                source.ask(true).await;
+                let had_lease = source.alone().is_some();
+                clock.0.fetch_add(1_000, Ordering::Relaxed);
+                assert_eq!(source.alone(), None);
+                if had_lease && source.raft.alone().is_some() {
+                    return;
+                }
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), shown).await.expect("it gets a lease");
+        node.kill().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn who_waits_when_the_node_ends_is_refused() {
+        let (node, source) = start(Suspended::default()).await;
         let (barriers, stop) = (Barriers::new(Duration::from_secs(10)), CancellationToken::new());
         stop.cancel();
         let refused = Err(Failure::Refused(STOPPING.into()));

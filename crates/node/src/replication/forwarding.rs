@@ -41,13 +41,19 @@ impl Driver {
 
     /// What is due now and then, whatever way to a leader is being looked for.
     async fn look(&self) {
-        let mut ticks = tokio::time::interval(LOOK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut metrics = self.raft.metrics_watch();
         let mut full = false;
         loop {
-            ticks.tick().await;
             self.pipeline.expire(Instant::now());
             self.watch_room(&mut full);
+            tokio::time::sleep(LOOK).await;
+            if !full && self.pipeline.idle() {
+                tokio::select! {
+                    () = self.pipeline.busy() => {}
+                    // Disks fill with what other nodes write as well.
+                    Ok(()) = metrics.changed() => {}
+                }
+            }
         }
     }
 

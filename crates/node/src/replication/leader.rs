@@ -35,12 +35,11 @@ const INBOX_BATCHES: usize = 1024;
 const TICKS_APART: Duration = Duration::from_millis(25);
 /// So many ticks may follow each other at once before that distance holds, so that lone keys go in time.
 const TICKS_AT_ONCE: u32 = 8;
-/// An idle leader proposes a tick this often at least, so that the clocks of all nodes stay together.
-const IDLE_TICK_MAX: Duration = Duration::from_secs(1);
-/// And this often at most. Below feature level 3 always: less than [`crate::host::clock::GRANT`].
-const IDLE_TICK_MIN: Duration = Duration::from_millis(250);
-/// A local read is refused where the state's clock is as old as its bound: so many ticks fit into that.
-const TICKS_PER_STALENESS: u32 = 4;
+/// An idle leader proposes a tick this often, so that the log knows what time it was when all nodes stop. Nodes that run
+/// ask for it ([`crate::replication::contact`]).
+const IDLE_TICK: Duration = Duration::from_secs(60);
+/// The same below feature level 3: less than [`crate::host::clock::GRANT`].
+const IDLE_TICK_OLDER: Duration = Duration::from_millis(250);
 /// Another node listens to stamps this often at most.
 const LISTEN: Duration = Duration::from_millis(25);
 /// The leader has every node compute a digest of its state this often.
@@ -63,20 +62,12 @@ pub(crate) struct Leader {
     inbox: mpsc::Sender<Proposal>,
     peers: Peers,
     pub(crate) time: AgreedTime,
-    /// An idle leader proposes a tick this often.
-    idle_tick: Duration,
 }
 
 impl Leader {
-    /// `staleness_max` is what local reads allow.
-    pub(crate) fn new(
-        time: AgreedTime,
-        peers: Peers,
-        staleness_max: Duration,
-    ) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
+    pub(crate) fn new(time: AgreedTime, peers: Peers) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
         let (inbox, proposals) = mpsc::channel(INBOX_BATCHES);
-        let idle_tick = (staleness_max / TICKS_PER_STALENESS).clamp(IDLE_TICK_MIN, IDLE_TICK_MAX);
-        (Arc::new(Leader { inbox, peers, time, idle_tick }), proposals)
+        (Arc::new(Leader { inbox, peers, time }), proposals)
     }
 
     /// Queues a batch, or refuses it at once.
@@ -173,7 +164,7 @@ impl Leader {
 
     /// How long until this leader has to make a tick, if no batch brings a stamp before.
     fn until_tick(&self, times: &StampTimes, shared: &SharedState) -> Duration {
-        let idle = if shared.level() < level::STAMPS_DECIDE { IDLE_TICK_MIN } else { self.idle_tick };
+        let idle = if shared.level() < level::STAMPS_DECIDE { IDLE_TICK_OLDER } else { IDLE_TICK };
         times.until_tick(idle, shared.next_due(), shared.has_more_to_evict(), |due| self.time.until(due))
     }
 

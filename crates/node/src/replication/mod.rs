@@ -7,6 +7,7 @@
 
 pub(crate) mod agreed_time;
 pub(crate) mod barrier;
+pub(crate) mod contact;
 pub(crate) mod forwarding;
 pub(crate) mod leader;
 pub(crate) mod ledger;

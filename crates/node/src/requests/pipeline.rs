@@ -183,6 +183,8 @@ pub(crate) struct Pipeline {
     inner: Mutex<Inner>,
     /// Wakes the driver: the carrier broke, a batch was refused or skipped.
     trouble: Notify,
+    /// Wakes the driver: there is a request whose time it has to watch.
+    busy: Notify,
     /// Wakes connections that wait for room.
     room: Notify,
 }
@@ -207,6 +209,7 @@ impl Pipeline {
             receipts: Receipts::new(origin),
             inner: Mutex::new(inner),
             trouble: Notify::new(),
+            busy: Notify::new(),
             room: Notify::new(),
         })
     }
@@ -248,6 +251,9 @@ impl Pipeline {
                 }
                 // A lone group larger than the bound still passes when nothing else waits.
                 if inner.waiting.is_empty() || inner.waiting_bytes + bytes <= self.limits.waiting_bytes_max {
+                    if inner.waiting.is_empty() && inner.open.is_empty() {
+                        self.busy.notify_one();
+                    }
                     inner.waiting.push_back(handed);
                     inner.waiting_bytes += bytes;
                     let is_much = inner.waiting_bytes >= self.limits.batch_bytes_eager;
@@ -372,6 +378,11 @@ impl Pipeline {
     /// Waits until a carrier breaks or a batch is refused.
     pub(crate) async fn trouble(&self) {
         self.trouble.notified().await;
+    }
+
+    /// Waits until a group has come to a pipeline that was idle.
+    pub(crate) async fn busy(&self) {
+        self.busy.notified().await;
     }
 
     /// Refuses new groups with this text, or takes them again.

@@ -194,3 +194,30 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
         node.kill().await;
     }
 }
+
+/// The leader corrects its time by a sixteenth. Whoever leads next has to go on from there.
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_keep_up_with_the_time_of_a_leader_that_writes_nothing() {
+    let clock = Ahead::default();
+    let nodes = cluster("keep-up", [0; 3].map(|_| clock.clone())).await;
+    clock.0.store(DAY_MS, Ordering::Relaxed);
+    // By how much the agreed time has come nearer to the clocks, on the node where that is least.
+    let gained = || {
+        let own = |node: &Node| node.clocks_ahead().get(&node.id()?.0).copied();
+        nodes.iter().map(|node| own(node).map_or(0, |ahead| DAY_MS - ahead)).min().unwrap_or_default()
+    };
+    let last_entry = || nodes.iter().map(|node| node.report().last_log).max();
+    let without_entries = async {
+        let mut still = (last_entry(), gained());
+        while gained() < still.1 + 200 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            if last_entry() != still.0 {
+                still = (last_entry(), gained());
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), without_entries).await.expect("time moves on all nodes");
+    for node in nodes {
+        node.kill().await;
+    }
+}

@@ -4,6 +4,7 @@ mod clocks;
 mod essential;
 mod expiry;
 mod full_disk;
+mod idle;
 mod levels;
 mod site;
 mod stopping;

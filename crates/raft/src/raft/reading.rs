@@ -35,8 +35,9 @@
 //!   until it is done.
 //!
 //! It takes one assumption: that the clocks that measure durations do not differ in speed by more than an eighth. They go
-//! on while a process stands still. In a virtual machine that is stopped and goes on later, they may stand still as well:
-//! then a node can answer from old data, for at most as long as a lease, after it goes on.
+//! on while a process stands still. On a host that is suspended, or a virtual machine that is stopped, they may stand still as
+//! well. That only makes promises last longer, but a lease too. Whoever holds one therefore also looks at its wall clock.
+//! Where that has stood still as well, a node can answer from old data, for at most as long as a lease, after it goes on.
 
 use std::{
     collections::BTreeSet,

@@ -24,7 +24,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{CallError, Channel, Net, PeerIdentity, TransportOptions, outlet::Outlet, secure};
+use super::{CallError, Channel, Inner, Net, PeerIdentity, TransportOptions, outlet::Outlet, secure};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
     handshake::{self, Failure},
@@ -122,38 +122,27 @@ async fn shake(
 
 impl Link {
     /// Connects for calls, of which many may wait at once.
-    pub(crate) async fn calls(
-        net: &dyn Net,
-        target: Target,
-        options: &TransportOptions,
-    ) -> Result<Self, CallError> {
+    pub(super) async fn calls(port: &Inner, target: Target) -> Result<Self, CallError> {
         let pending = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let sink = Sink::Calls(Arc::clone(&pending));
-        Self::open(net, target, options, sink, pending).await
+        Self::open(port, target, sink, pending).await
     }
 
     /// Connects for a stream, whose answers come from the receiver in order.
-    pub(crate) async fn stream(
-        net: &dyn Net,
+    pub(super) async fn stream(
+        port: &Inner,
         target: Target,
-        options: &TransportOptions,
     ) -> Result<(Self, mpsc::Receiver<Received>), CallError> {
-        let (sink, answers) = mpsc::channel(options.queue_frames_max);
-        let link = Self::open(net, target, options, Sink::Stream(sink), Arc::new(Mutex::new(None))).await?;
+        let (sink, answers) = mpsc::channel(port.options.queue_frames_max);
+        let link = Self::open(port, target, Sink::Stream(sink), Arc::new(Mutex::new(None))).await?;
         Ok((link, answers))
     }
 
-    async fn open(
-        net: &dyn Net,
-        target: Target,
-        options: &TransportOptions,
-        sink: Sink,
-        pending: Pending,
-    ) -> Result<Self, CallError> {
+    async fn open(port: &Inner, target: Target, sink: Sink, pending: Pending) -> Result<Self, CallError> {
         let mut failure = None;
         for place in &target.places {
-            match shake(net, &target, place, options).await {
-                Ok(halves) => return Ok(Self::run(halves, &target, place, options, sink, pending)),
+            match shake(&*port.net, &target, place, &port.options).await {
+                Ok(halves) => return Ok(Self::run(halves, &target, place, port, sink, pending)),
                 // What went wrong at the best place says most.
                 Err(error) => failure = failure.or(Some(error)),
             }
@@ -165,16 +154,17 @@ impl Link {
         (reader, writer): Halves,
         target: &Target,
         place: &str,
-        options: &TransportOptions,
+        port: &Inner,
         sink: Sink,
         pending: Pending,
     ) -> Self {
+        let options = &port.options;
         let peer = target.name(place);
         let broken = CancellationToken::new();
         let outlet = Outlet::new(writer, options.queue_frames_max, broken.clone());
         let reader = FrameReader::new(reader, options.frame_bytes_max, options.dead_after);
         tokio::spawn(read(reader, sink, Arc::clone(&pending), broken.clone(), peer.clone()));
-        tokio::spawn(outlet.clone().run(options.dead_after));
+        tokio::spawn(outlet.clone().run(port.rounds, options.dead_after));
         let shared = Shared {
             peer,
             place: place.to_owned(),

@@ -146,7 +146,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let (reader, writer) = stream.into_inner();
     // Room for an answer to each request in progress, so that giving one never waits.
     let answers = Outlet::new(writer, 2 * options.inflight_max, broken.clone());
-    tokio::spawn(answers.clone().run(options.dead_after));
+    tokio::spawn(answers.clone().run(inner.rounds, options.dead_after));
     let requests = Requests {
         inner: Arc::clone(inner),
         peer,

@@ -30,7 +30,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::link::Target;
-use crate::{Essential, wire::frame::Received};
+use crate::{Essential, Rounds, wire::frame::Received};
 
 mod addresses;
 mod forward;
@@ -217,6 +217,7 @@ struct Inner {
     net: Arc<dyn Net>,
     options: TransportOptions,
     local_addr: SocketAddr,
+    rounds: Rounds,
     state: RwLock<State>,
     /// Ordered, so that a simulation closes connections in the same order each time.
     links: Mutex<BTreeMap<(NodeId, Channel), Arc<Slot>>>,
@@ -331,6 +332,7 @@ impl Transport {
         let state = State { epoch: closed.child_token(), ..State::default() };
         let inner = Arc::new(Inner {
             net,
+            rounds: Rounds::begin(),
             connections: Arc::new(Semaphore::new(options.connections_max)),
             options,
             local_addr,
@@ -352,6 +354,12 @@ impl Transport {
             });
         }
         Ok(Self { inner })
+    }
+
+    /// What the timers of this node go by.
+    #[must_use]
+    pub fn rounds(&self) -> Rounds {
+        self.inner.rounds
     }
 
     /// Where tasks belong without which this node is of no use to its peers.
@@ -434,7 +442,7 @@ impl Transport {
                 from: self.inner.identity(),
             };
             let exchange = async {
-                let link = Link::calls(&*self.inner.net, target, &self.inner.options).await?;
+                let link = Link::calls(&self.inner, target).await?;
                 link.call(kind, vec![body], timeout).await
             };
             let late = |_| CallError::Timeout { peer: addr, timeout };
@@ -486,7 +494,7 @@ impl Transport {
         channel: Channel,
     ) -> Result<(Link, mpsc::Receiver<Received>), CallError> {
         let target = self.target(to, channel)?;
-        let made = Link::stream(&*self.inner.net, target, &self.inner.options).await;
+        let made = Link::stream(&self.inner, target).await;
         self.inner.note(to, made.as_ref().map(|(link, _)| link));
         made
     }
@@ -527,7 +535,7 @@ impl Transport {
         let (inner, to) = (Arc::clone(&self.inner), target.node);
         async move {
             let options = &inner.options;
-            let result = Link::calls(&*inner.net, target, options).await;
+            let result = Link::calls(&inner, target).await;
             inner.note(to, result.as_ref());
             let mut state = slot.state.lock();
             state.connecting = None;

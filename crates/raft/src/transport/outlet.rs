@@ -19,14 +19,13 @@ use std::{
 
 use bytes::Buf;
 use parking_lot::Mutex;
-use tokio::{
-    io::AsyncWrite,
-    sync::Notify,
-    time::{MissedTickBehavior, interval},
-};
+use tokio::{io::AsyncWrite, sync::Notify};
 use tokio_util::sync::CancellationToken;
 
-use crate::wire::frame::{Frame, Parts};
+use crate::{
+    Rounds,
+    wire::frame::{Frame, Parts},
+};
 
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
@@ -119,11 +118,10 @@ impl Outlet {
 
     /// Writes what the connection did not take at once, and a sign of life at a third of the time after which silence is
     /// death. Until the connection is broken, which closes it.
-    pub(super) async fn run(self, dead_after: Duration) {
+    pub(super) async fn run(self, rounds: Rounds, dead_after: Duration) {
         let shared = &*self.0;
         let _end = End(shared);
-        let mut keepalive = interval(dead_after / 3);
-        keepalive.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut keepalive = rounds.every(dead_after / 3);
         let running = async {
             loop {
                 tokio::select! {
@@ -215,7 +213,7 @@ mod tests {
         // The pipe takes less than a message, so most of them wait for the task.
         let (near, far) = tokio::io::duplex(100);
         let outlet = Outlet::new(Box::new(near), 4, CancellationToken::new());
-        tokio::spawn(outlet.clone().run(DEAD_AFTER));
+        tokio::spawn(outlet.clone().run(Rounds::begin(), DEAD_AFTER));
         let sending = tokio::spawn(async move {
             for id in 0..200 {
                 outlet.send(frame(id, id as usize * 7 % 500)).await;
@@ -246,7 +244,7 @@ mod tests {
         assert!(outlet.push(frame(3, 1)).is_ok());
         assert_eq!(outlet.push(frame(4, 1)).expect_err("two wait").id, 4);
         // The end of the task closes the connection, though there is a handle still.
-        let task = tokio::spawn(outlet.clone().run(DEAD_AFTER));
+        let task = tokio::spawn(outlet.clone().run(Rounds::begin(), DEAD_AFTER));
         broken.cancel();
         task.await.expect("it ends");
         let mut rest = Vec::new();

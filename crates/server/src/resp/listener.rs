@@ -28,6 +28,8 @@ use crate::listening::{self, Listening};
 
 /// How often settings are taken over and rates sampled.
 const TICK: Duration = Duration::from_millis(100);
+/// The same while nothing is asked.
+const IDLE_TICK: Duration = Duration::from_secs(1);
 
 /// How long a client with TLS that is refused may take to read why.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);
@@ -380,13 +382,16 @@ async fn carry_messages<B: Backend>(shared: Shared<B>) {
 /// Takes over changed settings and samples rates.
 async fn tick<B: Backend>(shared: Shared<B>) {
     let front = shared.backend.front();
+    let mut pause = TICK;
     loop {
         tokio::select! {
             () = shared.stop.drain.cancelled() => return,
-            () = tokio::time::sleep(TICK) => {}
+            () = tokio::time::sleep(pause) => {}
         }
         shared.backend.with_state(|state| front.refresh(state));
         front.tick(Instant::now());
+        let rate = front.stats.rate();
+        pause = if rate.commands + rate.input_kib + rate.output_kib > 0.0 { TICK } else { IDLE_TICK };
     }
 }
 

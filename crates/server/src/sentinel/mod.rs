@@ -54,6 +54,8 @@ const EVENTS_MAX: usize = 1024;
 const LONG_REPLIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How often the facts are looked at.
 const TICK: Duration = Duration::from_millis(100);
+/// The same while no client is connected.
+const IDLE_TICK: Duration = Duration::from_secs(1);
 /// Pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -144,22 +146,26 @@ impl<B: Backend> Facade<B> {
     /// Serves clients until `stop`; then their connections are closed.
     pub(crate) async fn serve(self: Arc<Self>, sockets: Sockets, stop: CancellationToken) {
         let (connections, end) = (TaskTracker::new(), CancellationToken::new());
-        let (mut tick, mut leaderless) = (tokio::time::interval(TICK), None);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut looked, mut leaderless) = (tokio::time::Instant::now(), None);
+        self.look(&mut leaderless);
         let (tls, acceptor) =
             sockets.tls.map(|(port, server)| (port, TlsAcceptor::new(server, "sentinel"))).unzip();
         let tls = tls.unwrap_or_default();
         loop {
-            let (accepted, acceptor) = tokio::select! {
+            let pause = if connections.is_empty() { IDLE_TICK } else { TICK };
+            let accepted = tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                _ = tick.tick() => {
-                    self.look(&mut leaderless);
-                    continue;
-                }
-                accepted = sockets.plain.accept() => (accepted, None),
-                accepted = tls.accept() => (accepted, acceptor.clone()),
+                () = tokio::time::sleep_until(looked + pause) => None,
+                accepted = sockets.plain.accept() => Some((accepted, None)),
+                accepted = tls.accept() => Some((accepted, acceptor.clone())),
             };
+            // No client is answered from a view that is older than a tick.
+            if looked.elapsed() >= TICK {
+                looked = tokio::time::Instant::now();
+                self.look(&mut leaderless);
+            }
+            let Some((accepted, acceptor)) = accepted else { continue };
             match accepted {
                 Ok((stream, from)) => self.take(stream, from, acceptor, &connections, &end),
                 Err(error) => {

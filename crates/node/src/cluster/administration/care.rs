@@ -31,8 +31,7 @@ const LOOKS_BEFORE_INTRODUCTION: u32 = 6;
 impl Cluster {
     /// Looks after the membership while this node leads, until `stop`.
     pub(crate) async fn run(self: Arc<Cluster>, stop: CancellationToken) {
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut look = self.peers.transport().rounds().every(LOOK);
         let (mut leading, mut lost) = (0_u32, 0_u32);
         let mut is_announced = false;
         let mut leadership = self.raft.leadership();
