@@ -83,6 +83,10 @@ impl TcpNet {
         let keepalive =
             socket2::TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
         socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        // Few packets are under way between nodes, so a loss is found by a timer. Its first six waits are then the same, where
+        // they would double. Without it, as in some sandboxes, they do.
+        #[cfg(target_os = "linux")]
+        let _or_they_double = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
         let (reader, writer) = stream.into_split();
         Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
     }
