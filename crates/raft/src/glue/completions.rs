@@ -8,6 +8,9 @@
 //!
 //! So openraft hears of it with the next thing that reaches it anyway: the newest completion stands for all before it.
 //!
+//! In the same way nobody waits for the answer to a message that only tells what is committed. It goes with the next answer, or
+//! at the next heartbeat, and wakes the leader no more than that.
+//!
 //! Invariants:
 //! - An answer given here is the one that openraft would give. The entry at the end of the message is durable, and so is
 //!   this node's vote for the leader that proposed it and sent it, with no other vote on its way: so the log is the
@@ -115,6 +118,13 @@ impl Completions {
         }
     }
 
+    /// Sends the answer that has waited for company.
+    pub(crate) fn flush(&self) {
+        if let Some(stream) = &*self.stream.lock() {
+            stream.answers.flush();
+        }
+    }
+
     /// A stream of append messages begins, and the one before it is over.
     pub(crate) fn follow(&self, answers: AppendAnswers) -> Arc<Unanswered> {
         let stream = Arc::new(Unanswered { answers, queue: Mutex::default() });
@@ -134,6 +144,8 @@ struct Queue {
     messages: VecDeque<Message>,
     /// Messages that were answered before openraft did.
     ahead: usize,
+    /// The last entry that an answer has confirmed.
+    confirmed: Option<types::OLogId>,
 }
 
 struct Message {
@@ -160,7 +172,7 @@ impl Unanswered {
         while let Some(message) = queue.messages.pop_front_if(is_complete) {
             queue.ahead += 1;
             any = true;
-            self.answer(message.id, &Ok(message.last.map(types::o_log_id)), false);
+            self.answer(&mut queue, message.id, &Ok(message.last.map(types::o_log_id)), false);
         }
         any
     }
@@ -171,12 +183,18 @@ impl Unanswered {
         if queue.ahead > 0 {
             queue.ahead -= 1;
         } else if let Some(message) = queue.messages.pop_front() {
-            self.answer(message.id, result, disk_full);
+            self.answer(&mut queue, message.id, result, disk_full);
         }
     }
 
-    fn answer(&self, id: u64, result: &StreamAppendResult<TypeConfig>, disk_full: bool) {
-        self.answers.send(id, message::encode_append_answer(result, disk_full));
+    fn answer(&self, queue: &mut Queue, id: u64, result: &StreamAppendResult<TypeConfig>, disk_full: bool) {
+        let answer = message::encode_append_answer(result, disk_full);
+        match result {
+            Ok(Some(has)) if queue.confirmed.replace(*has) == Some(*has) && !disk_full => {
+                self.answers.send_later(id, answer);
+            }
+            _ => self.answers.send(id, answer),
+        }
     }
 }
 
@@ -239,6 +257,23 @@ mod tests {
         completions.awaited();
         stream.arrived(15, vote(2), Some(id(2, 8)));
         assert!(is_told(&completions, 2, 8, 2), "somebody may wait for it");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_without_news_waits_for_one_with_some() {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let mut reader = FrameReader::new(far, 1 << 16, SILENCE_MAX);
+        let stream = Completions::new(ME).follow(AppendAnswers::to(Box::new(near)));
+        let take = |message, last| {
+            stream.arrived(message, vote(2), Some(id(2, last)));
+            stream.answered(&Ok(Some(types::o_log_id(id(2, last)))), false);
+        };
+        take(11, 5);
+        take(12, 5);
+        assert_eq!(answer(&mut reader).await, (11, Some(5)), "the first of a stream is news");
+        assert!(tokio::time::timeout(Duration::from_secs(1), reader.next()).await.is_err());
+        take(13, 6);
+        assert_eq!([answer(&mut reader).await, answer(&mut reader).await], [(12, Some(5)), (13, Some(6))]);
     }
 
     #[test]

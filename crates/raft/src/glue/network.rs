@@ -189,6 +189,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 inflight: VecDeque::new(),
                 inflight_bytes: 0,
                 vote: None,
+                confirmed: None,
                 held: VecDeque::new(),
                 is_over: false,
             };
@@ -278,6 +279,8 @@ struct Pipeline<'s, S> {
     inflight_bytes: usize,
     /// The leadership that the messages are of.
     vote: Option<Vote>,
+    /// The last entry that the follower has confirmed on this stream.
+    confirmed: Option<types::OLogId>,
     /// Confirmed entries that openraft does not hear of yet: a follower that reads alone has not confirmed them.
     held: VecDeque<types::OLogId>,
     is_over: bool,
@@ -335,7 +338,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         None
     }
 
-    /// What an answer means for openraft; nothing if it belongs to an earlier stream.
+    /// What an answer means for openraft; nothing if it belongs to an earlier stream, or says what the next one will say as well.
     fn answered(&mut self, answer: Option<Received>) -> Option<StreamItem> {
         let peer = || format!("node {}", self.client.target);
         let Some(received) = answer else { return Some(self.broken(CallError::Broken(peer()))) };
@@ -354,7 +357,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                 self.client.shared.completions.confirmed(confirmed.map_or(0, |id| id.index));
                 self.client.shared.note_peer_disk(self.client.target, disk_full);
                 self.is_over = result.is_err();
-                Some(Ok(result))
+                let is_known =
+                    confirmed.is_some() && std::mem::replace(&mut self.confirmed, confirmed) == confirmed;
+                (!is_known || self.inflight.is_empty()).then_some(Ok(result))
             }
             Err(error) => {
                 self.client.appending = None;

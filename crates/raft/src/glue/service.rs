@@ -195,6 +195,7 @@ async fn heartbeat(
 ) -> Result<StreamAppendResult<TypeConfig>, String> {
     let matching = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     let conflict = request.prev_log_id;
+    shared.completions.flush();
     if let Some(permit) = may_answer_early(raft, shared, early, &request) {
         shared.completions.confirmed(0);
         shared.heard(types::vote(&request.vote));

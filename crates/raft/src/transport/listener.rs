@@ -317,6 +317,16 @@ impl AppendAnswers {
     pub(crate) fn send(&self, id: u64, body: Bytes) {
         self.0.answer(Frame::new(Class::Answer, 0, id, body));
     }
+
+    /// The same, but the answer may wait for the next one, or for [`Self::flush`].
+    pub(crate) fn send_later(&self, id: u64, body: Bytes) {
+        self.0.answer_later(Frame::new(Class::Answer, 0, id, body));
+    }
+
+    /// Sends what waits.
+    pub(crate) fn flush(&self) {
+        self.0.flush();
+    }
 }
 
 /// Gives Raft the messages of one stream. If Raft stops answering although nothing was refused, it has failed, and the

@@ -52,7 +52,7 @@ struct State {
     /// Nothing once the connection has ended.
     writer: Option<Writer>,
     unsent: Parts,
-    /// Messages that have come since there was nothing to send.
+    /// Messages that have come since there was nothing to send, but for one that was left for later.
     frames: usize,
 }
 
@@ -98,6 +98,25 @@ impl Outlet {
     pub(super) fn answer(&self, frame: Frame) {
         if self.push(frame).is_err() {
             self.0.broken.cancel();
+        }
+    }
+
+    /// Leaves an answer that nobody waits for to go with the next message, or at [`Self::flush`]. One at most is left so.
+    pub(super) fn answer_later(&self, frame: Frame) {
+        let mut state = self.0.state.lock();
+        if state.frames == 0 && !state.unsent.has_remaining() {
+            return state.unsent.push_frame(frame);
+        }
+        drop(state);
+        self.answer(frame);
+    }
+
+    /// Sends the answer that was left for later, if there is one.
+    pub(super) fn flush(&self) {
+        let mut state = self.0.state.lock();
+        if state.frames == 0 && state.unsent.has_remaining() {
+            state.frames = 1;
+            self.0.left.notify_one();
         }
     }
 
@@ -153,7 +172,7 @@ impl Drop for End<'_> {
 }
 
 impl State {
-    /// Writes a message before which none waits.
+    /// Writes a message for which the task is not at work.
     fn poll_frame(&mut self, context: &mut Context<'_>, frame: Frame) -> Poll<io::Result<()>> {
         let Some(writer) = &mut self.writer else {
             self.frames = 0;
@@ -161,7 +180,7 @@ impl State {
         };
         let header = frame.header();
         let mut written = 0;
-        if frame.body.len() < FRAME_PIECES_MAX {
+        if frame.body.len() < FRAME_PIECES_MAX && !self.unsent.has_remaining() {
             let mut slices = [IoSlice::new(&[]); FRAME_PIECES_MAX];
             let pieces = std::iter::once(&header[..]).chain(frame.body.iter().map(|part| &part[..]));
             slices.iter_mut().zip(pieces).for_each(|(slice, piece)| *slice = IoSlice::new(piece));
@@ -230,6 +249,33 @@ mod tests {
             }
         }
         sending.await.expect("all are sent");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_is_left_goes_with_the_next_message() {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let outlet = Outlet::new(Box::new(near), 4, CancellationToken::new());
+        let mut reader = FrameReader::new(far, 1 << 20, DEAD_AFTER);
+        let mut arrived = async || {
+            let mut ids = Vec::new();
+            while let Ok(received) = tokio::time::timeout(Duration::from_millis(1), reader.next()).await {
+                let received = received.expect("valid").expect("not the end");
+                ids.extend((received.class == Class::Request).then_some(received.id));
+            }
+            ids
+        };
+        tokio::spawn(outlet.clone().run(Rounds::begin(), DEAD_AFTER));
+        assert!(arrived().await.is_empty());
+        outlet.answer_later(frame(1, 10));
+        assert!(arrived().await.is_empty());
+        outlet.answer(frame(2, 10));
+        outlet.answer_later(frame(3, 10));
+        assert_eq!(arrived().await, [1, 2]);
+        outlet.answer_later(frame(4, 10));
+        assert_eq!(arrived().await, [3, 4], "one at most is left");
+        outlet.answer_later(frame(5, 10));
+        outlet.flush();
+        assert_eq!(arrived().await, [5]);
     }
 
     #[tokio::test]
