@@ -31,6 +31,8 @@ impl Worker {
         let (output, writer) = std::io::pipe().expect("a pipe can be made");
         let mut command = Command::new(std::env::current_exe().expect("a process knows its program"));
         command.arg(ARGUMENT).envs(mutation.map(|mutation| (VARIABLE, mutation.name())));
+        // Huge pages save a run a fifth of its time: most of its memory is new.
+        command.env("_RJEM_MALLOC_CONF", "thp:always");
         command.stdin(Stdio::piped()).stdout(writer.try_clone().expect("and shared")).stderr(writer);
         Worker { process: command.spawn().expect("it can be started again"), output: BufReader::new(output) }
     }
