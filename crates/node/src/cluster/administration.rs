@@ -11,6 +11,7 @@
 //! Called by: the admin API and the peer service (`call`, `status`, `admit`).
 
 mod care;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use crate::membership::admin::{
 use crate::membership::rules::{self, Known, refuse};
 use crate::replication::leader::Leader;
 use crate::replication::peers::{JOIN, Join, Joined, Peers};
+use crate::requests::pipeline::Pipeline;
 use crate::state::shared::SharedState;
 
 /// How long a call waits for a leader, and for the change to commit.
@@ -62,6 +64,7 @@ pub(crate) struct Cluster {
     pub(crate) peers: Peers,
     pub(crate) local: Arc<dyn Local>,
     pub(crate) leader: Arc<Leader>,
+    pub(crate) pipeline: Arc<Pipeline>,
     /// One change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
@@ -368,39 +371,6 @@ impl Cluster {
         }
         self.raft.set_node_info(node, info).await.map_err(failed)?;
         Ok(done(format!("node {} has new addresses", node.0), vec![node.0]))
-    }
-
-    async fn snapshot(&self) -> Result<Done, Refusal> {
-        let last = self.raft.snapshot().await.map_err(failed)?;
-        Ok(done(format!("node {} has a snapshot up to entry {}", self.me.0, last.index), vec![self.me.0]))
-    }
-
-    async fn snapshot_all(&self) -> Result<Done, Refusal> {
-        let nodes: Vec<_> = self.raft.members().nodes.keys().copied().collect();
-        let calls = nodes.iter().map(|node| async {
-            let call = Call::Snapshot { node: Some(node.0) };
-            if *node == self.me {
-                self.snapshot().await
-            } else {
-                self.peers.call(*node, &call, CALL_MAX).await
-            }
-        });
-        let mut taken = Vec::new();
-        let mut trouble = Vec::new();
-        for (node, result) in nodes.iter().zip(join_all(calls).await) {
-            match result {
-                Ok(_) => taken.push(node.0),
-                Err(refusal) => trouble.push(format!("node {}: {refusal}", node.0)),
-            }
-        }
-        if taken.is_empty() {
-            return Err(refuse(RefusalKind::Unavailable, trouble.join("; ")));
-        }
-        let mut message = format!("snapshots taken by {}", list(&taken));
-        if !trouble.is_empty() {
-            message = format!("{message}; {}", trouble.join("; "));
-        }
-        Ok(done(message, taken))
     }
 
     /// Drains this node: leadership first, then new connections are refused.

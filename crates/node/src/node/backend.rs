@@ -27,6 +27,7 @@ use crate::membership::admin::{Call, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
 use crate::requests::group::{Failure, Group, Slot};
+use crate::requests::upkeep;
 use crate::session::{self, Admission, Backend, Front, MemberFacts, NodeFacts, ReadMode};
 use crate::state::shared::NEVER_DUE;
 
@@ -131,8 +132,7 @@ impl Backend for Node {
 
     async fn stamp(&self) {
         let Some(running) = self.inner.running.get() else { return };
-        let nothing = vec![Slot::Internal(receipts::request(&[]))];
-        let _at_worst_as_before = running.pipeline.write(nothing.into()).await;
+        upkeep::stamp(&running.pipeline).await;
     }
 
     fn time(&self) -> Millis {

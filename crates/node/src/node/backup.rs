@@ -141,7 +141,7 @@ impl Node {
             Failure::Refused(text) => unavailable(&text),
             Failure::Unknown => unavailable("the node is stopping"),
         })?;
-        let taken = running.raft.snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
+        let taken = running.cluster.take_snapshot().await.map_err(|error| unavailable(&error.to_string()))?;
         let snapshots = self.inner.snapshots().ok_or_else(|| unavailable("the node is stopping"))?;
         let newest = snapshots.list().into_iter().next();
         let info =

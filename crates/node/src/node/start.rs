@@ -292,6 +292,7 @@ impl Startup {
             peers: inner.peers.clone(),
             local: inner.clone(),
             leader: leader.clone(),
+            pipeline: pipeline.clone(),
             changing: tokio::sync::Mutex::new(()),
         });
         let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.essential);

@@ -40,6 +40,9 @@ const TICKS_AT_ONCE: u32 = 8;
 const IDLE_TICK: Duration = Duration::from_secs(60);
 /// The same below feature level 3: less than [`crate::host::clock::GRANT`].
 const IDLE_TICK_OLDER: Duration = Duration::from_millis(250);
+/// A leader looks this often whether a tick is due, as its clock may have been corrected. It makes one as often while its last
+/// stamp has not been applied: that may have been refused, and reads wait for a leader's first one.
+const LOOK: Duration = Duration::from_secs(1);
 /// Another node listens to stamps this often at most.
 const LISTEN: Duration = Duration::from_millis(25);
 /// The leader has every node compute a digest of its state this often.
@@ -110,10 +113,11 @@ impl Leader {
         let mut leading: Option<u64> = None;
         let mut batches = Vec::with_capacity(64);
         let mut times = StampTimes::new(Instant::now());
+        let rounds = self.peers.transport().rounds();
         let mut timer = pin!(tokio::time::sleep(TICKS_APART));
         loop {
             // It may ring too early, and is set again then: so most batches leave it alone.
-            let next = Instant::now() + self.until_tick(&times, &shared);
+            let next = rounds.next(LOOK).min(Instant::now() + self.until_tick(&times, &shared));
             if leading.is_some() && (next < timer.deadline() || timer.is_elapsed()) {
                 timer.as_mut().reset(next);
             }
@@ -164,7 +168,13 @@ impl Leader {
 
     /// How long until this leader has to make a tick, if no batch brings a stamp before.
     fn until_tick(&self, times: &StampTimes, shared: &SharedState) -> Duration {
-        let idle = if shared.level() < level::STAMPS_DECIDE { IDLE_TICK_OLDER } else { IDLE_TICK };
+        let idle = if shared.level() < level::STAMPS_DECIDE {
+            IDLE_TICK_OLDER
+        } else if shared.clock() < times.time {
+            LOOK
+        } else {
+            IDLE_TICK
+        };
         times.until_tick(idle, shared.next_due(), shared.has_more_to_evict(), |due| self.time.until(due))
     }
 

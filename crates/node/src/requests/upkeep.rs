@@ -67,6 +67,11 @@ pub(crate) async fn end_waits(waits: &WaitingClients, pipeline: &Pipeline) {
     }
 }
 
+/// Has the log stamped with the present time, by an entry that does nothing else. Without a leader it stays as it is.
+pub(crate) async fn stamp(pipeline: &Pipeline) {
+    let _at_worst_as_before = pipeline.write(vec![Slot::Internal(receipts::request(&[]))].into()).await;
+}
+
 /// Ends these waits, whose clients are gone.
 pub(crate) fn ending(tickets: &[Ticket]) -> Group {
     let end = |ticket: &Ticket| Slot::Unblock { ticket: *ticket, how: Unblock::Gone, style: STYLE };

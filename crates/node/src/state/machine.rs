@@ -271,7 +271,7 @@ impl Machine {
         }
         self.shared.evicted.fetch_add(evicted.keys, Ordering::Relaxed);
         self.shared.out_of_memory.store(evicted.is_full, Ordering::Relaxed);
-        self.shared.has_more_to_evict.store(evicted.has_more, Ordering::Relaxed);
+        self.shared.note_more_to_evict(evicted.has_more);
         // What is answered from here on, on this node, goes by what this entry has changed.
         self.front.refresh(&replicated.state);
         if replicated.state.keyspace.has_changed() {

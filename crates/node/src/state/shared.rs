@@ -82,13 +82,13 @@ pub(crate) struct SharedState {
     level: AtomicU32,
     keys: AtomicU64,
     memory_bytes: AtomicU64,
-    /// Something is due earlier than all that was.
+    /// Something is due earlier than all that was, or there is more to evict.
     due_moved: Notify,
     pub(crate) writes: AtomicU64,
     pub(crate) expired: AtomicU64,
     pub(crate) evicted: AtomicU64,
     pub(crate) out_of_memory: AtomicBool,
-    pub(crate) has_more_to_evict: AtomicBool,
+    has_more_to_evict: AtomicBool,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
 }
 
@@ -230,6 +230,13 @@ impl SharedState {
     /// Keys evicted since the start, for metrics.
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted.load(Ordering::Relaxed)
+    }
+
+    /// Notes whether the next entry goes on with evicting. Then one is due.
+    pub(crate) fn note_more_to_evict(&self, has_more: bool) {
+        if !self.has_more_to_evict.swap(has_more, Ordering::Relaxed) && has_more {
+            self.due_moved.notify_one();
+        }
     }
 
     /// Whether the data exceeds the memory limit and the next entry goes on with evicting.

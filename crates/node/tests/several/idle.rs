@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use quorate::session::ReadMode;
-use quorate::{Node, NodeOptions};
+use quorate::admin::Call;
+use quorate::session::{Backend, ReadMode};
+use quorate::{Membership, Node, NodeOptions};
+use quorate_resp::Value;
 
 use crate::site::{Site, in_memory};
 
@@ -64,4 +66,45 @@ async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_qu
     let refused = tokio::time::timeout(Duration::from_secs(50), refused).await.expect("it notices");
     assert_eq!(refused.code(), Some("CLUSTERDOWN"));
     leader.kill().await;
+}
+
+/// A cluster of one.
+async fn alone(name: &str) -> Node {
+    let mut options = Site::new(name).options(1);
+    if let Membership::Static { peers, .. } = &mut options.membership {
+        peers.retain(|number, _| *number == 1);
+    }
+    let (node, _) = in_memory(options, 1).await;
+    node.serving().await.expect("it serves");
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn eviction_goes_on_though_nothing_is_written() {
+    let node = alone("evicting").await;
+    let keys = (0..5_000).flat_map(|key| [format!("key:{key}"), "value".to_owned()]);
+    let fill: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
+    node.client().execute(&fill).await.expect("they are set");
+    let limit = ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", "1060000"];
+    node.client().execute(&limit).await.expect("it is set");
+    let evicted = async {
+        while node.report().keys > 1_000 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(50), evicted).await.expect("it does not wait for an idle tick");
+    node.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_is_of_the_time_at_which_it_was_asked_for() {
+    let node = alone("saved").await;
+    let asked = node.with_state(|state| state.clock.0) + 2_000;
+    while node.time().0 < asked {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    node.admin(Call::Snapshot { node: None }).await.expect("a snapshot");
+    let Ok(Value::Integer(saved)) = node.client().execute(&["LASTSAVE"]).await else { panic!("a time") };
+    assert!(saved >= (asked - 500) / 1_000, "{saved} s is before {asked} ms");
+    node.kill().await;
 }

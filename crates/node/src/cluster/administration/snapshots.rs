@@ -1,0 +1,64 @@
+//! Snapshots that somebody asks for: of this node, or of all.
+//!
+//! What it leaves to others: writing them, and those that a node takes by itself (`quorate_raft`).
+//!
+//! Called by: the administration's calls, and backups.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_raft::LogId;
+
+use super::{CALL_MAX, Cluster, STAMP_MAX, done, failed, list};
+use crate::membership::admin::{Call, Done, Refusal, RefusalKind};
+use crate::membership::level::STAMPS_DECIDE;
+use crate::membership::rules::refuse;
+use crate::requests::upkeep;
+
+/// How much older than the question a snapshot may say that it is.
+const AGE_MAX: Duration = Duration::from_millis(250);
+
+impl Cluster {
+    /// Takes a snapshot; the last entry in it. Its time is that of the last stamp, which `LASTSAVE` and backups tell: so a log
+    /// that has stood still is stamped first, if there is a leader.
+    pub(crate) async fn take_snapshot(&self) -> Result<LogId, quorate_raft::Error> {
+        let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
+        if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= STAMPS_DECIDE {
+            let _as_it_is = tokio::time::timeout(STAMP_MAX, upkeep::stamp(&self.pipeline)).await;
+        }
+        self.raft.snapshot().await
+    }
+
+    pub(super) async fn snapshot(&self) -> Result<Done, Refusal> {
+        let last = self.take_snapshot().await.map_err(failed)?;
+        Ok(done(format!("node {} has a snapshot up to entry {}", self.me.0, last.index), vec![self.me.0]))
+    }
+
+    pub(super) async fn snapshot_all(&self) -> Result<Done, Refusal> {
+        let nodes: Vec<_> = self.raft.members().nodes.keys().copied().collect();
+        let calls = nodes.iter().map(|node| async {
+            let call = Call::Snapshot { node: Some(node.0) };
+            if *node == self.me {
+                self.snapshot().await
+            } else {
+                self.peers.call(*node, &call, CALL_MAX).await
+            }
+        });
+        let mut taken = Vec::new();
+        let mut trouble = Vec::new();
+        for (node, result) in nodes.iter().zip(join_all(calls).await) {
+            match result {
+                Ok(_) => taken.push(node.0),
+                Err(refusal) => trouble.push(format!("node {}: {refusal}", node.0)),
+            }
+        }
+        if taken.is_empty() {
+            return Err(refuse(RefusalKind::Unavailable, trouble.join("; ")));
+        }
+        let mut message = format!("snapshots taken by {}", list(&taken));
+        if !trouble.is_empty() {
+            message = format!("{message}; {}", trouble.join("; "));
+        }
+        Ok(done(message, taken))
+    }
+}
