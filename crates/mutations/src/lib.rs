@@ -88,6 +88,7 @@ mutations! {
     // Time.
     EarlyExpiry "early-expiry" "reads are told a time that has not come"
     LocalExpiry "local-expiry" "a node that is busy leaves expired keys for later, and others do not"
+    TimeLost "time-lost" "the agreed time leaves out half of each pause between two stamps"
     TimeBackwards "time-backwards" "reads go by their nodes' clocks, so that a key which was gone is there again"
 
     // Clients that wait, and messages.

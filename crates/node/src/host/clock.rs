@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use quorate_keyspace::Millis;
+use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -209,7 +210,7 @@ impl LeaderClock {
     /// the monotonic clock does.
     pub fn stamp(&mut self, now: Option<Millis>) -> Millis {
         let at = Instant::now();
-        let elapsed = self.elapsed(at);
+        let elapsed = self.elapsed(at) / if Mutation::TimeLost.is_on() { 2 } else { 1 };
         let (even, correction) = (self.nanos + elapsed, elapsed / CORRECTION);
         let wish = now.map(|now| i128::from(now.0) * NANOS_PER_MILLI);
         let wish = wish.filter(|wish| (wish - even).abs() > NEAR_ENOUGH).unwrap_or(even);

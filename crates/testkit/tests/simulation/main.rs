@@ -16,7 +16,6 @@
 
 mod clients;
 mod faults;
-mod handed;
 mod history;
 mod host;
 mod invariants;

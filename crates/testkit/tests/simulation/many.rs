@@ -29,19 +29,26 @@ impl Tally {
         }
     }
 
-    fn print(&self) {
+    fn print(&self, began: f64) {
         let [millis, faults, entries, answered, refused, unknown] = self.sums;
         let (seeds, failed, hours) = (self.seeds, self.failed.len(), millis as f64 / 3.6e6);
+        let pace = millis as f64 / 1e3 / (uptime() - began);
         println!(
-            "{seeds} seeds, {failed} failed: {hours:.2} simulated hours, {faults} faults, {entries} entries; \
-             {answered} requests answered, {refused} refused, {unknown} without an answer"
+            "{seeds} seeds, {failed} failed: {hours:.2} simulated hours ({pace:.0} an hour), {faults} faults, \
+             {entries} entries; {answered} requests answered, {refused} refused, {unknown} without an answer"
         );
     }
 }
 
+/// Seconds of real time. The clocks of this program are simulated.
+fn uptime() -> f64 {
+    let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
+    text.split(' ').next().and_then(|seconds| seconds.parse().ok()).unwrap_or(f64::NAN)
+}
+
 /// Runs them all, whatever fails.
 pub(crate) fn run(seeds: &[u64]) -> ExitCode {
-    let tally = Mutex::new(Tally::default());
+    let (tally, began) = (Mutex::new(Tally::default()), uptime());
     side_by_side(seeds, |worker, place, seed| {
         let ran = worker.run(seed);
         let replays = !place.is_multiple_of(ROUND) || Worker::start(None).run(seed) == ran;
@@ -55,7 +62,7 @@ pub(crate) fn run(seeds: &[u64]) -> ExitCode {
         }
         tally.add(&ran.said);
         if tally.seeds.is_multiple_of(ROUND) || tally.seeds == seeds.len() {
-            tally.print();
+            tally.print(began);
         }
     });
     let failed = tally.into_inner().failed;

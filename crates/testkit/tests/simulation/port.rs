@@ -8,8 +8,8 @@ use quorate::session::{Admission, Backend, ClientOrigin};
 use quorate_server::resp::serve_stream;
 use tokio_util::sync::CancellationToken;
 
-use crate::handed::Kept;
 use crate::history::SharedRecord;
+use crate::invariants::handed::Kept;
 use crate::sim::sockets::{Listener, Stream};
 
 /// Of each node, on its own host.

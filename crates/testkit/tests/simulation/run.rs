@@ -14,14 +14,13 @@ use std::time::Duration;
 use quorate::session::{Backend, ReadMode};
 use quorate::{Error, Node, Phase};
 use quorate_chaos::{Common, Load};
-use quorate_history::{History, Rules, judge};
+use quorate_history::History;
 
 use crate::clients::{self, Workload};
 use crate::faults::Repair;
-use crate::handed;
 use crate::history::{Record, SharedRecord};
 use crate::host::{Host, Nature};
-use crate::invariants::{Invariants, membership};
+use crate::invariants::{Invariants, handed, membership, replies};
 use crate::plan::{self, Planned};
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
@@ -207,11 +206,7 @@ impl Run {
         self.until("all is read", PATIENCE, |run| run.load.is_read.load(Ordering::Relaxed))?;
         self.until("all nodes have applied the same", PATIENCE, Run::all_agree)?;
         let record = self.record.lock();
-        let verdict = judge(&record.history, &Rules { drift: DRIFT, ..Rules::default() });
-        let is_allowed = |anomaly| self.invariants.time.explains(anomaly, &record.history, self.nodes);
-        if !verdict.anomalies.iter().all(is_allowed) {
-            return Err(verdict.describe(&record.history));
-        }
+        replies::check(&record.history, &self.invariants.time, self.nodes)?;
         handed::check(&record.history, &record.told, record.goes_back_from.unwrap_or(u64::MAX))
     }
 

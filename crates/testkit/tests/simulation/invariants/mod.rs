@@ -2,16 +2,18 @@
 //!
 //! To add one: a file with a type that remembers what it needs and a `check` that is given a [`Look`], and a line here.
 //!
-//! That nothing acknowledged is lost, and that no refusal lied, is seen by clients: the checkers of `quorate-history` judge
-//! that in the end.
+//! `replies` and `handed` are about what clients were told. They judge all of it when a run is over.
 
 mod bounds;
 mod completeness;
+pub(crate) mod handed;
 mod leaders;
 mod matching;
 pub(crate) mod membership;
 pub(crate) mod origins;
+mod pace;
 mod reads;
+pub(crate) mod replies;
 mod states;
 mod time;
 
@@ -50,6 +52,7 @@ pub(crate) struct Invariants {
     states: states::States,
     pub(crate) origins: origins::Origins,
     pub(crate) time: time::Time,
+    pace: pace::Pace,
     pub(crate) reads: reads::Reads,
     /// The highest that any node has been in.
     term: u64,
@@ -98,6 +101,8 @@ impl Invariants {
         trace: &mut Trace,
     ) -> Result<(), String> {
         let report = node.report();
+        let id = node.id().map(|id| id.0);
+        self.pace.note(id, &report, now);
         let seen = (report.term, report.leader, report.applied);
         let before = self.nodes.insert(number, seen);
         if before == Some(seen) {
@@ -110,7 +115,7 @@ impl Invariants {
         }
         let look = Look {
             number,
-            id: node.id().map(|id| id.0),
+            id,
             now,
             entry: node.last_applied(),
             digest: self
@@ -134,6 +139,7 @@ impl Invariants {
         self.completeness.check(&look)?;
         self.states.check(&look)?;
         self.time.check(&look)?;
+        self.pace.check(&look)?;
         bounds::check(&look)
     }
 }

@@ -1,0 +1,67 @@
+//! The agreed time goes on at the rate of real time while one node leads: so no key lives too long. Where it may begin, and that
+//! it is never ahead, is in `time`.
+//!
+//! When a stamp was made is not seen. But it was after the last look at which the leader's log lacked its entry, and before
+//! the first at which a node had applied it.
+
+use std::collections::BTreeMap;
+
+use quorate::admin::NodeReport;
+use quorate_storage::{LeaderId, LogId};
+
+use super::Look;
+use crate::run::DRIFT;
+
+/// What ticks of the simulation and whole milliseconds take from a span.
+const COARSE_MS: u128 = 6;
+
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// The last entry that any node has applied.
+    last: Option<Applied>,
+    /// By leader, when its log was last seen to end with that entry.
+    still: BTreeMap<LeaderId, u128>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Applied {
+    entry: LogId,
+    clock: i64,
+    /// When it was first seen.
+    at: u128,
+    /// Whether its time is known to be of its own leader.
+    is_own: bool,
+}
+
+impl Pace {
+    /// Notes where the log of a node ends, whether or not anything has changed there.
+    pub(super) fn note(&mut self, id: Option<u64>, report: &NodeReport, now: u128) {
+        if let Some(node) = id.filter(|id| report.leader == Some(*id))
+            && self.last.is_some_and(|last| last.entry.index == report.last_log)
+        {
+            self.still.insert(LeaderId { term: report.term, node }, now);
+        }
+    }
+
+    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
+        let is_next = |entry: &LogId| self.last.is_none_or(|last| last.entry.index < entry.index);
+        let Some(entry) = look.entry.filter(|entry| entry.index == look.report.applied).filter(is_next)
+        else {
+            return Ok(());
+        };
+        let before = self.last.filter(|last| last.entry.leader == entry.leader && last.clock < look.clock);
+        self.last = Some(Applied { entry, clock: look.clock, at: look.now, is_own: before.is_some() });
+        let still = std::mem::take(&mut self.still).remove(&entry.leader);
+        let (Some(before), Some(still)) = (before.filter(|before| before.is_own), still) else {
+            return Ok(());
+        };
+        let (passed, counted) = (still - before.at, look.clock.abs_diff(before.clock));
+        if u128::from(counted + counted / DRIFT) + COARSE_MS < passed {
+            let (from, to) = (before.entry.index, entry.index);
+            return Err(format!(
+                "{passed} ms passed between the entries {from} and {to}, and {counted} of agreed time"
+            ));
+        }
+        Ok(())
+    }
+}
