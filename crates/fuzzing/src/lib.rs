@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `QUORATE_SEED=17` | this one input |
 //! | `QUORATE_SEEDS=100000` | so many inputs for each parser, or `500..900` |
+//! | `QUORATE_FUZZ=3` | so many times the inputs that each parser asks for |
 //! | `QUORATE_CORPUS=FOLDER` | writes the valid inputs into folders below this one, for `fuzz/` |
 
 mod chance;
@@ -196,7 +197,7 @@ fn seeds(inputs: u64) -> Range<u64> {
         return seed..seed + 1;
     }
     match std::env::var("QUORATE_SEEDS") {
-        Err(_) => 0..inputs,
+        Err(_) => 0..inputs * std::env::var("QUORATE_FUZZ").map_or(1, |times| number(&times)),
         Ok(wish) => match wish.split_once("..") {
             Some((first, end)) => number(first)..number(end),
             None => 0..number(&wish),

@@ -189,3 +189,25 @@ fn decode_log_id(value: &[u8]) -> Option<LogId> {
     let field = |at: usize| Some(u64::from_le_bytes(*value.get(at..)?.first_chunk()?));
     Some(LogId::new(field(0)?, field(8)?, field(16)?))
 }
+
+#[cfg(test)]
+mod fuzzing {
+    use quorate_fuzzing::Parser;
+
+    use super::*;
+
+    /// A value of the database, given the right checksum: what is read as an entry or a position is written the same.
+    fn value(bytes: &[u8]) -> bool {
+        if let Some(id) = decode_log_id(bytes) {
+            assert!(bytes.starts_with(&encode_log_id(id)));
+        }
+        let sealed = [&crc32c(bytes).to_le_bytes(), bytes].concat();
+        decode_entry(7, sealed.clone()).inspect(|entry| assert_eq!(encode_entry(entry), sealed)).is_some()
+    }
+
+    #[test]
+    fn any_value() {
+        let entry = Entry { id: LogId::new(3, 2, 7), kind: 1, payload: Bytes::from_static(b"some data") };
+        Parser::new("storage-sled", value, vec![encode_entry(&entry).split_off(4)]).fuzz(1000);
+    }
+}
