@@ -11,8 +11,8 @@
 //! | `in order A, B, …` | others may join, anywhere |
 //! | any other | it stays |
 //!
-//! Lines that are on no list are new things, and free. `QUORATE_RELEASE=1` writes the lists of the version that is to be
-//! released, once all older ones hold.
+//! Lines that are on no list are new things, and free. `QUORATE_RELEASE=VERSION` writes the lists of that version, once all
+//! others hold. `next` is what has come since the last release.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,8 +29,8 @@ pub fn keep(name: &str, user: &str, now: &[String]) {
         found.extend(broken(&list, now).iter().map(|what| format!("{user} that uses {what} ({path})")));
     }
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
-    if std::env::var_os("QUORATE_RELEASE").is_some() {
-        let folder = released().join(env!("CARGO_PKG_VERSION"));
+    if let Some(version) = std::env::var_os("QUORATE_RELEASE") {
+        let folder = released().join(version);
         fs::create_dir_all(&folder).expect("a folder for the lists");
         fs::write(folder.join(name), now.join("\n") + "\n").expect("a list can be written");
     }
