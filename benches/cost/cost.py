@@ -3,8 +3,8 @@
 
     benches/cost/cost.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 1] [--port 29001]
 
-Starts three nodes on loopback, on nine ports from `--port` on, and loads a follower with `quorate bench`: 100,000 keys,
-values of 128 bytes, reads by lease. Prints medians of what Linux counts for each thread.
+Starts three nodes on loopback, on ten ports from `--port` on, and loads a follower with `quorate bench`: 100,000 keys,
+values of 128 bytes, reads by lease. Prints medians of what Linux counts for each thread. Needs redis-server.
 """
 
 import argparse
@@ -30,7 +30,10 @@ WORK = {
     "GET, 200": ("get", 200, 1),
 }
 PARTS = ("connections", "consensus, asked node", "consensus, leader", "consensus, third node", "log", "other")
-IDLE_SECONDS = 10
+# An idle leader makes one entry in this time.
+IDLE_SECONDS = 60
+# By then nodes have made the files of their logs, and noted in their ledgers how far they are.
+START_SECONDS = 12
 
 
 def count(cluster: Cluster, roles: dict[int, str]) -> collections.Counter[str]:
@@ -44,12 +47,17 @@ def count(cluster: Cluster, roles: dict[int, str]) -> collections.Counter[str]:
         for thread in (process / "task").iterdir():
             try:
                 kind = THREADS.get((thread / "comm").read_text().strip(), "other")
-                nanos, _, turns = map(int, (thread / "schedstat").read_text().split())
+                spent, _, turns = map(int, (thread / "schedstat").read_text().split())
             except OSError:
                 # It has just ended.
                 continue
-            counts.update({f"{kind}, {role}" if kind == "consensus" else kind: nanos, "all": nanos, "turns": turns})
+            counts.update({f"{kind}, {role}" if kind == "consensus" else kind: spent, "all": spent, "turns": turns})
     return counts
+
+
+def nanos(process: int) -> int:
+    """The processor time of a process' main thread so far."""
+    return int(pathlib.Path(f"/proc/{process}/schedstat").read_text().split()[0])
 
 
 def entries(cluster: Cluster) -> int:
@@ -80,11 +88,11 @@ def main() -> None:
         leader = cluster.leader()
         asked, third = (node for node in NODES if node != leader)
         roles, port = {asked: "asked node", leader: "leader", third: "third node"}, cluster.at(asked)
-        # The second time counts: in the first, nodes make the files of their logs.
-        for _ in range(2):
-            before = count(cluster, roles)
-            time.sleep(IDLE_SECONDS)
-            idle = count(cluster, roles) - before
+        redis = servers.start("redis", ["redis-server", "--port", str(options.port + 9), "--save", "", "--dir", folder])
+        time.sleep(START_SECONDS)
+        before, redis_before = count(cluster, roles), nanos(redis.pid)
+        time.sleep(IDLE_SECONDS)
+        idle, redis_idle = count(cluster, roles) - before, nanos(redis.pid) - redis_before
         fill = [options.quorate, "bench", f"127.0.0.1:{port}", "--prefill", "-n", "1"]
         subprocess.run(fill, capture_output=True, check=True)
         for _ in range(options.rounds):
@@ -102,7 +110,8 @@ def main() -> None:
     ]
     print(table(["command, connections", *WORK], rows))
     share, written = (idle[what] / len(NODES) / IDLE_SECONDS for what in ("all", "written"))
-    print(f"\nAn idle node takes {share / 1e7:.1f} % of a core, and writes {written * 3600 / 1e6:.0f} MB an hour.")
+    print(f"\nAn idle node takes {share / 1e7:.2f} % of a core, and writes {written * 3600 / 1e6:.1f} MB an hour.")
+    print(f"An idle Redis takes {redis_idle / IDLE_SECONDS / 1e7:.2f} %.")
 
 
 main()

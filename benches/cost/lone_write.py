@@ -4,13 +4,15 @@
     benches/cost/lone_write.py [--quorate target/dist/quorate] [--port 29101]
 
 Starts three nodes on loopback, on nine ports from `--port` on. One client of a follower sends one SET after the other,
-while `perf` records the system calls of the nodes. Prints medians. Needs root and perf.
+while `perf` records the system calls of the nodes. Prints medians, and what a write takes of messages, system calls and
+allocations. Needs root and perf.
 """
 
 import argparse
 import collections
 import concurrent.futures
 import itertools
+import json
 import mmap
 import os
 import pathlib
@@ -41,6 +43,13 @@ STEPS = (
     (ASKED, "connections", "enter_sendto", "wakes, and has the reply"),
 )
 BLOCK, SYNCS, ROUNDS = 4096, 500, 5
+# The writes that are counted, and the events that count something of them.
+COUNTED_WRITES = 5000
+COUNTED = {
+    "messages to other nodes": "syscalls:sys_enter_writev",
+    "system calls": "raw_syscalls:sys_enter",
+    "switches of threads": "context-switches",
+}
 
 # Microseconds, node, thread, system call.
 Event = tuple[float, str, str, str]
@@ -87,6 +96,41 @@ def paths(events: list[Event]) -> list[list[float]]:
     return [path for path in found if len(path) == len(STEPS)]
 
 
+def roles_of(cluster: Cluster) -> dict[str, int]:
+    """The nodes, once they serve."""
+    leader = cluster.leader()
+    asked, third = (node for node in NODES if node != leader)
+    return {"asked": asked, "leader": leader, "third": third}
+
+
+def writes(program: str, port: int, count: int) -> list[str]:
+    return [program, "bench", f"127.0.0.1:{port}", "--mix", "set", "-c", "1", "-n", str(count)]
+
+
+def counts(program: str, port: int, folder: pathlib.Path) -> str:
+    """What each node does for one write, in a cluster that does nothing else. Its allocator tells its part at the end."""
+    os.environ["_RJEM_MALLOC_CONF"] = "stats_print:true,stats_print_opts:Jgdablxe"
+    with Servers(folder) as servers:
+        cluster = Cluster(servers, program, port)
+        nodes = roles_of(cluster)
+        line = writes(program, cluster.at(nodes["asked"]), COUNTED_WRITES)
+        for role, node in nodes.items():
+            events = ["-e", ",".join(COUNTED.values()), "-p", str(cluster.pid(node))]
+            line = ["perf", "stat", "-x,", "-o", str(folder / role), *events, "--", *line]
+        subprocess.run(line, capture_output=True, check=True)
+    columns = []
+    for role, node in nodes.items():
+        rows = [row.split(",") for row in (folder / role).read_text().splitlines()[2:]]
+        log = (folder / f"{cluster.name}-{node}.log").read_text()
+        told, _ = json.JSONDecoder().raw_decode(log, log.index('{"jemalloc"'))
+        sizes = told["jemalloc"]["stats.arenas"]["merged"]
+        totals = [*(int(row[0]) for row in rows), sizes["small"]["nrequests"] + sizes["large"]["nrequests"]]
+        columns.append([f"{total / COUNTED_WRITES:.1f}" for total in totals])
+    return table(
+        ["for one write", *nodes], [list(row) for row in zip([*COUNTED, "allocations"], *columns, strict=True)]
+    )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quorate", default="target/dist/quorate")
@@ -95,8 +139,8 @@ def main() -> None:
     alone: dict[str, list[float]] = collections.defaultdict(list)
     with tempfile.TemporaryDirectory(prefix="quorate-path-") as folder, Servers(pathlib.Path(folder)) as servers:
         cluster = Cluster(servers, options.quorate, options.port)
-        leader = cluster.leader()
-        asked, third = (node for node in NODES if node != leader)
+        nodes = roles_of(cluster)
+        leader, asked = nodes["leader"], nodes["asked"]
         files = [servers.folder / f"synced-{node}" for node in NODES]
         for _ in range(ROUNDS):
             alone["a sync"].append(sync(files[0]))
@@ -109,9 +153,8 @@ def main() -> None:
             ):
                 figure = servers.load(options.quorate, cluster.at(node), cluster.names(), 0.5, "-c", "1", *load)
                 alone[name].append(figure.delay)
-        roles = {cluster.pid(asked): "asked", cluster.pid(leader): "leader", cluster.pid(third): "third"}
-        load = [options.quorate, "bench", f"127.0.0.1:{cluster.at(asked)}", "--mix", "set", "-c", "1", "-n", "2000"]
-        found = paths(record(servers.folder / "perf.data", roles, load))
+        roles = {cluster.pid(node): role for role, node in nodes.items()}
+        found = paths(record(servers.folder / "perf.data", roles, writes(options.quorate, cluster.at(asked), 2000)))
     if not found:
         sys.exit("no write took the path that STEPS describes")
     took = zip(*([end - start for start, end in itertools.pairwise(path)] for path in found), strict=True)
@@ -123,6 +166,8 @@ def main() -> None:
     print(f"\n{len(found)} writes. Without perf:")
     for name, times in alone.items():
         print(f"{statistics.median(times):5.0f} µs  {name}")
+    with tempfile.TemporaryDirectory(prefix="quorate-counts-") as folder:
+        print(f"\n{counts(options.quorate, options.port, pathlib.Path(folder))}")
 
 
 main()
