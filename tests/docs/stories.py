@@ -268,8 +268,13 @@ def hsts(reader: Reader):
     a.sh('[ "$(redis-cli -p 31999 DBSIZE)" = "$(redis-cli -p 31415 -a "$PASSWORD" DBSIZE)" ]')
 
 
+def chaos(reader: Reader):
+    reader.run("Run it", reader.site["here"])
+
+
 STORIES = {
     "README.md": readme,
+    "docs/chaos.md": chaos,
     "docs/hsts.md": hsts,
     "docs/migration.md": migration,
     "docs/operations.md": operations,
