@@ -292,12 +292,15 @@ TESTS = {
         stock_sentinel_clients,
     ],
 }
+# These measure how long answers take, and need a quiet machine.
+TIMED = {plain_redis_on_each_host, sentinels_of_each_host, balancer_of_each_host, delays_beside_a_snapshot}
 
 
 def main() -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--quorate", type=pathlib.Path, required=True)
     parser.add_argument("--work", type=pathlib.Path, required=True)
+    parser.add_argument("--timed", choices=("yes", "no"))
     parser.add_argument("tests", nargs="*")
     args = parser.parse_args()
     known = {test.__name__ for tests in TESTS.values() for test in tests}
@@ -310,6 +313,7 @@ def main() -> int:
     passed = failed = 0
     for roles, tests in TESTS.items():
         chosen = [test for test in tests if not args.tests or test.__name__ in args.tests]
+        chosen = [test for test in chosen if not args.timed or (test in TIMED) == (args.timed == "yes")]
         if not chosen:
             continue
         with Site(args.quorate, args.work, roles) as site:
