@@ -110,6 +110,13 @@ mod tests {
     }
 
     #[test]
+    fn small_values_take_little_memory() {
+        // Lists of one empty element, under a key of one byte.
+        let file = [&b"REDIS0009"[..], &b"\x01\x01k\x01\x00".repeat(1000), b"\xff", &[0; 8]].concat();
+        Parser::new("migrate-rdb", rdb, vec![file]).allocates(8 << 20, 1000).fuzz(0);
+    }
+
+    #[test]
     fn any_rdb_file() {
         let valid = crate::rdb::tests::samples();
         let words: [&[u8]; 5] =

@@ -243,7 +243,8 @@ const EMPTY_BYTES_MAX: usize = 64;
 /// Whether nothing is in the strings in which a value is kept.
 fn is_empty(kind: u8, record: &[u8], count: u64) -> bool {
     let mut open = Open::new(kind, count);
-    let mut again = Input::new(record, Vec::new(), 0);
+    // As read ahead: a source would get a buffer of its own, for each small value of a file.
+    let mut again = Input::new(std::io::empty(), record.to_vec(), 0);
     let is_packed =
         !matches!(kind, STRING | LIST | SET | SORTED_SET | SORTED_SET_2 | HASH) && !has_times(kind);
     if first_expiry(kind, &mut again).is_err() || is_counted(kind) && again.length().is_err() {
