@@ -187,7 +187,9 @@ pub fn pattern(bytes: &[u8]) -> bool {
     let (pattern, text) = bytes.split_at(end);
     let text = text.get(1..).unwrap_or_default();
     let matches = glob::matches(pattern, text);
-    assert!(!matches || glob::matches_ignore_case(pattern, text), "case matters less to the other");
+    // A class may lose members where case is ignored, as in Redis: `[^a]` loses `A`, and `[O-e]` all of them.
+    let is_kept = matches && !pattern.contains(&b'[');
+    assert!(!is_kept || glob::matches_ignore_case(pattern, text), "case matters less to the other");
     let escaped: Vec<u8> = text.iter().flat_map(|byte| [b'\\', *byte]).collect();
     assert!(glob::matches(&escaped, text), "a text matches itself");
     matches

@@ -131,7 +131,9 @@ mod tests {
             b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n*3\r\n$3\r\nSET\r\n$0\r\n\r\n$12\r\nline\r\nbroken\r\n",
             b"SET a \"x \\x00\\n\\\"y\" 'it\\'s'\r\nPING\n\r\n*0\r\n*-1\r\nGET a\r\n",
         ]);
+        // A request may have two bytes, and `requests` keeps six copies of each, in vectors.
         Parser::new("resp-requests", requests, valid)
+            .allocates(1 << 20, 500)
             .words(["\r\n", "*", "$", "\"", "'", "\\x", "\0"])
             .fuzz(4000);
     }
