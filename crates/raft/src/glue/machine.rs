@@ -144,6 +144,8 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let (Some(last), Some(reader)) = (meta.last_log_id, snapshot.0) else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot to install is empty"));
         };
+        // After a start it may be all that this node applies before another one asks it.
+        self.shared.note_committed(Some(types::log_id(&last)));
         let members = types::members(meta.last_membership.membership());
         let machine = Arc::clone(&self.machine);
         let store = self.shared.snapshots.clone();
