@@ -174,8 +174,8 @@ impl Raft {
     /// [`Error::AlreadyFormed`] if this node knows of a cluster.
     pub fn initialize(&self, members: BTreeMap<NodeId, NodeInfo>) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let members: BTreeMap<u64, NodeInfo> =
-                members.into_iter().map(|(id, info)| (id.0, info)).collect();
+            let members: BTreeMap<u64, types::ONode> =
+                members.into_iter().map(|(id, info)| (id.0, Arc::new(info))).collect();
             match self.raft.initialize(members).await {
                 Ok(()) => Ok(()),
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(Error::AlreadyFormed),
@@ -193,8 +193,8 @@ impl Raft {
         Box::pin(async move { self.raft.is_initialized().await.unwrap_or(false) })
     }
 
-    /// Proposes bytes on the leader. Proposals enter the log in the order of the calls. Returns once the core has taken
-    /// the proposal, not when it is committed; success shows in [`StateMachine::apply`].
+    /// Proposes bytes on the leader. They enter the log after those of all calls that have returned. Returns once the core
+    /// has taken the proposal, not when it is committed; success shows in [`StateMachine::apply`].
     ///
     /// `refused` is called at most once, from any task, if the leader did not take it, or lost it; see [`Refused`] for
     /// what each case says about the outcome.

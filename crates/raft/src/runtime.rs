@@ -1,4 +1,5 @@
-//! The asynchronous runtime as openraft sees it: tokio, with randomness that a simulation can replay.
+//! The asynchronous runtime as openraft sees it: tokio, with cheaper channels, and with randomness that a simulation can
+//! replay.
 //!
 //! openraft draws its election timeouts from the runtime. In production they come from the operating system's
 //! randomness; after [`seed_simulation`] all that the calling thread's tasks draw is a function of the seed, provided
@@ -21,7 +22,11 @@ use openraft::{
 use rand_core::SeedableRng;
 use rand_xoshiro::{SplitMix64, Xoshiro256PlusPlus, rand_core::Rng};
 
+pub(crate) use self::queue::no_hurry;
 use crate::essential::Essential;
+
+mod queue;
+mod watch;
 
 thread_local! {
     static SIMULATION: Cell<Option<u64>> = const { Cell::new(None) };
@@ -47,7 +52,7 @@ pub(crate) fn draw_seed() -> u64 {
 type Inner = openraft_rt_tokio::TokioRuntime;
 
 /// Tokio with replayable randomness and one order of waiting, where tasks that end by a panic are told of
-/// ([`Essential`]). Everything else is passed on.
+/// ([`Essential`]), and with queues and watched values of our own. Everything else is passed on.
 #[derive(Debug)]
 pub(crate) struct Runtime(Inner);
 
@@ -59,8 +64,8 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = <Inner as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Inner as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = Xoshiro256PlusPlus;
-    type Mpsc = <Inner as AsyncRuntime>::Mpsc;
-    type Watch = <Inner as AsyncRuntime>::Watch;
+    type Mpsc = queue::Queues;
+    type Watch = watch::Watches;
     type Oneshot = <Inner as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::Mutex<T>;
 
@@ -70,7 +75,7 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         // With one type of future for each output, what a task consists of is compiled once.
-        let future: BoxFuture<'static, T::Output> = Box::pin(future);
+        let future: BoxFuture<'static, T::Output> = Box::pin(queue::task(future));
         let Some(owner) = Essential::owner() else { return Inner::spawn(future) };
         let (task, work) = owner.clone().adopted(type_name::<T>(), future);
         let spawned = Inner::spawn(work);
@@ -181,6 +186,33 @@ impl AsyncRuntime for Runtime {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn channels_do_what_openraft_expects() {
+        type Suite = openraft::rt::testing::Suite<Runtime>;
+        Suite::test_mpsc_recv_empty().await;
+        Suite::test_mpsc_recv_channel_closed().await;
+        Suite::test_mpsc_weak_sender_wont_prevent_channel_close().await;
+        Suite::test_mpsc_weak_sender_upgrade().await;
+        Suite::test_mpsc_send().await;
+        Suite::test_mpsc_send_to_closed_channel().await;
+        Suite::test_watch_init_value().await;
+        Suite::test_watch_overwrite_init_value().await;
+        Suite::test_watch_send_error_no_receiver().await;
+        Suite::test_watch_send_if_modified().await;
+        Suite::test_watch_send_if_different().await;
+        Suite::test_watch_send_if_greater().await;
+        Suite::test_watch_changed_returns_immediately_when_unseen().await;
+        Suite::test_watch_subscribe().await;
+        Suite::test_mpsc_backpressure().await;
+        Suite::test_watch_wait_until_ge().await;
+        Suite::test_watch_wait_until().await;
+        Suite::test_watch_changed_marks_as_seen().await;
+        Suite::test_watch_borrow_and_update_marks_seen().await;
+        Suite::test_watch_multiple_borrow_then_changed().await;
+        Suite::test_watch_wait_loop_pattern().await;
+        Suite::test_watch_multiple_receivers().await;
+    }
 
     #[test]
     fn a_seed_replays_what_is_drawn() {

@@ -1,6 +1,6 @@
 //! The types that openraft works with, and their conversions to ours. Nothing of this leaves the crate.
 
-use std::{any::Any, collections::BTreeSet, fmt};
+use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 
 use bytes::Bytes;
 use openraft::{
@@ -17,20 +17,22 @@ use crate::{Error, Members, NodeInfo, Refused, runtime::Runtime, wire::membershi
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
+/// Shared: each time that a follower's core wakes up, it copies what it knows of the leader.
+pub(crate) type ONode = Arc<NodeInfo>;
 pub(crate) type OLeaderId = openraft::vote::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type OLogId = openraft::LogId<OLeaderId>;
 pub(crate) type OVote = openraft::Vote<OLeaderId>;
-pub(crate) type OPayload = EntryPayload<Data, u64, NodeInfo>;
+pub(crate) type OPayload = EntryPayload<Data, u64, ONode>;
 pub(crate) type OEntry = openraft::Entry<OLeaderId, OPayload>;
-pub(crate) type OMembership = openraft::Membership<u64, NodeInfo>;
-pub(crate) type OStoredMembership = openraft::StoredMembership<OLeaderId, u64, NodeInfo>;
-pub(crate) type OSnapshotMeta = openraft::SnapshotMeta<OLeaderId, u64, NodeInfo>;
+pub(crate) type OMembership = openraft::Membership<u64, ONode>;
+pub(crate) type OStoredMembership = openraft::StoredMembership<OLeaderId, u64, ONode>;
+pub(crate) type OSnapshotMeta = openraft::SnapshotMeta<OLeaderId, u64, ONode>;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Data;
     type R = ();
     type NodeId = u64;
-    type Node = NodeInfo;
+    type Node = ONode;
     type Term = u64;
     type LeaderId = OLeaderId;
     type Vote = OVote;
@@ -135,14 +137,14 @@ pub(crate) fn members(membership: &OMembership) -> Members {
     Members {
         voters: membership.get_joint_config().iter().map(set).collect(),
         learners: membership.learner_ids().map(NodeId).collect(),
-        nodes: membership.nodes().map(|(id, info)| (NodeId(*id), info.clone())).collect(),
+        nodes: membership.nodes().map(|(id, info)| (NodeId(*id), NodeInfo::clone(info))).collect(),
     }
 }
 
 pub(crate) fn o_membership(members: &Members) -> Result<OMembership, Error> {
     let voters = members.voters.iter().map(|set| set.iter().map(|id| id.0).collect()).collect();
-    let nodes: std::collections::BTreeMap<u64, NodeInfo> =
-        members.nodes.iter().map(|(id, info)| (id.0, info.clone())).collect();
+    let nodes: std::collections::BTreeMap<u64, ONode> =
+        members.nodes.iter().map(|(id, info)| (id.0, Arc::new(info.clone()))).collect();
     OMembership::new(voters, nodes)
         .map_err(|error| Error::Format { what: "the membership", reason: error.to_string() })
 }

@@ -127,7 +127,8 @@ pub(crate) fn gather(raft: &ORaft, shared: &Shared) -> Metrics {
         last_log: report.last_log_index,
         committed: position(&report.local_committed),
         cluster_committed: position(&report.cluster_committed),
-        applied: position(&report.last_applied),
+        applied: position(&report.last_applied)
+            .max(position(&report.local_committed).min(*shared.applied.lock())),
         durable: log.durable,
         snapshot: position(&report.snapshot),
         snapshots: shared.snapshot_figures(),

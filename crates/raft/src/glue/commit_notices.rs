@@ -10,14 +10,17 @@
 //!
 //! Called by: the streams of append messages, the log store, and the node for followers that wait.
 
-use std::{collections::BTreeMap, pin::Pin, time::Duration};
-
-use parking_lot::Mutex;
-use quorate_storage::NodeId;
-use tokio::{
-    sync::{Notify, watch},
-    time::{Instant, Sleep, sleep_until},
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    pin::Pin,
+    task::{Context, Poll, Waker, ready},
+    time::Duration,
 };
+
+use parking_lot::{Mutex, MutexGuard};
+use quorate_storage::NodeId;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How long a follower for which nobody waits may not know that an entry is committed.
 pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(2);
@@ -26,54 +29,67 @@ const HURRY: Duration = Duration::from_millis(100);
 
 /// What says when each follower's stream is to ask for its next message.
 #[derive(Debug)]
-pub(crate) struct CommitNotices {
+pub(crate) struct CommitNotices(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
     /// Index of the last entry given to the log.
-    last: watch::Sender<u64>,
+    last: u64,
     /// Until when each follower is told at once.
-    hurried: Mutex<BTreeMap<NodeId, Instant>>,
-    hurry: Notify,
+    hurried: BTreeMap<NodeId, Instant>,
+    /// Streams that wait for a change of either.
+    waiting: Vec<Waker>,
 }
 
 impl CommitNotices {
     /// With the index of the last entry in the log.
     pub(crate) fn new(last: u64) -> CommitNotices {
-        CommitNotices { last: watch::Sender::new(last), hurried: Mutex::default(), hurry: Notify::new() }
+        CommitNotices(Mutex::new(State { last, ..State::default() }))
     }
 
     /// Entries were given to the log, or cut from it: the last index now.
     pub(crate) fn appended(&self, last: u64) {
-        self.last.send_replace(last);
+        let mut state = self.0.lock();
+        state.last = last;
+        wake(state);
     }
 
     /// The last entry given to the log.
     pub(crate) fn last_entry(&self) -> u64 {
-        *self.last.borrow()
+        self.0.lock().last
     }
 
     /// Somebody waits for what this follower has applied.
     pub(crate) fn hurry(&self, follower: NodeId) {
         let now = Instant::now();
-        let before = self.hurried.lock().insert(follower, now + HURRY);
-        if before.is_none_or(|until| until <= now) {
-            self.hurry.notify_waiters();
+        let mut state = self.0.lock();
+        if state.hurried.insert(follower, now + HURRY).is_none_or(|until| until <= now) {
+            wake(state);
         }
+    }
+
+    /// Whether any follower is told at once.
+    pub(crate) fn is_anybody_hurried(&self) -> bool {
+        let mut state = self.0.lock();
+        state.hurried.retain(|_, until| *until > Instant::now());
+        !state.hurried.is_empty()
     }
 
     /// For a new stream of messages to a follower.
     pub(crate) fn follow(&self, follower: NodeId) -> Follower {
-        let timer = Box::pin(sleep_until(Instant::now()));
-        Follower { follower, last: self.last.subscribe(), timer }
+        Follower { follower, timer: Box::pin(sleep_until(Instant::now())) }
     }
+}
 
-    fn is_hurried(&self, follower: NodeId) -> bool {
-        self.hurried.lock().get(&follower).is_some_and(|until| *until > Instant::now())
-    }
+fn wake(mut state: MutexGuard<'_, State>) {
+    let waiting = std::mem::take(&mut state.waiting);
+    drop(state);
+    waiting.into_iter().for_each(Waker::wake);
 }
 
 /// What one stream of messages waits with.
 pub(crate) struct Follower {
     follower: NodeId,
-    last: watch::Receiver<u64>,
     /// Goes on from one message to the next: to set it for each costs more than to look again when it goes off.
     timer: Pin<Box<Sleep>>,
 }
@@ -81,33 +97,30 @@ pub(crate) struct Follower {
 impl Follower {
     /// Waits until it is worth asking for a message to this follower, after one at `asked` with entries up to `sent`.
     pub(crate) async fn due(&mut self, notices: &CommitNotices, asked: Instant, sent: u64) {
-        let Follower { follower, last, timer } = self;
-        if *last.borrow() > sent {
-            return;
+        poll_fn(|context| self.poll_due(notices, asked + COMMIT_DELAY, sent, context)).await;
+    }
+
+    fn poll_due(
+        &mut self,
+        notices: &CommitNotices,
+        until: Instant,
+        sent: u64,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        let mut state = notices.0.lock();
+        if state.last > sent || state.hurried.get(&self.follower).is_some_and(|end| *end > Instant::now()) {
+            return Poll::Ready(());
         }
-        let hurried = async {
-            loop {
-                let hurry = notices.hurry.notified();
-                if notices.is_hurried(*follower) {
-                    return;
-                }
-                hurry.await;
+        if !state.waiting.iter().any(|waker| waker.will_wake(context.waker())) {
+            state.waiting.push(context.waker().clone());
+        }
+        drop(state);
+        loop {
+            ready!(self.timer.as_mut().poll(context));
+            if self.timer.deadline() >= until {
+                return Poll::Ready(());
             }
-        };
-        let until = asked + COMMIT_DELAY;
-        let late = async {
-            while timer.deadline() < until || !timer.is_elapsed() {
-                if timer.is_elapsed() {
-                    timer.as_mut().reset(until);
-                }
-                timer.as_mut().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            _ = last.wait_for(|last| *last > sent) => {}
-            () = hurried => {}
-            () = late => {}
+            self.timer.as_mut().reset(until);
         }
     }
 }

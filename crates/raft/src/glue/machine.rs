@@ -4,9 +4,9 @@
 //! knows to be committed. A capture is taken on the apply path in O(1) and written by another task. A snapshot is
 //! finished in the store (synced, renamed, folder synced) before openraft hears of it, so a purge never comes too early.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{future::poll_fn, io, sync::Arc, task::Poll, time::Duration};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::{Shared, blocking};
 use crate::{
-    Capture, Committed, Fault, Members, Payload, StateMachine,
+    Capture, Committed, Fault, Members, Payload, StateMachine, runtime,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
     wire::membership,
 };
@@ -29,7 +29,7 @@ const CHUNK_ENTRIES_MAX: usize = 1024;
 /// A finished snapshot, open for reading. Without one where openraft must be given something that it then ignores.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
 
-pub(crate) type OSnapshot = Snapshot<types::OLeaderId, u64, crate::NodeInfo, SnapshotFile>;
+pub(crate) type OSnapshot = Snapshot<types::OLeaderId, u64, types::ONode, SnapshotFile>;
 
 /// The replicated state, of whatever type it is.
 pub(crate) type Machine = Arc<Mutex<dyn StateMachine>>;
@@ -106,25 +106,35 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(CHUNK_ENTRIES_MAX);
-        while let Some(chunk) = chunks.next().await {
-            let mut committed = Vec::with_capacity(chunk.len());
-            let mut responders = Vec::new();
-            for item in chunk {
+        if self.shared.commit_notices.is_anybody_hurried() {
+            // The message that tells a follower what is committed goes first, so that both apply at the same time.
+            let_others_go_first().await;
+        }
+        let mut entries = entries.fuse();
+        let mut is_all_data = true;
+        while let Some(first) = entries.next().await {
+            let (mut committed, mut responders) = (Vec::new(), Vec::new());
+            let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
+            for item in std::iter::once(first).chain(ready).take(CHUNK_ENTRIES_MAX) {
                 let (entry, responder) =
                     item.inspect_err(|error| self.shared.fault(Fault::new(error.to_string())))?;
                 committed.push(self.committed(entry).map_err(|fault| self.fault(fault))?);
                 responders.extend(responder);
             }
-            self.shared.note_committed(committed.last().map(|entry| entry.id));
+            is_all_data &= committed.iter().all(|entry| matches!(entry.payload, Payload::Data(_)));
+            let last = committed.last().map(|entry| entry.id);
+            self.shared.note_committed(last);
             let started = Instant::now();
             let applied = self.machine.lock().apply(committed);
             applied.map_err(|fault| self.fault(fault))?;
             self.shared.replay.lock().applied(started.elapsed());
+            *self.shared.applied.lock() = last;
             for responder in responders {
                 responder.send(());
             }
         }
+        // The core is told of it next. Those who wait for data have heard from the machine.
+        runtime::no_hurry(u8::from(is_all_data));
         Ok(())
     }
 
@@ -168,6 +178,19 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let reader = self.shared.snapshots.latest().map_err(io::Error::other)?;
         reader.map(open_snapshot).transpose()
     }
+}
+
+/// Goes behind the tasks that are ready. tokio's `yield_now` would also ask the kernel for events.
+async fn let_others_go_first() {
+    let mut has_waited = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// What a copy reads at once.

@@ -56,6 +56,8 @@ pub(crate) struct Shared {
     pub(crate) written: Notify,
     /// The last committed entry that a peer was told of, or that was applied here.
     pub(crate) committed: Mutex<Option<LogId>>,
+    /// The last entry that the machine has applied; openraft may hear of it later.
+    pub(crate) applied: Mutex<Option<LogId>>,
     pub(crate) readers: readers::Readers,
     /// Others knew this entry to be committed when this node started. Its vote is for nobody whose log ends before.
     pub(crate) remembered: Option<LogId>,
@@ -111,6 +113,7 @@ impl Shared {
             hearing: hearing::Hearing::default(),
             written: Notify::new(),
             committed: Mutex::default(),
+            applied: Mutex::default(),
             readers: readers::Readers::default(),
             remembered,
             gone: watch::Sender::default(),

@@ -30,7 +30,7 @@ use super::{
     transfer,
 };
 use crate::{
-    CallError, Channel, Error, NodeInfo, Transport,
+    CallError, Channel, Error, NodeInfo, Transport, runtime,
     transport::Link,
     types::{self, OVote, TypeConfig},
     wire::{
@@ -44,6 +44,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A vote that takes longer is worthless.
 const VOTE_TIMEOUT_FACTOR: u32 = 2;
+
+/// What openraft makes of an answer for its core: how far the follower is, and when it was heard of.
+const MESSAGES_OF_AN_ANSWER: u8 = 2;
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -73,11 +76,11 @@ impl Network {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, target: u64, node: &NodeInfo) -> Client {
+    async fn new_client(&mut self, target: u64, node: &types::ONode) -> Client {
         self.client(target, node, false)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &NodeInfo) -> Client {
+    async fn new_heartbeat_client(&mut self, target: u64, node: &types::ONode) -> Client {
         self.client(target, node, true)
     }
 }
@@ -190,6 +193,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 inflight_bytes: 0,
                 vote: None,
                 confirmed: None,
+                unreleased: None,
                 held: VecDeque::new(),
                 is_over: false,
             };
@@ -281,6 +285,9 @@ struct Pipeline<'s, S> {
     vote: Option<Vote>,
     /// The last entry that the follower has confirmed on this stream.
     confirmed: Option<types::OLogId>,
+    /// A confirmed entry for which openraft is still to hear of this node's own disk. The task that is woken last runs first:
+    /// if that comes after the answer, the core finds both when it wakes up.
+    unreleased: Option<u64>,
     /// Confirmed entries that openraft does not hear of yet: a follower that reads alone has not confirmed them.
     held: VecDeque<types::OLogId>,
     is_over: bool,
@@ -290,7 +297,11 @@ type StreamItem = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S> {
     async fn next(&mut self) -> Option<StreamItem> {
+        runtime::no_hurry(0);
         while !self.is_over {
+            if let Some(index) = self.unreleased.take() {
+                self.client.shared.completions.confirmed(index);
+            }
             if self.input.is_none() && self.inflight.is_empty() && self.held.is_empty() {
                 return None;
             }
@@ -309,6 +320,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                 answer = answers.recv() => if let Some(item) = self.answered(answer)
                     && let Some(item) = self.counted(item)
                 {
+                    if matches!(item, Ok(Ok(Some(has))) if self.is_for_figures_only(has.index)) {
+                        runtime::no_hurry(MESSAGES_OF_AN_ANSWER);
+                    }
                     return Some(item);
                 },
                 request = next_of(&mut self.first, &mut self.input, due), if has_room && self.input.is_some() => match request {
@@ -354,7 +368,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         match message::decode_append_answer(received.body.freeze()) {
             Ok((result, disk_full)) => {
                 let confirmed = result.as_ref().ok().copied().flatten();
-                self.client.shared.completions.confirmed(confirmed.map_or(0, |id| id.index));
+                match confirmed {
+                    Some(id) => self.unreleased = Some(id.index),
+                    None => self.client.shared.completions.confirmed(0),
+                }
                 self.client.shared.note_peer_disk(self.client.target, disk_full);
                 self.is_over = result.is_err();
                 let is_known =
@@ -369,6 +386,12 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         }
     }
 
+    /// Whether nothing follows from it that the follower has entries up to `index`: they are committed already, and the stream
+    /// goes on by itself. One of a single message may be a probe, after which the core decides what is sent.
+    fn is_for_figures_only(&self, index: u64) -> bool {
+        self.sent > 1 && self.input.is_some() && index == self.client.shared.committed_index()
+    }
+
     /// Holds an entry back that may not be committed yet.
     fn counted(&mut self, item: StreamItem) -> Option<StreamItem> {
         let (Ok(Ok(Some(has))), Some(vote)) = (&item, self.vote) else { return Some(item) };
@@ -380,7 +403,6 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         None
     }
 
-    #[expect(clippy::result_large_err, reason = "openraft's type for the items of a stream")]
     fn broken(&mut self, error: CallError) -> StreamItem {
         self.client.appending = None;
         self.is_over = true;

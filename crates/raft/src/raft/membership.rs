@@ -21,7 +21,7 @@ use crate::{
     watching,
 };
 
-type Change = ChangeMembers<u64, NodeInfo>;
+type Change = ChangeMembers<u64, types::ONode>;
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 /// An election after a transfer takes at most so many times the longest election timeout.
@@ -43,7 +43,7 @@ impl Raft {
                 return self.set_node_info(id, info).await;
             }
             self.transport.set_member(id, &info);
-            self.change(ChangeMembers::AddNodes(BTreeMap::from([(id.0, info)])), true).await
+            self.change(ChangeMembers::AddNodes(BTreeMap::from([(id.0, info.into())])), true).await
         })
     }
 
@@ -98,7 +98,9 @@ impl Raft {
             match known {
                 None => Err(Error::Unsafe(format!("node {id} is no member"))),
                 Some(known) if known == info => Ok(()),
-                Some(_) => self.change(ChangeMembers::SetNodes(BTreeMap::from([(id.0, info)])), true).await,
+                Some(_) => {
+                    self.change(ChangeMembers::SetNodes(BTreeMap::from([(id.0, info.into())])), true).await
+                }
             }
         })
     }

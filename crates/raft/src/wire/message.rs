@@ -38,6 +38,7 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
     VoteResponse,
@@ -46,7 +47,7 @@ use quorate_storage::{Entry, LeaderId, LogId, Vote};
 
 use crate::{
     Error,
-    types::{self, OLogId, OVote, TypeConfig},
+    types::{self, OEntry, OLogId, OVote, TypeConfig},
 };
 
 pub(crate) const APPEND: u8 = 1;
@@ -63,6 +64,8 @@ pub(crate) const PROMISE: u8 = 10;
 
 /// A payload smaller than this is copied beside its header: a system call's overhead for a piece costs more.
 const SHARED_BYTES_MIN: usize = 4096;
+/// What an append message has before its entries.
+const APPEND_HEAD_BYTES: usize = 72;
 const ENTRY_HEADER_BYTES: usize = 32;
 
 type Result<T> = std::result::Result<T, Error>;
@@ -116,7 +119,12 @@ fn log_id_of(body: &mut Bytes) -> Result<Option<OLogId>> {
 /// The pieces of an append message.
 pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>) -> Vec<Bytes> {
     let mut parts = Vec::new();
-    let mut head = BytesMut::with_capacity(72 + request.entries.len() * (ENTRY_HEADER_BYTES + 128));
+    let copied = |entry: &OEntry| match &entry.payload {
+        EntryPayload::Normal(data) if data.0.len() < SHARED_BYTES_MIN => ENTRY_HEADER_BYTES + data.0.len(),
+        _ => ENTRY_HEADER_BYTES,
+    };
+    let mut head =
+        BytesMut::with_capacity(APPEND_HEAD_BYTES + request.entries.iter().map(copied).sum::<usize>());
     put_vote(&mut head, &request.vote);
     put_log_id(&mut head, request.prev_log_id.as_ref());
     put_log_id(&mut head, request.leader_commit.as_ref());

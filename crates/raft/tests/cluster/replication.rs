@@ -364,3 +364,22 @@ async fn a_leader_reads_alone_once_a_quorum_has_promised() {
     assert!(silent.as_ref().map_or(true, |(_, lease)| lease.is_none()), "{silent:?}");
     cluster.shutdown().await;
 }
+
+/// Much that the core is told waits for whatever wakes it next. Nothing that a commit needs may be among it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_commit_waits_for_a_heartbeat() {
+    let heartbeat = Duration::from_secs(3600);
+    let options =
+        RaftOptions { heartbeat, election_min: heartbeat * 5, election_max: heartbeat * 10, ..quick() };
+    let cluster = Cluster::formed(3, options).await;
+    // A new leader probes its followers in steps of eight entries: three more each time, so that the log ends at each place.
+    for round in 0..8 {
+        let leader = cluster.leader().await;
+        leader.until("its first entry", |now| now.applied.is_some_and(|id| id.leader.term == now.term)).await;
+        leader.propose(round * 2, 2).await;
+        cluster.agree(round * 2 + 2).await;
+        let heir = NodeId(leader.id.0 % 3 + 1);
+        leader.raft.transfer_leader(heir).await.expect("it has everything");
+    }
+    cluster.shutdown().await;
+}

@@ -40,6 +40,21 @@ async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_from_a_snapshot_knows_that_it_is_committed() {
+    let mut cluster = Cluster::formed(3, quick()).await;
+    cluster.leader().await.propose(0, 10).await;
+    cluster.agree(10).await;
+    let covered = cluster.node(1).raft.snapshot().await.expect("there is room");
+    for id in [1, 2, 3] {
+        cluster.kill(id).await;
+    }
+    // Nobody is there to tell it, and it has nothing to apply behind the snapshot.
+    cluster.boot(1).await;
+    assert!(cluster.node(1).raft.committed() >= Some(covered));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_requested_snapshot_is_written_once() {
     let cluster = Cluster::formed(1, quick()).await;
     let node = cluster.node(1);

@@ -1,0 +1,286 @@
+//! openraft's bounded queues, in which a message may wait for the next one before its receiver is woken.
+//!
+//! openraft's core goes through all its routine each time it wakes up, and half of what it is told changes only its figures:
+//! that an entry is applied, or that one more node has what is committed already. The adapter that knows this says
+//! [`no_hurry`] before it returns to openraft, whose task then sends the message.
+//!
+//! Invariants:
+//! - Such a message is late, never lost or out of order. To the core that is a schedule like any other.
+//! - It is taken when anything else wakes the core, which is the next heartbeat at the latest, or when
+//!   [`UNHURRIED_MAX`] are there.
+//!
+//! Senders that wait for room get it in any order.
+
+use std::{
+    cell::Cell,
+    collections::VecDeque,
+    future::{Future, poll_fn},
+    sync::Arc,
+    task::{Context, Poll, Waker, ready},
+};
+
+use openraft::rt::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
+use parking_lot::Mutex;
+use tokio::task::coop;
+
+/// So many messages wake the receiver, whatever they are.
+const UNHURRIED_MAX: usize = 16;
+
+tokio::task_local! {
+    /// How many of this task's next messages wake nobody.
+    static UNHURRIED: Cell<u8>;
+}
+
+/// `work` as a task in which [`no_hurry`] has an effect.
+pub(super) fn task<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    UNHURRIED.scope(Cell::new(0), work)
+}
+
+/// Nobody waits for the next `messages` that this task of openraft sends. It replaces what was said before.
+pub(crate) fn no_hurry(messages: u8) {
+    let _is_no_such_task = UNHURRIED.try_with(|left| left.set(messages));
+}
+
+fn is_next_hurried() -> bool {
+    UNHURRIED.try_with(|left| left.replace(left.get().saturating_sub(1)) == 0).unwrap_or(true)
+}
+
+/// The family of types.
+pub(crate) struct Queues;
+
+pub(crate) struct Sender<T>(Arc<Mutex<State<T>>>);
+pub(crate) struct WeakSender<T>(Arc<Mutex<State<T>>>);
+pub(crate) struct Receiver<T>(Arc<Mutex<State<T>>>);
+
+/// Wakers are called and messages dropped after its lock is given up: both may run anything.
+struct State<T> {
+    messages: VecDeque<T>,
+    capacity: usize,
+    senders: usize,
+    has_receiver: bool,
+    /// The receiver, while it waits for a message.
+    receiving: Option<Waker>,
+    /// Senders that wait for room.
+    sending: Vec<Waker>,
+}
+
+impl Mpsc for Queues {
+    type Sender<T: Send> = Sender<T>;
+    type Receiver<T: Send> = Receiver<T>;
+    type WeakSender<T: Send> = WeakSender<T>;
+
+    fn channel<T: Send>(capacity: usize) -> (Sender<T>, Receiver<T>) {
+        assert!(capacity > 0, "a queue has room for a message");
+        let state = Arc::new(Mutex::new(State {
+            messages: VecDeque::new(),
+            capacity,
+            senders: 1,
+            has_receiver: true,
+            receiving: None,
+            sending: Vec::new(),
+        }));
+        (Sender(Arc::clone(&state)), Receiver(state))
+    }
+}
+
+impl<T> Sender<T> {
+    fn poll_send(
+        &self,
+        message: &mut Option<T>,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<(), SendError<T>>> {
+        let turn = ready!(coop::poll_proceed(context));
+        let mut state = self.0.lock();
+        if state.has_receiver && state.messages.len() >= state.capacity {
+            if !state.sending.iter().any(|waker| waker.will_wake(context.waker())) {
+                state.sending.push(context.waker().clone());
+            }
+            return Poll::Pending;
+        }
+        turn.made_progress();
+        let message = message.take().expect("a future is not polled after its end");
+        if !state.has_receiver {
+            return Poll::Ready(Err(SendError(message)));
+        }
+        state.messages.push_back(message);
+        let wakes = is_next_hurried() || state.messages.len() >= UNHURRIED_MAX.min(state.capacity);
+        let receiving = state.receiving.take_if(|_| wakes);
+        drop(state);
+        receiving.into_iter().for_each(Waker::wake);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: Send> MpscSender<Queues, T> for Sender<T> {
+    fn send(&self, message: T) -> impl Future<Output = Result<(), SendError<T>>> + Send {
+        let mut message = Some(message);
+        poll_fn(move |context| self.poll_send(&mut message, context))
+    }
+
+    fn downgrade(&self) -> WeakSender<T> {
+        WeakSender(Arc::clone(&self.0))
+    }
+}
+
+impl<T: Send> MpscWeakSender<Queues, T> for WeakSender<T> {
+    fn upgrade(&self) -> Option<Sender<T>> {
+        let mut state = self.0.lock();
+        (state.senders > 0).then(|| {
+            state.senders += 1;
+            Sender(Arc::clone(&self.0))
+        })
+    }
+}
+
+impl<T> Receiver<T> {
+    /// The next message. If there is none, `waker` hears of it.
+    fn take(&self, waker: Option<&Waker>) -> Result<T, TryRecvError> {
+        let mut state = self.0.lock();
+        if let Some(message) = state.messages.pop_front() {
+            let sending = std::mem::take(&mut state.sending);
+            drop(state);
+            sending.into_iter().for_each(Waker::wake);
+            return Ok(message);
+        }
+        if state.senders == 0 {
+            return Err(TryRecvError::Disconnected);
+        }
+        match (waker, &mut state.receiving) {
+            (Some(waker), Some(known)) => known.clone_from(waker),
+            (Some(waker), none) => *none = Some(waker.clone()),
+            (None, _) => {}
+        }
+        Err(TryRecvError::Empty)
+    }
+}
+
+impl<T: Send> MpscReceiver<T> for Receiver<T> {
+    fn recv(&mut self) -> impl Future<Output = Option<T>> + Send {
+        poll_fn(|context| {
+            let turn = ready!(coop::poll_proceed(context));
+            let taken = self.take(Some(context.waker()));
+            if matches!(taken, Err(TryRecvError::Empty)) {
+                return Poll::Pending;
+            }
+            turn.made_progress();
+            Poll::Ready(taken.ok())
+        })
+    }
+
+    fn try_recv(&mut self) -> Result<T, TryRecvError> {
+        self.take(None)
+    }
+}
+
+impl<T> Clone for Sender<T> {
+    fn clone(&self) -> Self {
+        self.0.lock().senders += 1;
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Clone for WeakSender<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Drop for Sender<T> {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.senders -= 1;
+        let is_last = state.senders == 0;
+        let receiving = state.receiving.take_if(|_| is_last);
+        drop(state);
+        receiving.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.has_receiver = false;
+        let _unread = (std::mem::take(&mut state.messages), state.receiving.take());
+        let sending = std::mem::take(&mut state.sending);
+        drop(state);
+        sending.into_iter().for_each(Waker::wake);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        pin::pin,
+        sync::atomic::{AtomicUsize, Ordering},
+        task::Wake,
+    };
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Woken(AtomicUsize);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Polls a future that has to wait, and counts the times that it is woken.
+    fn waiting<F: Future>(future: std::pin::Pin<&mut F>) -> Box<dyn Fn() -> usize> {
+        let woken = Arc::new(Woken::default());
+        assert!(future.poll(&mut Context::from_waker(&Waker::from(Arc::clone(&woken)))).is_pending());
+        Box::new(move || woken.0.load(Ordering::Relaxed))
+    }
+
+    #[test]
+    fn messages_without_hurry_wake_nobody_until_they_are_many_or_fill_the_queue() {
+        // The room in the queue, how many are in no hurry, and with which one the receiver is woken.
+        for (capacity, unhurried, expected) in
+            [(100, 0, 1), (100, 2, 3), (100, 99, UNHURRIED_MAX), (4, 99, 4)]
+        {
+            let (sender, mut receiver) = Queues::channel(capacity);
+            let woken = waiting(pin!(receiver.recv()));
+            let sending = async {
+                no_hurry(unhurried);
+                let mut sent = 0;
+                while woken() == 0 {
+                    sent += 1;
+                    sender.send(sent).await.unwrap();
+                }
+                sent
+            };
+            assert_eq!(task(sending).now_or_never(), Some(expected));
+            assert!(std::iter::from_fn(|| receiver.try_recv().ok()).eq(1..=expected));
+        }
+    }
+
+    #[test]
+    fn other_tasks_are_always_in_a_hurry() {
+        let (sender, mut receiver) = Queues::channel(100);
+        let woken = waiting(pin!(receiver.recv()));
+        task(async { no_hurry(1) }).now_or_never().unwrap();
+        no_hurry(1);
+        sender.send(()).now_or_never().unwrap().unwrap();
+        assert_eq!(woken(), 1);
+    }
+
+    #[test]
+    fn the_end_of_either_side_wakes_the_other() {
+        let (sender, mut receiver) = Queues::channel::<()>(1);
+        let woken = waiting(pin!(receiver.recv()));
+        drop(sender);
+        assert_eq!((woken(), receiver.try_recv()), (1, Err(TryRecvError::Disconnected)));
+
+        let (sender, receiver) = Queues::channel(1);
+        let message = Arc::new(());
+        sender.send(Arc::clone(&message)).now_or_never().unwrap().unwrap();
+        let mut second = pin!(sender.send(Arc::default()));
+        let woken = waiting(second.as_mut());
+        drop(receiver);
+        assert_eq!((woken(), Arc::strong_count(&message)), (1, 1), "what nobody will read is dropped");
+        assert!(second.now_or_never().unwrap().is_err());
+    }
+}
