@@ -77,6 +77,8 @@ def readme(reader: Reader):
     here = reader.site["here"]
     reader.run("Quorate", here)
     reader.run("What it looks like", here)
+    # It finds the cluster of `dev` by itself.
+    here.sh("quorate cluster status")
 
 
 SERVING = "until quorate health; do sleep 0.1; done"

@@ -198,7 +198,7 @@ fn tell(as_json: bool, file: &Path, contents: &Contents, cluster: Value) {
 
 fn unusable(file: &Path, error: BackupError) -> Failure {
     if error.is_other_file() {
-        let found = kind_of(file).unwrap_or("it is neither that nor a snapshot of a node");
+        let found = kind_of(file).unwrap_or("`quorate backup` has not written it");
         return Failure::new(Code::Failed, anyhow!("{} is no backup: {found}", file.display()));
     }
     let code = match &error {

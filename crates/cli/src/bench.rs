@@ -13,13 +13,14 @@ use quorate_load::{Error, Options, Pattern, Plan, Report, Sizes, Target};
 use crate::exit::{Code, Failure};
 use crate::output;
 use crate::password::PasswordArgs;
+use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 
 /// What to send where, how fast and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
-    /// Where to connect; connections are spread over all addresses, and one that is lost goes to the next.
+    /// Where to connect, also as PORT or redis://…; connections are spread over all addresses, and one that is lost goes to the next.
     #[arg(value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:6379")]
     addresses: Vec<String>,
     /// set, get, incr, hset: that command alone. P1 (office), P2 (everything logged), P3 (flood of small files):
@@ -125,15 +126,10 @@ fn pattern() -> impl TypedValueParser<Value = Pattern> {
 
 impl BenchArgs {
     fn plan(&self) -> Result<Plan, Failure> {
-        let target = Target {
-            addresses: self.addresses.clone(),
-            user: self.user.clone(),
-            password: self.password.read(None)?,
-            db: self.db,
-            resp3: self.resp3,
-            time_max: self.timeout,
-            tls: self.tls.tls.then(|| self.tls.client()).transpose()?,
-        };
+        let Servers { addresses, user, password, tls } =
+            Servers::read(&self.addresses, self.user.as_deref(), &self.password, &self.tls)?;
+        let target =
+            Target { addresses, user, password, db: self.db, resp3: self.resp3, time_max: self.timeout, tls };
         let options = Options {
             target,
             profile: self.profile.clone(),
@@ -208,5 +204,13 @@ fn failure(error: Error) -> Failure {
         Error::Connect { .. } => Code::Unavailable,
         Error::Prepare(_) | Error::Thread(_) | Error::Ended => Code::Failed,
     };
-    Failure::new(code, error.into())
+    match &error {
+        Error::Connect { source, .. } if source.kind() == ErrorKind::ConnectionRefused => Failure::new(
+            code,
+            anyhow!(
+                "{error}: the connection is refused; name a node as HOST:PORT, one of `quorate dev` as 7001"
+            ),
+        ),
+        _ => Failure::new(code, error.into()),
+    }
 }

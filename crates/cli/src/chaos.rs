@@ -20,6 +20,7 @@ use crate::exit::{Code, Failure};
 use crate::http::AdminClient;
 use crate::output;
 use crate::password::PasswordArgs;
+use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
@@ -221,11 +222,9 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     if args.own_hosts {
         quorate_chaos::enter_own_network().context("cannot make a network of its own")?;
     }
-    let login = Login {
-        user: args.user.clone(),
-        password: args.password.read(None)?,
-        tls: args.tls.tls.then(|| args.tls.client()).transpose()?,
-    };
+    let Servers { addresses: named, user, password, tls } =
+        Servers::read(&args.addresses, args.user.as_deref(), &args.password, &args.tls)?;
+    let login = Login { user, password, tls };
     let mut cluster = None;
     let target = match (&args.sentinel, args.start) {
         (Some(Found(sentinels)), _) => Target::master(sentinels.clone(), login, args.timeout),
@@ -233,7 +232,8 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
             let started = cluster.insert(start(args, nodes, &tricks)?);
             Target::servers(started.addresses(), login, args.timeout)
         }
-        (None, None) => Target::servers(addresses(args)?, login, args.timeout),
+        (None, None) if named.is_empty() => Target::servers(addresses(args)?, login, args.timeout),
+        (None, None) => Target::servers(named, login, args.timeout),
     };
     let loads =
         if args.load.is_empty() { Load::ALL.map(|(_, load)| load).to_vec() } else { args.load.clone() };
@@ -320,14 +320,8 @@ fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Fail
     Ok(cluster)
 }
 
-/// What was named, or what the cluster says of itself.
+/// What the cluster says of itself.
 fn addresses(args: &ChaosArgs) -> Result<Vec<String>, Failure> {
-    if let Some(wrong) = args.addresses.iter().find(|address| !is_address(address)) {
-        return Err(usage(format!("{wrong:?} is no HOST:PORT")));
-    }
-    if !args.addresses.is_empty() {
-        return Ok(args.addresses.clone());
-    }
     let found = args.url.found(|note| output::note(&format!("quorate: {note}\n")))?;
     let (urls, tls) = args.tls.urls(&found)?;
     let status = AdminClient::with_tls(&urls, None, STATUS_MAX, tls).status().map_err(Failure::from)?;

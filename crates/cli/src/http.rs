@@ -215,8 +215,13 @@ fn success(url: &str, mut response: Response<Body>) -> Result<String, CallError>
         return Ok(text);
     }
     let is_problem = response.headers().get(header::CONTENT_TYPE).is_some_and(|t| t == PROBLEM_JSON);
-    match serde_json::from_str(&text) {
-        Ok(problem) if is_problem => Err(CallError::Problem(Box::new(problem))),
+    match serde_json::from_str::<Problem>(&text) {
+        Ok(mut problem) if is_problem => {
+            if let Some(advice) = failure::of_path(url).filter(|_| problem.kind == ProblemKind::NotFound) {
+                problem.detail = format!("{}; {advice}", problem.detail);
+            }
+            Err(CallError::Problem(Box::new(problem)))
+        }
         _ => Err(CallError::NoAnswer(anyhow!(
             "{url} answers with status {status}, and not as the admin API of a node does; {}",
             failure::WHERE

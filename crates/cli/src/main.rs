@@ -5,9 +5,6 @@
 //!
 //! Invariant: the exit status follows [`exit::Code`], whatever the command.
 
-// The future of a whole node nests deeper than the compiler's usual bound when its layout is computed.
-#![recursion_limit = "256"]
-
 // First, for the macros that it replaces.
 #[macro_use]
 mod output;
@@ -31,6 +28,7 @@ mod password;
 mod promises;
 mod resp;
 mod serve;
+mod servers;
 mod settings;
 mod tls;
 mod url;

@@ -22,7 +22,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct UrlArgs {
     /// The admin API of a node, as HOST:PORT or URL; of several, the first that is reached and available [default:
-    /// 127.0.0.1:8379].
+    /// 127.0.0.1:8379, or a cluster of `quorate dev`].
     #[arg(long, global = true, env = "QUORATE_URL", value_delimiter = ',', value_parser = read)]
     pub(crate) url: Vec<String>,
 }

@@ -163,10 +163,12 @@ impl Connection {
     pub(crate) async fn check(&mut self, time_max: Duration) -> io::Result<()> {
         request(&mut self.out, &["PING"]);
         let replies = self.exchange(1, time_max).await.map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidData => io::Error::other("it does not speak as a Redis does"),
-            io::ErrorKind::UnexpectedEof => {
-                io::Error::other("it has closed the connection without an answer")
+            io::ErrorKind::InvalidData => {
+                io::Error::other("it does not speak as a Redis does; give its port for Redis clients")
             }
+            io::ErrorKind::UnexpectedEof => io::Error::other(
+                "it has closed the connection without an answer; give its port for Redis clients",
+            ),
             _ => error,
         })?;
         match replies.get(0).error() {

@@ -44,7 +44,8 @@ pub struct Address {
 }
 
 impl Address {
-    /// Reads `host:port`, `redis://[[user]:password@]host[:port]` or the same with `rediss://`, which is TLS.
+    /// Reads `host:port`, `redis://[[user]:password@]host[:port]` or the same with `rediss://`, which is TLS. A port without a
+    /// host is one of this machine.
     ///
     /// # Errors
     /// It is neither.
@@ -63,13 +64,15 @@ impl Address {
         if rest.is_empty() || rest.contains('/') {
             return Err(usage("the address is not understood"));
         }
+        let port = |port: &str| port.parse().map_err(|_| usage("the port is not understood"));
         let (host, port) = match rest.rsplit_once(':') {
-            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-                (host, port.parse().map_err(|_| usage("the port is not understood"))?)
-            }
+            Some((host, text)) if !host.contains(':') || host.ends_with(']') => (host, port(text)?),
+            // The system would take the number for the address of a host.
+            _ if rest.bytes().all(|byte| byte.is_ascii_digit()) => ("", port(rest)?),
             _ => (rest, PORT),
         };
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let host = if host.is_empty() { "127.0.0.1" } else { host }.to_owned();
         let (user, password) = match credentials {
             None => (None, None),
             Some(credentials) => {
@@ -160,14 +163,18 @@ impl Connection {
             decoder: ValueDecoder::new(ValueLimits::default()),
             outgoing: BytesMut::new(),
         };
+        connection.greet(address).map_err(at_another_port)?;
+        Ok(connection)
+    }
+
+    fn greet(&mut self, address: &Address) -> Result<(), Error> {
         if let Some(password) = &address.password {
             let user = address.user.as_deref();
             let args: Vec<&[u8]> =
                 [Some("AUTH"), user, Some(password)].into_iter().flatten().map(str::as_bytes).collect();
-            connection.call(&args)?;
+            self.call(&args)?;
         }
-        connection.call(&[b"PING"])?;
-        Ok(connection)
+        self.call(&[b"PING"]).map(drop)
     }
 
     /// The server, for people.
@@ -328,6 +335,21 @@ impl Connection {
     }
 }
 
+/// Of a server that has not answered the first request as a Redis does.
+fn at_another_port(error: Error) -> Error {
+    const ADVICE: &str = "give its port for Redis clients";
+    match error {
+        Error::Protocol { who, .. } => Error::Protocol { who, what: ADVICE.to_owned() },
+        Error::Lost { what, source }
+            if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) =>
+        {
+            let why = format!("it has closed the connection without an answer; {ADVICE}");
+            Error::Lost { what, source: std::io::Error::new(source.kind(), why) }
+        }
+        other => other,
+    }
+}
+
 /// The socket with TLS around it.
 fn secured(address: &Address, socket: TcpStream) -> Result<Stream, Error> {
     let client = match &address.tls_client {
@@ -364,11 +386,14 @@ mod tests {
         assert_eq!((tls("rediss://a"), tls("redis://a"), tls("a")), (Some(true), Some(false), Some(false)));
         assert_eq!(parse("[::1]:7"), plain("[::1]:7"));
         assert_eq!(parse("::1"), plain("[::1]:6379"));
+        for here in ["7001", ":7001", "redis://7001", "redis://:7001"] {
+            assert_eq!(parse(here), plain("127.0.0.1:7001"), "{here}");
+        }
         let with =
             |user: Option<&str>| Some(("a:1".to_owned(), user.map(str::to_owned), Some("p@:".to_owned())));
         assert_eq!(parse("redis://:p%40%3a@a:1/"), with(None));
         assert_eq!(parse("redis://u:p%40%3A@a:1"), with(Some("u")));
-        for wrong in ["", "a:x", "redis://a/b/c", "redis://:%4@a", "redis://:%+4@a"] {
+        for wrong in ["", "a:x", "70000", "redis://a/b/c", "redis://:%4@a", "redis://:%+4@a"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }

@@ -10,6 +10,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
+use crate::error::is_plain;
 use crate::{Error, Files, Stream, explain, files, provider};
 
 /// Where systems keep the CAs that they trust.
@@ -142,7 +143,8 @@ pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
 }
 
 fn explained(error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("TLS: {}", explain(error)))
+    let advice = if is_plain(error) { "; give the port for TLS, or connect without it" } else { "" };
+    io::Error::new(error.kind(), format!("TLS: {}{advice}", explain(error)))
 }
 
 /// An encrypted stream over a blocking socket.

@@ -72,13 +72,20 @@ fn unexpected(url: &str, error: &io::Error) -> CallError {
             _ if quorate_tls::is_refusal(error) => CallError::Unreachable(anyhow!(
                 "cannot reach {url}: {why}; --cacert FILE names the CA to trust, --cert and --key what to show"
             )),
-            _ => CallError::NoAnswer(anyhow!("{url} gives no answer: {why}")),
+            _ => CallError::NoAnswer(anyhow!("{url} gives no answer: {why}; {WHERE}")),
         };
     }
     match looked_at(url) {
         found @ (Speaks::Redis | Speaks::Tls) => wrong_port(url, found),
-        _ => CallError::NoAnswer(anyhow!("{url} has closed the connection without an answer: {error}")),
+        _ => CallError::NoAnswer(anyhow!("{url} has closed the connection without an answer; {WHERE}")),
     }
+}
+
+/// What to add when `url` does not find what is asked for: a path in it is right only behind a proxy.
+pub(super) fn of_path(url: &str) -> Option<String> {
+    let uri: Uri = url.parse().ok()?;
+    let bare = url.strip_suffix(uri.path()).filter(|_| uri.path() != "/")?;
+    Some(format!("{url} has a path; a node itself is asked as --url {bare}"))
 }
 
 /// Nobody there has understood a word.

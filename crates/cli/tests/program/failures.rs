@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use quorate_testkit::{Authority, Valid};
 
-use crate::{Fake, ran, serve_with};
+use crate::{Fake, ran, serve_with, with_token};
 
 /// A server that answers whatever it hears with the same bytes, until the tests end.
 fn answers(bytes: &'static [u8]) -> SocketAddr {
@@ -71,7 +71,11 @@ fn a_wrong_port_or_scheme_is_named() {
             (ask(tls.to_string()), 4, &["speaks TLS: give https://"]),
             (ask(format!("https://{web}")), 4, &["speaks HTTP without TLS: give http://"]),
             (ask(web.to_string()), 5, &["status 404", "not as the admin API"]),
-            (ask(silent.to_string()), 5, &["has closed the connection without an answer"]),
+            (
+                ask(silent.to_string()),
+                5,
+                &["has closed the connection without an answer; a node's admin API"],
+            ),
             (
                 ask(closed.to_string()),
                 4,
@@ -80,15 +84,37 @@ fn a_wrong_port_or_scheme_is_named() {
         ]);
     }
     let import = format!("import {} --to", at("dump.rdb"));
-    cases.extend::<[(String, i32, &[&str]); 6]>([
+    cases.extend::<[(String, i32, &[&str]); 11]>([
         (format!("{import} {web}"), 1, &["does not speak as a Redis does"]),
         (format!("{import} {closed}"), 4, &["connecting to 127.0.0.1:", "refused"]),
         (format!("export {} --from {web}", at("out.rdb")), 1, &["does not speak as a Redis does"]),
-        (format!("bench {closed}"), 4, &["cannot use 127.0.0.1:", "refused"]),
+        (format!("{import} {}", web.port()), 1, &["127.0.0.1:", "port for Redis clients"]),
+        (
+            format!("export {} --from {silent}", at("out.rdb")),
+            4,
+            &["without an answer", "port for Redis clients"],
+        ),
+        (
+            format!("export {} --from rediss://{redis} --cacert {ca}", at("out.rdb")),
+            4,
+            &["give the port for TLS"],
+        ),
+        (format!("bench rediss://{redis} --cacert {ca}"), 4, &["give the port for TLS"]),
+        (format!("bench redis://{silent}"), 4, &["without an answer", "port for Redis clients"]),
+        (format!("bench {}", closed.port()), 4, &["cannot use 127.0.0.1:", "refused", "HOST:PORT"]),
         (format!("bench {web}"), 4, &["cannot use 127.0.0.1:", "does not speak as a Redis does"]),
         (format!("bench {redis}"), 3, &["cannot use 127.0.0.1:", "--password-file"]),
     ]);
     check(&cases);
+}
+
+#[test]
+fn a_url_with_a_path_is_told_without_it() {
+    let served = serve_with(Fake::default(), None);
+    let (_dir, cluster) = with_token(&served);
+    let url = format!("--url http://{}", served.address);
+    let told = told(&format!("{} status", cluster.replace(&url, &format!("{url}/v1/cluster"))), 3);
+    assert!(told.ends_with(&url), "{told}");
 }
 
 #[test]

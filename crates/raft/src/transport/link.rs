@@ -98,8 +98,10 @@ async fn shake(
 ) -> Result<Halves, CallError> {
     let peer = || target.name(place);
     let unreachable = |reason: String| CallError::Unreachable { peer: peer(), reason };
+    let mut is_connected = false;
     let connecting = async {
         let connection = secure::connect(net, options, place).await?;
+        is_connected = true;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let secrets = options.secrets.now();
         let (answered, _version) =
@@ -107,7 +109,8 @@ async fn shake(
         target.check(answered)?;
         Ok(stream.into_inner())
     };
-    match timeout(options.connect_timeout, connecting).await {
+    let connected = timeout(options.connect_timeout, connecting).await;
+    match connected {
         Ok(Ok(halves)) => Ok(halves),
         // What the other end thinks of our certificate is read behind the handshake of TLS.
         Ok(Err(Failure::Io(error))) if quorate_tls::is_refusal(&error) => {
@@ -116,6 +119,10 @@ async fn shake(
         }
         Ok(Err(Failure::Io(error))) => Err(unreachable(error.to_string())),
         Ok(Err(Failure::Rejected(reason))) => Err(CallError::Rejected { peer: peer(), reason }),
+        Err(_) if is_connected => Err(unreachable(format!(
+            "it takes the connection, and no node answers within {:?}; is that its peer port?",
+            options.connect_timeout
+        ))),
         Err(_) => Err(unreachable(format!("no connection within {:?}", options.connect_timeout))),
     }
 }
