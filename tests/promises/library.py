@@ -15,10 +15,11 @@ HEAD = """\
 //! What programs that embed Quorate use: every public item of the library, one a line, with its types.
 //!
 //! Written by `tests/promises/renew`, and compiled with the tests of the library. If a line does not compile, programs that
-//! use its item would stop working: put the item back. New items are free.
+//! use its item would stop working: put the item back. New items join the list when it is renewed.
 
 #![expect(dead_code, reason = "that it compiles is the test")]
 #![expect(clippy::multiple_bound_locations, clippy::needless_lifetimes, reason = "signatures as rustdoc tells them")]
+#![expect(clippy::implied_bounds_in_impls, reason = "each trait is named")]
 """
 
 # Names that need no import.
@@ -66,6 +67,7 @@ PRIVATE = {"bytes", "cancellation_token", "de", "instant", "ser"}
 def home(path):
     """Where an item of another crate is reached: rustdoc tells where it is written, which may be a private module."""
     crate, *modules, name = path
+    crate = "futures_util" if crate == "futures_core" else crate
     if crate in ("alloc", "core", "std"):
         modules = modules[:2] if modules[:2] == ["sync", "atomic"] else modules[:1]
         return "::".join(["std", *modules, name])
@@ -102,6 +104,8 @@ class Library:
                     sys.exit(f"{path}: a glob is not understood here")
                 if target is None or "module" not in target["inner"]:
                     self.note(inner["id"], f"{path}::{inner['name']}")
+                else:
+                    self.find(inner["id"], f"{path}::{inner['name']}")
             elif kind == "module":
                 self.find(child, f"{path}::{item['name']}")
             else:
@@ -282,10 +286,13 @@ class Library:
             return
         params, where = self.generics(generics)
         kind = self.type(item["inner"]["struct_field"])
+        # Beside a lifetime of the type's own, that of the reference needs a name.
+        lends = any(param.startswith("'") for param in params)
+        params, mut = (["'this", *params], "&'this mut") if lends else (params, "&mut")
         params = f"<{', '.join(params)}>" if params else ""
         self.say(
             f"{path}::{item['name']}",
-            f"fn field_NAME{params}(this: &mut {owner}) -> &mut {kind}{where} {{ &mut this.{item['name']} }}",
+            f"fn field_NAME{params}(this: {mut} {owner}) -> {mut} {kind}{where} {{ &mut this.{item['name']} }}",
         )
 
     def variant(self, path, owner, generics, item):
@@ -382,11 +389,13 @@ class Library:
             output = function["sig"]["output"]
             text = self.type(output) if output else ""
             self.owner = ""
-            body = "std::future::pending()" if "Future<" in text else "unreachable!()"
+            body = "std::future::pending()" if text.startswith("impl ") and "Future<" in text else "unreachable!()"
             generics = f"<{', '.join(params)}>" if params else ""
             arrow = f" -> {text}" if text else ""
             members.append(f"fn {item['name']}{generics}({', '.join(inputs)}){arrow}{where} {{ {body} }}")
-        self.say(path, f"fn implement_NAME() {{ struct Own; impl {path} for Own {{ {' '.join(members)} }} }}")
+        needed = [bound["trait_bound"]["trait"]["path"] for bound in inner["bounds"] if "trait_bound" in bound]
+        own = "#[derive(Debug)] struct Own" if any(name.endswith("Debug") for name in needed) else "struct Own"
+        self.say(path, f"fn implement_NAME() {{ {own}; impl {path} for Own {{ {' '.join(members)} }} }}")
 
     def write(self):
         """The whole text. The first of two rounds finds the names that are taken twice."""

@@ -11,8 +11,8 @@
 //! | `in order A, B, …` | others may join, anywhere |
 //! | any other | it stays |
 //!
-//! Lines that are on no list are new things, and free. `QUORATE_RELEASE=VERSION` writes the lists of that version, once all
-//! others hold. `next` is what has come since the last release.
+//! A subject that is on no list is a new thing, and has to join one. `QUORATE_RELEASE=VERSION` writes the lists of that version,
+//! once all others hold. `next` has what has come since the last release as well.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +21,8 @@ use std::path::{Path, PathBuf};
 /// Holds what there is now against the lists of this name, one of each release.
 ///
 /// # Panics
-/// If a promise is broken, with the name of each, and who relies on it (`user`: a script, a dashboard).
+/// If a promise is broken, with the name of each, and who relies on it (`user`: a script, a dashboard). If a new
+/// thing is on no list.
 pub fn keep(name: &str, user: &str, now: &[String]) {
     let mut found = Vec::new();
     for (path, list) in lists(name) {
@@ -34,7 +35,15 @@ pub fn keep(name: &str, user: &str, now: &[String]) {
         fs::create_dir_all(&folder).expect("a folder for the lists");
         fs::write(folder.join(name), now.join("\n") + "\n").expect("a list can be written");
     }
-    assert!(!lists(name).is_empty(), "no release has a list called {name}");
+    let listed = lines(name);
+    let new = unlisted(&listed, now);
+    assert!(new.is_empty(), "nothing keeps {new:?} from vanishing: `tests/promises/renew` adds it to {name}");
+}
+
+/// The subjects of which no list says anything.
+fn unlisted<'a>(listed: &BTreeSet<String>, now: &'a [String]) -> BTreeSet<&'a str> {
+    let known: BTreeSet<&str> = listed.iter().map(|line| parts(line).0).collect();
+    now.iter().map(|line| parts(line).0).filter(|subject| !known.contains(subject)).collect()
 }
 
 /// All lines of the lists of this name.
@@ -140,6 +149,13 @@ mod tests {
         ] {
             assert_eq!(changed(old, new), [""; 0], "{old} -> {new:?}");
         }
+    }
+
+    #[test]
+    fn a_new_thing_is_named_until_it_is_on_a_list() {
+        let listed = LIST.lines().map(str::to_owned).collect();
+        let now = ["set: option XX", "put: needs key", "put: option NX"].map(str::to_owned);
+        assert_eq!(unlisted(&listed, &now), ["put"].into());
     }
 
     #[test]
