@@ -3,9 +3,19 @@
 After each step both must answer alike to the commands that show the whole value.
 """
 
+import contextlib
 import random
 import socket
 import sys
+
+
+# The first line of a short string, and the bytes that follow it.
+SIZES = {b"$%d\r\n" % size: size + 2 for size in range(100)}
+
+
+def request(args) -> bytes:
+    parts = [part if isinstance(part, bytes) else str(part).encode() for part in args]
+    return b"*%d\r\n" % len(parts) + b"".join([b"$%d\r\n%s\r\n" % (len(part), part) for part in parts])
 
 
 class Client:
@@ -16,13 +26,38 @@ class Client:
         self.stream = self.socket.makefile("rb")
 
     def __call__(self, *args):
-        parts = [part if isinstance(part, bytes) else str(part).encode() for part in args]
-        head = b"*%d\r\n" % len(parts)
-        self.socket.sendall(head + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts))
+        self.socket.sendall(request(args))
         return self.reply()
 
+    def ask(self, commands, at_once=100):
+        """The replies to many commands, a hundred under way at a time."""
+        replies = []
+        for start in range(0, len(commands), at_once):
+            batch = commands[start : start + at_once]
+            self.socket.sendall(b"".join(map(request, batch)))
+            replies += [self.reply() for _ in batch]
+        return replies
+
+    @contextlib.contextmanager
+    def pipeline(self):
+        """Stands in for the client where no reply is looked at; all is sent at the end."""
+        commands = []
+        yield lambda *args: commands.append(args)
+        self.ask(commands)
+
     def reply(self):
-        line = self.stream.readline()
+        return self.value(self.stream.readline())
+
+    def elements(self, count):
+        # Most are short strings, and there are millions.
+        found, readline, read = [], self.stream.readline, self.stream.read
+        for _ in range(count):
+            line = readline()
+            size = SIZES.get(line)
+            found.append(read(size)[:-2] if size else self.value(line))
+        return found
+
+    def value(self, line):
         if not line.endswith(b"\r\n"):
             raise EOFError("the connection was closed")
         kind, rest = line[:1], line[1:-2]
@@ -35,7 +70,7 @@ class Client:
         if kind == b"$":
             return None if rest == b"-1" else self.stream.read(int(rest) + 2)[:-2]
         if kind == b"*":
-            return None if rest == b"-1" else [self.reply() for _ in range(int(rest))]
+            return None if rest == b"-1" else self.elements(int(rest))
         raise RuntimeError(f"not a reply: {line!r}")
 
 
@@ -116,7 +151,7 @@ def scores(client, key):
 
 
 def pairs(flat):
-    return [tuple(flat[i : i + 2]) for i in range(0, len(flat), 2)]
+    return [*zip(flat[::2], flat[1::2], strict=True)]
 
 
 WAYS = [

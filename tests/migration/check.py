@@ -50,13 +50,14 @@ class Redis:
 
 
 def fill(redis, chance, rounds):
-    for i in range(rounds):
-        for maker in MAKERS:
-            redis("SELECT", chance.choice([0, 0, 3]))
-            key = b"%s:%d" % (maker.__name__.encode(), i)
-            maker(redis, key, chance)
-            if chance.randrange(4) == 0:
-                redis("PEXPIREAT", key, FAR + i)
+    with redis.pipeline() as later:
+        for i in range(rounds):
+            for maker in MAKERS:
+                later("SELECT", chance.choice([0, 0, 3]))
+                key = b"%s:%d" % (maker.__name__.encode(), i)
+                maker(later, key, chance)
+                if chance.randrange(4) == 0:
+                    later("PEXPIREAT", key, FAR + i)
     redis("SELECT", 0)
     for i in range(30):
         redis("RPUSH", "big:list", *[b"element-%d-%d" % (i, j) for j in range(3000)])
@@ -79,29 +80,21 @@ SHOW = {
 }
 
 
-def ask(client, commands, at_once=100):
-    """The replies to many commands, a hundred under way at a time."""
-    replies = []
-    for start in range(0, len(commands), at_once):
-        batch = commands[start : start + at_once]
-        parts = [[p if isinstance(p, bytes) else str(p).encode() for p in command] for command in batch]
-        client.socket.sendall(b"".join(
-            b"*%d\r\n" % len(args) + b"".join(b"$%d\r\n%s\r\n" % (len(arg), arg) for arg in args) for args in parts
-        ))
-        replies += [client.reply() for _ in batch]
-    return replies
+def fields(flat):
+    """A hash in any order; a field that comes twice shows in the length."""
+    return len(flat), dict(zip(flat[::2], flat[1::2], strict=True))
 
 
 def shown(client, names):
     """Whole values, as what shows them says, with their expiries."""
-    kinds = ask(client, [("TYPE", key) for key in names])
-    bodies = ask(client, [SHOW[kind](key) for kind, key in zip(kinds, names)])
-    expiries = ask(client, [("PEXPIRETIME", key) for key in names])
+    kinds = client.ask([("TYPE", key) for key in names])
+    bodies = client.ask([SHOW[kind](key) for kind, key in zip(kinds, names)])
+    expiries = client.ask([("PEXPIRETIME", key) for key in names])
     for i, (kind, key) in enumerate(zip(kinds, names)):
         if kind == b"set":
             bodies[i] = sorted(bodies[i])
         elif kind == b"hash":
-            bodies[i] = sorted(values.pairs(bodies[i]))
+            bodies[i] = fields(bodies[i])
         elif kind == b"zset":
             bodies[i] = [(member, float(score)) for member, score in values.pairs(bodies[i])]
         elif kind == b"stream":
@@ -122,7 +115,7 @@ def settled(client):
     """Whether no key is about to expire."""
     for db in range(16):
         client("SELECT", db)
-        if any(0 <= left < 60_000 for left in ask(client, [("PTTL", key) for key in keys(client)])):
+        if any(0 <= left < 60_000 for left in client.ask([("PTTL", key) for key in keys(client)])):
             return False
     return True
 
@@ -365,7 +358,7 @@ def refusal(client, *command):
 
 def compare_expiries(client, target):
     names = keys(client)
-    left, right = (ask(side, [("PEXPIRETIME", key) for key in names]) for side in (client, target))
+    left, right = (side.ask([("PEXPIRETIME", key) for key in names]) for side in (client, target))
     assert all(abs(a - b) <= 2000 for a, b in zip(left, right)), (left[:9], right[:9])
 
 

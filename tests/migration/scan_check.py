@@ -68,14 +68,15 @@ def fill(client, chance):
 
 def shown(client, names):
     """Whole values; expiries to the second, as an older source says how long a key has to live."""
-    kinds = migration.ask(client, [("TYPE", key) for key in names])
-    bodies = migration.ask(client, [migration.SHOW[kind](key) for kind, key in zip(kinds, names, strict=True)])
-    now, left = time.time(), migration.ask(client, [("TTL", key) for key in names])
+    kinds = client.ask([("TYPE", key) for key in names])
+    bodies = client.ask([migration.SHOW[kind](key) for kind, key in zip(kinds, names, strict=True)])
+    now, left = time.time(), client.ask([("TTL", key) for key in names])
     expires = [seconds if seconds < 0 else now + seconds for seconds in left]
     for i, kind in enumerate(kinds):
-        if kind in (b"set", b"hash"):
-            size = 2 if kind == b"hash" else 1
-            bodies[i] = sorted(tuple(bodies[i][j : j + size]) for j in range(0, len(bodies[i]), size))
+        if kind == b"set":
+            bodies[i] = sorted(bodies[i])
+        elif kind == b"hash":
+            bodies[i] = migration.fields(bodies[i])
         elif kind == b"zset":
             bodies[i] = [(m, float(s)) for m, s in zip(bodies[i][::2], bodies[i][1::2], strict=True)]
         elif kind == b"stream":

@@ -91,9 +91,10 @@ class Writer:
 
 def fill(port, chance, keys):
     client = Client(port)
-    for number in range(3):
-        for maker in MAKERS:
-            maker(client, f"{maker.__name__}:{number}".encode(), chance)
+    with client.pipeline() as later:
+        for number in range(3):
+            for maker in MAKERS:
+                maker(later, f"{maker.__name__}:{number}".encode(), chance)
     for start in range(0, keys, 1000):
         pairs = [part for number in range(start, start + 1000) for part in (f"key:{number}", number)]
         client("MSET", *pairs)
