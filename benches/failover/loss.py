@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """How long writes stand still while the network between the nodes loses packets.
 
-    benches/failover/loss.py [--percent 30] [--seconds 40] PROGRAM…
+    benches/failover/loss.py [--percent 30] [--seconds 40] [--rto-min 10ms] PROGRAM…
 
 Starts three nodes of each program in a network namespace of its own making, and drops so many of the packets to and from
 their peer ports. A client of each node writes one request after the other. Needs root and iptables.
@@ -39,11 +39,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--percent", type=float, default=30)
     parser.add_argument("--seconds", type=int, default=40)
+    parser.add_argument("--rto-min", help="how long TCP waits at least before it sends again; default: as Linux has it")
     parser.add_argument("programs", nargs="+")
     options = parser.parse_args()
     if INSIDE not in os.environ:
         os.execvpe("unshare", ["unshare", "--net", sys.executable, *sys.argv], os.environ | {INSIDE: "yes"})
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    if options.rto_min:
+        route = ["local", "127.0.0.1", "dev", "lo", "table", "local", "proto", "kernel", "scope", "host"]
+        subprocess.run(["ip", "route", "replace", *route, "rto_min", options.rto_min], check=True)
     with tempfile.TemporaryDirectory(prefix="quorate-loss-") as folder, Servers(pathlib.Path(folder)) as servers:
         named = enumerate(options.programs)
         clusters = [Cluster(servers, program, PORT + 10 * i, name=f"cluster{i}") for i, program in named]
