@@ -68,6 +68,8 @@ pub(crate) struct Found {
     pub(crate) applied: Millis,
     /// The leader before.
     pub(crate) last: LeaderId,
+    /// Whether that one has voted for this one: it is there, and answers if it is asked.
+    pub(crate) has_handed_over: bool,
     /// Whether stamps alone decide what exists: from feature level [`level::STAMPS_DECIDE`] on.
     ///
     /// [`level::STAMPS_DECIDE`]: crate::membership::level::STAMPS_DECIDE
@@ -260,11 +262,15 @@ impl AgreedTime {
         let voters = rules::voters(&members.borrow());
         let others = voters.iter().copied().filter(|node| node.0 != leader.node);
         // Who has just started asks the others. Who has heard the last leader's stamps needs nobody, but for `older`.
+        // But they came late, and leaders that follow each other quickly would lose most of their time that way.
         let is_sure = self.is_sure();
-        let asked = others.filter(|node| !is_sure || self.has_to_ask(*node, found)).map(|node| {
-            let answer = ask(node);
-            async move { (node.0, answer.await) }
-        });
+        let knows_better = |node: NodeId| found.has_handed_over && node.0 == found.last.node;
+        let asked = others
+            .filter(|node| !is_sure || knows_better(*node) || self.has_to_ask(*node, found))
+            .map(|node| {
+                let answer = ask(node);
+                async move { (node.0, answer.await) }
+            });
         let mut answers: FuturesUnordered<_> = asked.collect();
         // One of them may be dead and say nothing. Only `older` needs the word of a certain one.
         let mut missing = rules::others_in_quorum(&members.borrow());

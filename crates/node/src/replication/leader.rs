@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_keyspace::Millis;
-use quorate_raft::{LeaderId, Leadership, Raft, Refused};
+use quorate_raft::{LeaderId, Leadership, NodeId, Raft, Refused};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -257,7 +257,9 @@ impl Leader {
         shared.wait_applied(index).await;
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
         let stamps_decide = shared.level() >= level::STAMPS_DECIDE;
-        let found = Found { applied: shared.clock(), last: shared.proposers().before, stamps_decide };
+        let last = shared.proposers().before;
+        let has_handed_over = raft.last_vote_of(NodeId(last.node)) == Some(leader);
+        let found = Found { applied: shared.clock(), last, has_handed_over, stamps_decide };
         self.time.follow(shared.proposers().stamped, found.applied);
         let ask = |node| self.peers.time(node, term, ASK_MAX);
         self.time.take_over(leader, found, raft.members_watch(), ask).await;

@@ -120,7 +120,8 @@ impl Cluster {
     async fn led_by(&mut self, node: u64) {
         let (began, last) = (Instant::now(), self.leader);
         self.leader = LeaderId { term: last.term + 1, node };
-        let found = Found { applied: self.applied, last, stamps_decide: self.stamps_decide };
+        let has_handed_over = self.up().contains(&last.node);
+        let found = Found { applied: self.applied, last, has_handed_over, stamps_decide: self.stamps_decide };
         let ask = async |node: NodeId| {
             let host = self.of(node.0);
             if !host.is_up {
@@ -428,6 +429,18 @@ async fn a_node_that_has_long_waited_for_the_others_does_not_add_that_time_to_th
     }
     cluster.led_by(1).await;
     assert!((-150..=1).contains(&cluster.ahead()), "it is {} ms ahead", cluster.ahead());
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_time_is_lost_where_each_leader_hands_over_before_its_first_stamp_is_heard() {
+    let mut cluster = Cluster::new([0; 3], Millis(EPOCH));
+    cluster.ping();
+    for node in [1, 2, 3].repeat(10) {
+        cluster.of(node).time.follow(cluster.stamped, cluster.applied);
+        cluster.led_by(node).await;
+        advance(Duration::from_millis(100)).await;
+    }
+    assert!((-10..=1).contains(&cluster.ahead()), "it is {} ms ahead", cluster.ahead());
 }
 
 #[tokio::test(start_paused = true)]
