@@ -3,8 +3,8 @@
 //! For: the order of things. Leaves to others: reading, writing and comparing.
 
 use std::fs::File;
-use std::io::{Cursor, Read};
-use std::path::{Path, PathBuf};
+use std::io::{Cursor, Read, Seek};
+use std::path::Path;
 
 use crate::aof::Files;
 use crate::load::{Loaded, load};
@@ -53,23 +53,24 @@ pub fn import_files(
     if let Some(note) = &files.note {
         observer.event(Event::Note(note.clone()));
     }
+    let parts = files.parts.iter().map(|path| Part::open(path)).collect::<Result<Vec<_>, _>>()?;
     let FileOptions { databases, verify, skip_unsupported } = options;
     if target.is_some() || !skip_unsupported {
-        look(&files, options, observer)?;
+        look(&files, &parts, options, observer)?;
     }
     let mut report = Report::default();
-    let mut progress = Progress { bytes_total: Some(total_bytes(&files.parts)?), ..Progress::default() };
+    let mut progress = Progress { bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
     let was_empty = match &mut target {
         Some(target) => target.connection()?.databases()?.is_empty(),
         None => true,
     };
-    for (i, path) in files.parts.iter().enumerate() {
-        let is_last = i + 1 == files.parts.len();
+    for (i, part) in parts.iter().enumerate() {
+        let (path, is_last) = (part.path, i + 1 == parts.len());
         if files.is_empty_log(path)? {
             continue;
         }
         let mut read = || -> Result<(), Error> {
-            let file = open(path)?;
+            let file = part.rewound()?;
             let before = progress.bytes;
             if aof::begins_with_rdb(path)? {
                 let mut reader = Reader::new(file)?;
@@ -107,23 +108,28 @@ pub fn import_files(
         target.finish()?;
         report.skipped = target.skipped();
         if *verify {
-            report.comparison = compare(&files.parts, target, databases, &report, observer)?;
+            report.comparison = compare(&parts, target, databases, &report, observer)?;
         }
     }
     Ok(report)
 }
 
 /// Looks whether dumps are whole, and have nothing that cannot be imported.
-fn look(files: &Files, options: &FileOptions, observer: &mut dyn Observer) -> Result<(), Error> {
+fn look(
+    files: &Files,
+    parts: &[Part<'_>],
+    options: &FileOptions,
+    observer: &mut dyn Observer,
+) -> Result<(), Error> {
     let mut progress =
-        Progress { stage: Stage::Look, bytes_total: Some(total_bytes(&files.parts)?), ..Progress::default() };
+        Progress { stage: Stage::Look, bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
     let mut found = Unsupported::default();
-    for path in &files.parts {
+    for part @ Part { path, .. } in parts {
         if files.is_empty_log(path)? || !aof::begins_with_rdb(path)? {
             continue;
         }
         let mut read =
-            || unsupported::look(Reader::new(open(path)?)?, &options.databases, &mut progress, observer);
+            || unsupported::look(Reader::new(part.rewound()?)?, &options.databases, &mut progress, observer);
         found.extend(read().map_err(|error| named(error, path))?);
     }
     if options.skip_unsupported { Ok(()) } else { found.refuse() }
@@ -145,7 +151,7 @@ fn may_replay(target: Option<&Target>, was_empty: bool) -> Result<(), Error> {
 }
 
 fn compare(
-    parts: &[PathBuf],
+    parts: &[Part<'_>],
     target: &mut Target,
     databases: &Databases,
     report: &Report,
@@ -159,20 +165,23 @@ fn compare(
     }
     // A log without a command has changed nothing of what the dump before it holds.
     let mut dumps = Vec::new();
-    for path in parts {
-        if aof::begins_with_rdb(path)? {
-            dumps.push(path.clone());
+    for part in parts {
+        if aof::begins_with_rdb(part.path)? {
+            dumps.push(part);
         }
     }
-    let mut progress =
-        Progress { stage: Stage::Compare, bytes_total: Some(total_bytes(&dumps)?), ..Progress::default() };
+    let mut progress = Progress {
+        stage: Stage::Compare,
+        bytes_total: Some(total_bytes(dumps.iter().copied())?),
+        ..Progress::default()
+    };
     let mut all = Comparison::default();
-    for path in &dumps {
+    for part in dumps {
         let mut compare = || {
-            let mut reader = Reader::new(open(path)?)?;
+            let mut reader = Reader::new(part.rewound()?)?;
             compare_file(&mut reader, target.connection()?, databases, &mut progress, observer)
         };
-        let found = compare().map_err(|error| named(error, path))?;
+        let found = compare().map_err(|error| named(error, part.path))?;
         all.add(found);
     }
     if all.different > report.skipped {
@@ -195,13 +204,27 @@ fn add(sum: &mut Loaded, more: Loaded) {
     sum.checked |= more.checked;
 }
 
-fn open(path: &Path) -> Result<File, Error> {
-    File::open(path).map_err(Error::io("opening it"))
+/// A file that is read up to three times. It stays open: a Redis that runs may put another dump in its place.
+struct Part<'a> {
+    path: &'a Path,
+    file: File,
 }
 
-fn total_bytes(parts: &[PathBuf]) -> Result<u64, Error> {
-    parts.iter().try_fold(0, |sum, path| {
-        let meta = std::fs::metadata(path).map_err(Error::io(path.display().to_string()))?;
+impl<'a> Part<'a> {
+    fn open(path: &'a Path) -> Result<Self, Error> {
+        let file = File::open(path).map_err(Error::io("opening it")).map_err(|error| named(error, path))?;
+        Ok(Self { path, file })
+    }
+
+    fn rewound(&self) -> Result<File, Error> {
+        let file = self.file.try_clone().and_then(|mut file| file.rewind().map(|()| file));
+        file.map_err(Error::io("reading it from its start"))
+    }
+}
+
+fn total_bytes<'a>(mut parts: impl Iterator<Item = &'a Part<'a>>) -> Result<u64, Error> {
+    parts.try_fold(0, |sum, part| {
+        let meta = part.file.metadata().map_err(Error::io(part.path.display().to_string()))?;
         Ok(sum + meta.len())
     })
 }
@@ -238,6 +261,31 @@ mod tests {
         let mut told = Told(Vec::new());
         let options = FileOptions { verify: true, ..FileOptions::default() };
         (import_files(path, Some(target), &options, &mut told), told.0)
+    }
+
+    #[test]
+    fn a_dump_that_is_replaced_meanwhile_is_read_as_it_was() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (path, next) = (dir.path().join("dump.rdb"), dir.path().join("temp.rdb"));
+        std::fs::write(&path, DUMP).expect("a file");
+        std::fs::write(&next, b"REDIS0010\x00\x01s\x01v\xff\0\0\0\0\0\0\0\0").expect("a file");
+        let replaced = path.clone();
+        let server = Fake::start(move |request| match request {
+            "INFO keyspace" => {
+                let _done_before = std::fs::rename(&next, &replaced);
+                bulk("")
+            }
+            _ => "+OK\r\n".into(),
+        });
+        let target = Target::open(&[server.address], TargetOptions::default()).expect("a target");
+        let options = FileOptions { verify: true, ..FileOptions::default() };
+        let report =
+            import_files(&path, Some(target), &options, &mut Told(Vec::new())).expect("it is imported");
+        assert_ne!(std::fs::read(&path).expect("a file"), DUMP);
+        assert_eq!(
+            (report.loaded.keys.values().sum::<u64>(), report.comparison.expect("it is compared").keys),
+            (0, 0)
+        );
     }
 
     #[test]
