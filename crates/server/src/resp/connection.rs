@@ -30,10 +30,11 @@ use quorate::session::{
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::Sleep;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
+use tokio_util::sync::CancellationToken;
 
 use super::input::Input;
 use super::output::{Output, Writer};
+use super::rare::Rare;
 
 /// Bytes of unwritten replies and mail beyond which a connection reads and executes nothing more, and takes no more
 /// mail. Large, because clients send whole pipelines before they read: Redis has no bound at all.
@@ -150,32 +151,33 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     /// Serves the client until one side ends; whether it may still send what nobody reads.
     async fn run(&mut self, stop: Stop) -> bool {
         let client = Arc::clone(&self.client);
-        let mut killed = pin!(async move {
+        let killed = pin!(async move {
             tokio::select! {
                 () = client.killed() => {}
                 () = stop.now.cancelled() => {}
             }
         });
-        let mut drain = pin!(stop.drain.cancelled());
+        let drain = pin!(stop.drain.cancelled());
+        let (mut killed, mut drain) = (Rare::new(killed), Rare::new(drain));
         let mut tick = pin!(tokio::time::sleep(TICK));
         let end = loop {
             if let Err(end) = self.take_mail().and_then(|()| self.write_ready()) {
                 break end;
             }
-            match self.serve_input(killed.as_mut(), drain.as_mut()).await {
+            match self.serve_input(&mut killed, &mut drain).await {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(end) => break end,
             }
-            let draining = stop.drain.is_cancelled();
+            let draining = drain.has_happened();
             if self.output.is_empty() && (self.input_ended || draining) {
                 break End::AfterReplies;
             }
             let event = tokio::select! {
                 biased;
-                () = killed.as_mut() => Event::End(End::Killed),
+                () = &mut killed => Event::End(End::Killed),
                 event = self.wait(tick.as_mut()) => event,
-                () = drain.as_mut(), if !draining => Event::Progress,
+                () = &mut drain, if !draining => Event::Progress,
             };
             match event {
                 Event::Progress => {}
@@ -236,11 +238,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
     }
 
     /// Decodes and executes what has arrived; false if there was nothing to do, or no room for replies.
-    async fn serve_input(
-        &mut self,
-        mut killed: Pin<&mut impl Future<Output = ()>>,
-        mut drain: Pin<&mut WaitForCancellationFuture<'_>>,
-    ) -> Result<bool, End> {
+    async fn serve_input(&mut self, killed: &mut Rare<'_>, drain: &mut Rare<'_>) -> Result<bool, End> {
         if !self.has_room() {
             return Ok(false);
         }
@@ -265,8 +263,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 tokio::select! {
                     biased;
                     flow = execute.as_mut() => break flow,
-                    () = killed.as_mut() => return Err(End::Killed),
-                    () = let_go(client, drain.as_mut()) => return Err(End::AfterReplies),
+                    () = &mut *killed => return Err(End::Killed),
+                    () = let_go(client, drain) => return Err(End::AfterReplies),
                     written = output.write_some(writer), if !output.is_empty() => {
                         let written = written.map_err(|_| End::Gone)?;
                         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
@@ -501,10 +499,9 @@ async fn read_ahead(
 
 /// Resolves when the node is about to stop and the client waits for something that only this node knows of. A client that
 /// waits in the log is let go there, with what it has been given.
-async fn let_go(client: &ConnectedClient, mut drain: Pin<&mut WaitForCancellationFuture<'_>>) {
+async fn let_go(client: &ConnectedClient, drain: &mut Rare<'_>) {
     // Whether it waits changes only by what the same task does before it comes here.
-    poll_fn(|context| if client.may_be_let_go() { drain.as_mut().poll(context) } else { Poll::Pending })
-        .await;
+    poll_fn(|context| if client.may_be_let_go() { drain.poll_unpin(context) } else { Poll::Pending }).await;
 }
 
 /// Once all is written, the client has got what it was given.

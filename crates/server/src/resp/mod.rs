@@ -23,6 +23,7 @@ mod connection;
 mod input;
 mod listener;
 mod output;
+mod rare;
 pub(crate) mod secure;
 mod stream;
 #[cfg(test)]
