@@ -1,5 +1,7 @@
 //! The servers that a load is put on, as people type them: `HOST:PORT`, `PORT`, or a URL with `redis://` or `rediss://`.
 
+use std::net::Ipv6Addr;
+
 use quorate_migrate::Address;
 use quorate_tls::Client;
 
@@ -25,7 +27,9 @@ impl Servers {
         password: &PasswordArgs,
         tls: &TlsArgs,
     ) -> Result<Self, Failure> {
-        let all = texts.iter().map(|text| Address::parse(text).map_err(|error| usage(error.to_string())));
+        let is_all_empty = texts.iter().all(String::is_empty);
+        let all = texts.iter().filter(|text| is_all_empty || !text.is_empty());
+        let all = all.map(|text| Address::parse(&bracketed(text)).map_err(|error| usage(error.to_string())));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let is_secure = tls.tls || all.iter().any(|address| address.tls);
         Ok(Self {
@@ -34,6 +38,16 @@ impl Servers {
             password: password.read(one("passwords", all.iter().filter_map(|at| at.password.as_deref()))?)?,
             tls: is_secure.then(|| tls.client()).transpose()?,
         })
+    }
+}
+
+/// What follows the last colon is the port, also behind an IPv6 address.
+fn bracketed(text: &str) -> String {
+    match text.rsplit_once(':') {
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() && port.parse::<u16>().is_ok() => {
+            format!("[{host}]:{port}")
+        }
+        _ => text.to_owned(),
     }
 }
 
@@ -56,8 +70,8 @@ mod tests {
 
     #[test]
     fn what_one_url_says_holds_for_all() {
-        let found = read(&["7001", ":7002", "redis://ada:secret@b:1", "c"], None).unwrap();
-        assert_eq!(found.addresses, ["127.0.0.1:7001", "127.0.0.1:7002", "b:1", "c:6379"]);
+        let found = read(&["7001", ":7002", "redis://ada:secret@b:1", "c", "::1:7", ""], None).unwrap();
+        assert_eq!(found.addresses, ["127.0.0.1:7001", "127.0.0.1:7002", "b:1", "c:6379", "[::1]:7"]);
         assert_eq!((found.user.as_deref(), found.password.as_deref()), (Some("ada"), Some("secret")));
         for (texts, user, said) in [
             (&["redis://:one@a", "redis://:two@b"][..], None, "different passwords"),
