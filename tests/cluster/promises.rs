@@ -12,7 +12,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_testkit::promises::keep;
+use quorate_testkit::promises::{keep, keep_all};
 use quorate_testkit::{Authority, COMES_UP, Client, Cluster, Valid, until};
 use quorate_tls::ClientOptions;
 
@@ -74,11 +74,11 @@ fn what_a_running_node_shows_is_what_was_released() {
     }
 
     let document = get(&cluster, 0, "/openapi.json").expect("the document");
-    keep("http.txt", "a program", &http::facts(&serde_json::from_str(&document).expect("JSON")));
+    keep_all("http.txt", "a program", &http::facts(&serde_json::from_str(&document).expect("JSON")));
     let has_all_clocks = |text: &String| text.matches("quorate_clock_ahead_seconds{").count() == 3;
     let shown =
         until("a node knows all clocks", COMES_UP, || get(&cluster, 0, "/metrics").filter(has_all_clocks));
-    keep("metrics.txt", "a dashboard", &metrics(&shown));
+    keep_all("metrics.txt", "a dashboard", &metrics(&shown));
     let fields: BTreeSet<_> = (0..3).flat_map(|i| info(&mut cluster.client(i))).collect();
     keep("info.txt", "a program", &fields.into_iter().collect::<Vec<_>>());
     keep("json.txt", "a script", &output::facts(&cluster));

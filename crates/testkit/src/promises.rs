@@ -11,7 +11,7 @@
 //! | `in order A, B, …` | others may join, anywhere |
 //! | any other | it stays |
 //!
-//! A subject that is on no list is a new thing, and has to join one. `QUORATE_RELEASE=VERSION` writes the lists of that version,
+//! A subject that is on no list is a new thing, and joins one. `QUORATE_RELEASE=VERSION` writes the lists of that version,
 //! once all others hold. `next` has what has come since the last release as well.
 
 use std::collections::BTreeSet;
@@ -21,8 +21,7 @@ use std::path::{Path, PathBuf};
 /// Holds what there is now against the lists of this name, one of each release.
 ///
 /// # Panics
-/// If a promise is broken, with the name of each, and who relies on it (`user`: a script, a dashboard). If a new
-/// thing is on no list.
+/// If a promise is broken, with the name of each, and who relies on it (`user`: a script, a dashboard).
 pub fn keep(name: &str, user: &str, now: &[String]) {
     let mut found = Vec::new();
     for (path, list) in lists(name) {
@@ -35,6 +34,15 @@ pub fn keep(name: &str, user: &str, now: &[String]) {
         fs::create_dir_all(&folder).expect("a folder for the lists");
         fs::write(folder.join(name), now.join("\n") + "\n").expect("a list can be written");
     }
+    assert!(!lists(name).is_empty(), "no release has a list called {name}");
+}
+
+/// The same for what has no subjects that come and go with the course of a run.
+///
+/// # Panics
+/// Also if a new thing is on no list.
+pub fn keep_all(name: &str, user: &str, now: &[String]) {
+    keep(name, user, now);
     let listed = lines(name);
     let new = unlisted(&listed, now);
     assert!(new.is_empty(), "nothing keeps {new:?} from vanishing: `tests/promises/renew` adds it to {name}");

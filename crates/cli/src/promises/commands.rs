@@ -2,7 +2,7 @@
 
 use quorate_commands::settings::{Kind, Scope, settings};
 use quorate_commands::{Argument, ArgumentKind, Command, Flag, commands};
-use quorate_testkit::promises::keep;
+use quorate_testkit::promises::keep_all;
 
 /// Flags that forbid something: a command may lose them, and not get them.
 const LIMITS: [(Flag, &str); 3] = [
@@ -19,7 +19,7 @@ fn released_commands_are_there() {
             describe(command, &mut lines);
         }
     }
-    keep("commands.txt", "a program", &lines);
+    keep_all("commands.txt", "a program", &lines);
 }
 
 fn describe(command: &Command, lines: &mut Vec<String>) {
@@ -109,5 +109,5 @@ fn released_settings_of_the_cluster_are_there() {
             lines.extend(facts.iter().map(|fact| format!("{name}: {fact}")));
         }
     }
-    keep("config.txt", "a program", &lines);
+    keep_all("config.txt", "a program", &lines);
 }

@@ -1,7 +1,7 @@
 //! The command line, from clap's own model of it, and the settings of `serve`, from their table.
 
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser};
-use quorate_testkit::promises::{keep, lines};
+use quorate_testkit::promises::{keep_all, lines};
 
 use crate::Program;
 use crate::exit::Code;
@@ -16,7 +16,7 @@ fn released_subcommands_and_flags_are_there() {
     for code in [Code::Failed, Code::Usage, Code::Refused, Code::Unavailable, Code::Unknown] {
         lines.push(format!("quorate: ends with {} for {code:?}", code as u8));
     }
-    keep("command-line.txt", "a script", &lines);
+    keep_all("command-line.txt", "a script", &lines);
 }
 
 /// All that is said of a command and of those below it, under each of their names.
@@ -133,7 +133,7 @@ fn released_settings_of_a_node_are_there() {
             lines.extend(shown(text).map(|shown| format!("{name}: can be {text:?}, which is {shown}")));
         }
     }
-    keep("settings.txt", "a settings file", &lines);
+    keep_all("settings.txt", "a settings file", &lines);
 }
 
 /// What flags do together is not in their model: lines with as many as go together show it.
@@ -177,5 +177,5 @@ fn released_command_lines_are_read() {
     let read = |line: &String| Program::try_parse_from(line.split_whitespace()).is_ok();
     let now = COMMAND_LINES.iter().map(|line| format!("quorate {line}"));
     let now: std::collections::BTreeSet<_> = now.chain(lines("command-lines.txt")).filter(read).collect();
-    keep("command-lines.txt", "a script", &now.into_iter().collect::<Vec<_>>());
+    keep_all("command-lines.txt", "a script", &now.into_iter().collect::<Vec<_>>());
 }
