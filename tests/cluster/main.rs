@@ -4,7 +4,7 @@
 //! Leaves to others: what one command answers (golden scripts of `quorate-commands`), consensus step by step
 //! (simulation).
 //!
-//! Invariants: clusters share nothing, and as many run at once as the machine has cores, so nothing is timed closely; every
+//! Invariants: clusters share nothing, and several run at once, so nothing is timed closely; every
 //! wait is for a condition; a test that fails leaves nothing running; a client of a node that a test does not disturb meets
 //! no error at all.
 

@@ -68,7 +68,7 @@ pub(crate) struct Found {
     pub(crate) applied: Millis,
     /// The leader before.
     pub(crate) last: LeaderId,
-    /// Whether that one has voted for this one: it is there, and answers if it is asked.
+    /// Whether that one has voted for this one: it was there a moment ago, and is worth asking.
     pub(crate) has_handed_over: bool,
     /// Whether stamps alone decide what exists: from feature level [`level::STAMPS_DECIDE`] on.
     ///
