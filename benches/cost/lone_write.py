@@ -37,7 +37,7 @@ STEPS = (
     (FOLLOWERS, "log", "exit_pwrite64", "writes it to the device"),
     (FOLLOWERS, "log", "enter_writev", "makes the answer"),
     (LEADER, "consensus", "exit_recvfrom", "wakes, and reads the answer"),
-    (LEADER, "consensus", "enter_writev", "commits, applies, makes a message"),
+    (LEADER, "consensus", "enter_writev", "commits, and makes a message"),
     (ASKED, "consensus", "exit_recvfrom", "wakes, and reads the commit index"),
     (ASKED, "consensus", "enter_write", "applies"),
     (ASKED, "connections", "enter_sendto", "wakes, and has the reply"),
