@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
@@ -126,8 +127,12 @@ impl Told {
 
 /// A plan on free ports whose nodes run `command`.
 fn plan(dir: &Path, command: impl Fn(u16, u16, u16) -> Vec<OsString>) -> Plan {
-    // Three rows of ports that are free together: found by trying.
-    for base_port in (20_000..30_000).step_by(16) {
+    // Three rows of ports that are free together: found by trying. None is tried twice: the ports of another test look free
+    // until its nodes listen.
+    static NEXT: AtomicU16 = AtomicU16::new(20_000);
+    for base_port in
+        std::iter::repeat_with(|| NEXT.fetch_add(16, Ordering::Relaxed)).take_while(|port| *port < 30_000)
+    {
         let mut plan = Plan::make(dir, Some(NODES), Some(base_port), "none".into(), &[]).expect("a plan");
         if plan.check_ports().is_ok() {
             for node in &mut plan.nodes {
