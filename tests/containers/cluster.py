@@ -10,8 +10,9 @@ import os
 import pathlib
 import secrets
 import shutil
+import urllib.parse
 
-from daemon import docker, run
+from daemon import ask, docker, run
 from resp import Client, Closed, Failed, Late, Refused, expect, socket_inside, until
 
 PROJECT = "quorate"
@@ -65,14 +66,14 @@ class Cluster:
 
     def container(self, node: str) -> str:
         labels = (f"com.docker.compose.project={PROJECT}", f"com.docker.compose.service={node}")
-        filters = [f"--filter=label={label}" for label in labels]
-        found = docker("ps", "--all", "--quiet", "--no-trunc", *filters).split()
+        query = urllib.parse.urlencode({"all": "true", "filters": json.dumps({"label": labels})})
+        found = ask(f"/containers/json?{query}")
         if len(found) != 1:
             raise Failed(f"{len(found)} containers of {node}, not one")
-        return found[0]
+        return found[0]["Id"]
 
     def inspect(self, node: str) -> dict:
-        return json.loads(docker("inspect", self.container(node)))[0]
+        return ask(f"/containers/{self.container(node)}/json")
 
     def state(self, node: str) -> dict:
         return self.inspect(node)["State"]

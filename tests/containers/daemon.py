@@ -4,15 +4,19 @@ It runs in the namespaces that the entry script made, so it must not mind, and d
 daemon of the host. Everything that it keeps lies in one folder, which goes with it.
 """
 
+import http.client
+import json
 import os
 import pathlib
 import shutil
+import socket
 import subprocess
 
 from resp import Failed, until
 
 BASE = "quorate-suite-base"
 IMAGE = "quorate-suite"
+SOCKET = "/run/docker.sock"
 LINES_MAX = 40
 
 
@@ -42,6 +46,25 @@ def docker(*args, seconds: float = 60) -> str:
     return run("docker", *args, seconds=seconds)
 
 
+def ask(path: str):
+    """What the suite's daemon says of something. For looks that are repeated: its client is slow to start."""
+    connection = http.client.HTTPConnection("docker")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.settimeout(60)
+    try:
+        connection.sock.connect(SOCKET)
+        connection.request("GET", path)
+        answer = connection.getresponse()
+        body = answer.read()
+    except (OSError, http.client.HTTPException) as error:
+        raise Failed(f"the Docker daemon does not answer {path}: {error}") from error
+    finally:
+        connection.close()
+    if answer.status != 200:
+        raise Failed(f"the Docker daemon answers {path} with {answer.status}: {body.decode()[:200]}")
+    return json.loads(body)
+
+
 class Daemon:
     """A running daemon; a context manager."""
 
@@ -59,7 +82,7 @@ class Daemon:
         (self.root / "daemon.json").write_text("{}\n")
         # The user's own contexts, proxies and credentials are none of the suite's.
         os.environ["DOCKER_CONFIG"] = str(self.root / "client")
-        os.environ["DOCKER_HOST"] = "unix:///run/docker.sock"
+        os.environ["DOCKER_HOST"] = f"unix://{SOCKET}"
         # The builder that every version has; the other one is a package of its own.
         os.environ["DOCKER_BUILDKIT"] = "0"
         arguments = [
@@ -67,7 +90,7 @@ class Daemon:
             f"--data-root={self.root / 'data'}",
             "--exec-root=/run/docker",
             "--pidfile=/run/docker.pid",
-            "--host=unix:///run/docker.sock",
+            f"--host=unix://{SOCKET}",
             "--exec-opt=native.cgroupdriver=cgroupfs",
             "--bridge=none",
             "--log-level=warn",
@@ -92,7 +115,7 @@ class Daemon:
         if self.process.poll() is not None:
             said = self.log.read_text(errors="replace").splitlines()[-LINES_MAX:]
             raise SystemExit("the Docker daemon ended:\n" + "\n".join(said))
-        return docker("version", "--format", "{{.Server.Version}}", seconds=10)
+        return ask("/version")
 
     def __exit__(self, *_):
         self.process.terminate()

@@ -21,7 +21,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 def start_worker(name, port):
     log = open(os.path.join(WORK, f"celery-{name}.log"), "w")
     command = [sys.executable, "-m", "celery", "-A", "celery_tasks", "worker", "-c", "2", "-n", f"{name}@programs"]
-    environment = dict(os.environ, QUORATE_PORT=str(port), PYTHONPATH=HERE, PYTHONDONTWRITEBYTECODE="1")
+    environment = dict(os.environ, QUORATE_PORT=str(port), PYTHONPATH=HERE)
     return subprocess.Popen(command + ["--loglevel", "INFO"], env=environment, cwd=WORK, stdout=log, stderr=log)
 
 

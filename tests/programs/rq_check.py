@@ -22,7 +22,7 @@ def start_worker(name, port):
     # Jobs run in the worker itself: a process for each would be most of the work of this test.
     command = [sys.executable, "-m", "rq.cli", "worker", "--url", f"redis://127.0.0.1:{port}/{DB}"]
     command += ["--worker-class", "rq.SimpleWorker", "--with-scheduler", "--name", name, "first", "second"]
-    environment = dict(os.environ, QUORATE_PORT=str(port), PYTHONPATH=HERE, PYTHONDONTWRITEBYTECODE="1")
+    environment = dict(os.environ, QUORATE_PORT=str(port), PYTHONPATH=HERE)
     return subprocess.Popen(command, env=environment, cwd=WORK, stdout=log, stderr=log)
 
 
