@@ -45,12 +45,16 @@ impl Files {
     /// It is not there.
     pub fn is_empty_log(&self, part: &Path) -> Result<bool, Error> {
         let meta = std::fs::metadata(part).map_err(Error::io(part.display().to_string()))?;
-        let is_log = match part.extension() {
+        Ok(self.is_log(part) && meta.is_file() && meta.len() == 0)
+    }
+
+    /// Whether one of them is a log, as its name tells.
+    pub(crate) fn is_log(&self, part: &Path) -> bool {
+        match part.extension() {
             Some(ending) if ending == "aof" => true,
             Some(ending) if ending == "rdb" => false,
             _ => self.in_manifest,
-        };
-        Ok(is_log && meta.is_file() && meta.len() == 0)
+        }
     }
 }
 
@@ -149,10 +153,7 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
 /// # Errors
 /// It cannot be read.
 pub fn begins_with_rdb(path: &Path) -> Result<bool, Error> {
-    let mut file = File::open(path).map_err(Error::io(path.display().to_string()))?;
-    let mut head = Vec::new();
-    file.by_ref().take(6).read_to_end(&mut head).map_err(Error::io(path.display().to_string()))?;
-    Ok(head.starts_with(b"REDIS") || head == b"VALKEY")
+    Ok(Head::open(path)?.0.is_rdb())
 }
 
 /// Makes sure that a file which begins with no dump can be a log of commands.
@@ -160,27 +161,45 @@ pub fn begins_with_rdb(path: &Path) -> Result<bool, Error> {
 /// # Errors
 /// It begins with neither a command nor a comment, is empty, or cannot be read.
 pub fn check_begins_with_command(path: &Path) -> Result<(), Error> {
-    let mut head = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(8).read_to_end(&mut head));
-    read.map_err(Error::io(path.display().to_string()))?;
-    match head.first() {
-        None => {
-            return Err(Error::Damaged {
-                offset: 0,
-                what: "the file ends in the middle of something".into(),
-            });
-        }
-        Some(b'*' | b'#') => return Ok(()),
-        Some(_) => {}
+    Head::open(path)?.0.check_is_command(path)
+}
+
+/// The first bytes of a file, which tell what it is.
+pub(crate) struct Head(Vec<u8>);
+
+impl Head {
+    /// Opens a file and reads them.
+    pub(crate) fn open(path: &Path) -> Result<(Head, File), Error> {
+        let mut head = Vec::new();
+        let file = File::open(path).and_then(|file| (&file).take(8).read_to_end(&mut head).map(|_| file));
+        Ok((Head(head), file.map_err(Error::io(path.display().to_string()))?))
     }
-    let found = match head.as_slice() {
-        b"QRSNAPSH" => ": it is a backup of Quorate, which `quorate restore` reads",
-        _ => "",
-    };
-    Err(Error::Foreign(format!(
-        "{} is neither a dump nor an append-only file of a Redis{found}",
-        path.display()
-    )))
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn is_rdb(&self) -> bool {
+        self.0.starts_with(b"REDIS") || self.0.starts_with(b"VALKEY")
+    }
+
+    pub(crate) fn check_is_command(&self, path: &Path) -> Result<(), Error> {
+        let found = match self.0.as_slice() {
+            [] => {
+                return Err(Error::Damaged {
+                    offset: 0,
+                    what: "the file ends in the middle of something".into(),
+                });
+            }
+            [b'*' | b'#', ..] => return Ok(()),
+            b"QRSNAPSH" => ": it is a backup of Quorate, which `quorate restore` reads",
+            _ => "",
+        };
+        Err(Error::Foreign(format!(
+            "{} is neither a dump nor an append-only file of a Redis{found}",
+            path.display()
+        )))
+    }
 }
 
 /// Commands of a file, from an offset on.

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{Cursor, Read, Seek};
 use std::path::Path;
 
-use crate::aof::Files;
+use crate::aof::Head;
 use crate::load::{Loaded, load};
 use crate::rdb::Reader;
 use crate::{
@@ -56,7 +56,7 @@ pub fn import_files(
     let parts = files.parts.iter().map(|path| Part::open(path)).collect::<Result<Vec<_>, _>>()?;
     let FileOptions { databases, verify, skip_unsupported } = options;
     if target.is_some() || !skip_unsupported {
-        look(&files, &parts, options, observer)?;
+        look(&parts, options, observer)?;
     }
     let mut report = Report::default();
     let mut progress = Progress { bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
@@ -66,13 +66,13 @@ pub fn import_files(
     };
     for (i, part) in parts.iter().enumerate() {
         let (path, is_last) = (part.path, i + 1 == parts.len());
-        if files.is_empty_log(path)? {
+        if files.is_log(path) && part.head.is_empty() {
             continue;
         }
         let mut read = || -> Result<(), Error> {
             let file = part.rewound()?;
             let before = progress.bytes;
-            if aof::begins_with_rdb(path)? {
+            if part.head.is_rdb() {
                 let mut reader = Reader::new(file)?;
                 let loaded = load(
                     &mut reader,
@@ -93,7 +93,7 @@ pub fn import_files(
                 report.commands +=
                     aof::replay(&mut commands, is_last, target.as_mut(), databases, &mut progress, observer)?;
             } else {
-                aof::check_begins_with_command(path)?;
+                part.head.check_is_command(path)?;
                 may_replay(target.as_ref(), was_empty)?;
                 let mut commands = aof::Commands::new(file, 0);
                 report.commands +=
@@ -115,22 +115,14 @@ pub fn import_files(
 }
 
 /// Looks whether dumps are whole, and have nothing that cannot be imported.
-fn look(
-    files: &Files,
-    parts: &[Part<'_>],
-    options: &FileOptions,
-    observer: &mut dyn Observer,
-) -> Result<(), Error> {
+fn look(parts: &[Part<'_>], options: &FileOptions, observer: &mut dyn Observer) -> Result<(), Error> {
     let mut progress =
         Progress { stage: Stage::Look, bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
     let mut found = Unsupported::default();
-    for part @ Part { path, .. } in parts {
-        if files.is_empty_log(path)? || !aof::begins_with_rdb(path)? {
-            continue;
-        }
+    for part in parts.iter().filter(|part| part.head.is_rdb()) {
         let mut read =
             || unsupported::look(Reader::new(part.rewound()?)?, &options.databases, &mut progress, observer);
-        found.extend(read().map_err(|error| named(error, path))?);
+        found.extend(read().map_err(|error| named(error, part.path))?);
     }
     if options.skip_unsupported { Ok(()) } else { found.refuse() }
 }
@@ -164,15 +156,10 @@ fn compare(
         return Ok(None);
     }
     // A log without a command has changed nothing of what the dump before it holds.
-    let mut dumps = Vec::new();
-    for part in parts {
-        if aof::begins_with_rdb(part.path)? {
-            dumps.push(part);
-        }
-    }
+    let dumps = parts.iter().filter(|part| part.head.is_rdb());
     let mut progress = Progress {
         stage: Stage::Compare,
-        bytes_total: Some(total_bytes(dumps.iter().copied())?),
+        bytes_total: Some(total_bytes(dumps.clone())?),
         ..Progress::default()
     };
     let mut all = Comparison::default();
@@ -204,16 +191,17 @@ fn add(sum: &mut Loaded, more: Loaded) {
     sum.checked |= more.checked;
 }
 
-/// A file that is read up to three times. It stays open: a Redis that runs may put another dump in its place.
+/// A file that is read up to three times. It stays open: a Redis that runs may replace or remove it.
 struct Part<'a> {
     path: &'a Path,
+    head: Head,
     file: File,
 }
 
 impl<'a> Part<'a> {
     fn open(path: &'a Path) -> Result<Self, Error> {
-        let file = File::open(path).map_err(Error::io("opening it")).map_err(|error| named(error, path))?;
-        Ok(Self { path, file })
+        let (head, file) = Head::open(path)?;
+        Ok(Self { path, head, file })
     }
 
     fn rewound(&self) -> Result<File, Error> {
@@ -286,6 +274,32 @@ mod tests {
             (report.loaded.keys.values().sum::<u64>(), report.comparison.expect("it is compared").keys),
             (0, 0)
         );
+    }
+
+    #[test]
+    fn parts_that_a_rewrite_removes_meanwhile_are_read_as_they_were() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let folder = dir.path().join("appendonlydir");
+        std::fs::create_dir(&folder).expect("a folder");
+        let write = |name: &str, bytes: &[u8]| std::fs::write(folder.join(name), bytes).expect("a file");
+        write("a.manifest", b"file a.rdb seq 1 type b\nfile 1.aof seq 1 type i\nfile 2.aof seq 2 type i\n");
+        write("a.rdb", DUMP);
+        write("1.aof", b"");
+        write("2.aof", b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n");
+        let removed = folder.clone();
+        let server = Fake::start(move |request| match request {
+            "INFO keyspace" => {
+                let _done_before = std::fs::remove_dir_all(&removed);
+                bulk("")
+            }
+            _ => "+OK\r\n".into(),
+        });
+        let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
+        let options = FileOptions { verify: true, ..FileOptions::default() };
+        let report = import_files(&folder, Some(target.expect("a target")), &options, &mut Told(Vec::new()));
+        assert!(!folder.exists());
+        assert_eq!(report.expect("it is imported").commands, 1);
+        assert!(server.changes().contains(&"INCR n".to_owned()), "{:?}", server.changes());
     }
 
     #[test]
