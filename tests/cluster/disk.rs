@@ -141,7 +141,13 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_clients_write_on() {
     let load = Load::start(increments(&cluster, &others, "counter"));
     load.wait(20);
     disks.fill(full);
-    write_until_refused(&cluster, full);
+    std::thread::scope(|scope| {
+        scope.spawn(|| write_until_refused(&cluster, full));
+        cluster.leader_among(&others);
+        load.wait_more(100);
+        // The full node may hold its last write for as long as `hold-max` allows.
+        load.ease();
+    });
     assert_ne!(cluster.leader_among(&others), full);
     load.wait_more(100);
     // Where its last room was gone before it could note the new leader's term, it follows nobody: then it refuses.

@@ -64,6 +64,7 @@ impl Drop for Stop {
 /// Workers, each on a thread of its own.
 pub(crate) struct Load {
     stop: Stop,
+    eased: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
     threads: Vec<JoinHandle<Tally>>,
 }
@@ -71,14 +72,20 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn start(workers: impl IntoIterator<Item = Worker>) -> Load {
         let (stop, acknowledged) = (Stop::default(), Arc::new(AtomicU64::new(0)));
+        let eased = Arc::new(AtomicBool::new(false));
         let threads = workers
             .into_iter()
             .map(|worker| {
-                let (stop, acknowledged) = (stop.told(), acknowledged.clone());
-                std::thread::spawn(move || run(worker, &stop, &acknowledged))
+                let (stop, eased, acknowledged) = (stop.told(), eased.clone(), acknowledged.clone());
+                std::thread::spawn(move || run(worker, &stop, &eased, &acknowledged))
             })
             .collect();
-        Load { stop, acknowledged, threads }
+        Load { stop, eased, acknowledged, threads }
+    }
+
+    /// From here on each worker rests between two steps: for a test that waits for something else.
+    pub(crate) fn ease(&self) {
+        self.eased.store(true, Ordering::SeqCst);
     }
 
     /// What was acknowledged so far.
@@ -124,9 +131,12 @@ impl Tally {
     }
 }
 
-fn run(mut worker: Worker, stop: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
+fn run(mut worker: Worker, stop: &AtomicBool, eased: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
     let mut tally = Tally::default();
     while !stop.load(Ordering::SeqCst) {
+        if eased.load(Ordering::SeqCst) {
+            std::thread::park_timeout(Duration::from_millis(20));
+        }
         let trouble = match worker() {
             Step::Acknowledged => {
                 tally.acknowledged += 1;
