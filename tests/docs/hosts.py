@@ -171,6 +171,8 @@ class Site:
         self.hosts: dict[str, Host] = {}
         root = mount("/", self.folder / "template")
         shutil.copy(package, root / "tmp/quorate.deb")
+        # Else the index of all manual pages is made again.
+        (root / "var/lib/man-db/auto-update").unlink(missing_ok=True)
         run("chroot", root, "dpkg", "-i", "/tmp/quorate.deb")
         for stand_in in STAND_INS.iterdir():
             shutil.copy(stand_in, root / "usr/local/bin" / stand_in.name)

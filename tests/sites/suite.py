@@ -19,6 +19,8 @@ from hosts import BALANCED, ELECTION_MS, NAME, NUMBERS, REDIS, SENTINEL, Site, r
 
 SECONDS = float(os.environ.get("SITES_SECONDS", "5"))
 LARGE_MB = int(os.environ.get("SITES_LARGE", "32"))
+# With less data a snapshot is over too soon for its delays to be a condition.
+IS_LARGE = LARGE_MB >= 1000
 # The longest answer on a surviving host when another loses its power, in elections. Two go by until somebody stands; the
 # rest is for a machine that runs three hosts, their balancers and their applications on a few cores.
 PAUSE_ELECTIONS = float(os.environ.get("SITES_PAUSE", "4"))
@@ -240,7 +242,7 @@ def delays_beside_a_snapshot(site: Site):
     figures = [round(run["requests"]["write batch"]["delays"]["p99"], 2) for run in (calm, found)]
     print(f"    {LARGE_MB} MB: p99 of a batch of writes {figures[0]} ms, beside a snapshot {figures[1]} ms; longest pause"
           f" {found['longest_pause_ms']:.0f} ms", flush=True)  # fmt: skip
-    if LARGE_MB >= 1000 and figures[1] > 3 * figures[0]:
+    if IS_LARGE and figures[1] > 3 * figures[0]:
         raise Failed("p99 beside a snapshot is more than three times that without")
 
 
@@ -293,7 +295,9 @@ TESTS = {
     ],
 }
 # These measure how long answers take, and need a quiet machine.
-TIMED = {plain_redis_on_each_host, sentinels_of_each_host, balancer_of_each_host, delays_beside_a_snapshot}
+TIMED = {plain_redis_on_each_host, sentinels_of_each_host, balancer_of_each_host}
+if IS_LARGE:
+    TIMED.add(delays_beside_a_snapshot)
 
 
 def main() -> int:
@@ -301,6 +305,7 @@ def main() -> int:
     parser.add_argument("--quorate", type=pathlib.Path, required=True)
     parser.add_argument("--work", type=pathlib.Path, required=True)
     parser.add_argument("--timed", choices=("yes", "no"))
+    parser.add_argument("--list", action="store_true", help="only name the tests that would run")
     parser.add_argument("tests", nargs="*")
     args = parser.parse_args()
     known = {test.__name__ for tests in TESTS.values() for test in tests}
@@ -314,7 +319,9 @@ def main() -> int:
     for roles, tests in TESTS.items():
         chosen = [test for test in tests if not args.tests or test.__name__ in args.tests]
         chosen = [test for test in chosen if not args.timed or (test in TIMED) == (args.timed == "yes")]
-        if not chosen:
+        if args.list:
+            print(*(test.__name__ for test in chosen))
+        if args.list or not chosen:
             continue
         with Site(args.quorate, args.work, roles) as site:
             site.secure()
@@ -329,6 +336,8 @@ def main() -> int:
                     break
                 passed += 1
                 print(f"ok     roles {roles}: {test.__name__} ({time.monotonic() - begun:.0f} s)", flush=True)
+    if args.list:
+        return 0
     if failed:
         print(f"the logs and journals are in {args.work}")
     print(f"sites: {passed} passed, {failed} failed", flush=True)
