@@ -40,12 +40,10 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
+// Links it.
+use quorate_allocator as _;
 
 use crate::exit::Failure;
-
-/// Returns memory to the system sooner and fragments less than the system's allocator under a store's load.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A replicated in-memory key-value store that any Redis client uses as one Redis.
 #[derive(Debug, Parser)]

@@ -10,6 +10,7 @@ use std::{
 
 /// Which of our crates each crate may depend on. A new arrow is a decision: it belongs into `docs/architecture.md` too.
 const ARROWS: &[(&str, &[&str])] = &[
+    ("allocator", &[]),
     ("resp", &[]),
     ("keyspace", &[]),
     ("lua", &[]),
@@ -27,7 +28,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("server", &["commands", "node", "resp", "settings", "tls"]),
     ("load", &["resp", "tls"]),
     ("chaos", &["history", "resp", "tls"]),
-    ("cli", &["chaos", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"]),
+    (
+        "cli",
+        &["allocator", "chaos", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"],
+    ),
     ("conformance", &["commands", "keyspace", "resp"]),
     ("testkit", &["cli", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
 ];
