@@ -144,10 +144,12 @@ def under_writes(here, there, nodes, port):
         writer.start()
     moved, tried = 0, 0
     keys = [b"counter:%d" % number for number in range(20)]
-    while moved < 10 and tried < 200:
+    end = time.monotonic() + 120
+    while moved < 10 and tried < 200 and time.monotonic() < end:
         for key in keys:
-            tried += 1
             reply = answer(here, "MIGRATE", "127.0.0.1", port, key, 0, 5000)
+            # A key that nobody has written yet is no try: reads go on while writes wait for a disk.
+            tried += reply != b"NOKEY"
             if reply == b"OK":
                 moved += 1
                 there("INCRBY", b"sum:" + key, there("GET", key))
@@ -161,7 +163,8 @@ def under_writes(here, there, nodes, port):
     left = sum(int(value or 0) for value in here("MGET", *keys))
     gone = sum(int(value or 0) for value in there("MGET", *(b"sum:" + key for key in keys)))
     all_counted = range(sum(counted), sum(counted) + sum(unknown) + 1)
-    assert moved and left + gone in all_counted, f"{left} here and {gone} there are not {all_counted}"
+    assert moved, f"no key has moved in {tried} tries"
+    assert left + gone in all_counted, f"{left} here and {gone} there are not {all_counted}"
     here("DEL", *keys)
     return moved
 
