@@ -217,6 +217,7 @@ def delays_beside_a_snapshot(site: Site):
     """P2 while all nodes write a snapshot of much data: p99 not above three times that without."""
     addresses = ",".join(f"10.9.0.{n}:{REDIS}" for n in NUMBERS)
     base = ["ip", "netns", "exec", "host1", site.quorate, "bench", addresses, "--password", site.password, "--json"]
+    base += ["--timeout", "60s"]
     with site.hosts[1].client() as client:
         client("FLUSHALL")
     size, seconds = 100_000, max(SECONDS, 5)
