@@ -205,7 +205,11 @@ fn imports(text: &str) -> Vec<(usize, String)> {
 /// on that.
 #[test]
 fn no_program_asks_for_mutations() {
-    let plain = ["quorate-mutations.workspace = true", "name = \"quorate-mutations\""];
+    let plain = [
+        "quorate-mutations.workspace = true",
+        "name = \"quorate-mutations\"",
+        "quorate-mutations.opt-level = 0",
+    ];
     let path = "quorate-mutations = { path = \"crates/mutations\", version = ";
     let mut found = Vec::new();
     for manifest in files("crates", "Cargo.toml").into_iter().chain(["Cargo.toml".to_owned()]) {
