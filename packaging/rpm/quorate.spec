@@ -1,5 +1,5 @@
 # Made from a program that has been built:
-#   rpmbuild -bb --define "program target/dist/quorate" --define "source ." --define "quorate_version 0.1.0" quorate.spec
+#   rpmbuild -bb --define "program target/dist/quorate" --define "source ." --define "quorate_version 0.3.0" quorate.spec
 %global debug_package %{nil}
 %global _build_id_links none
 # Also where a distribution other than Fedora's runs rpmbuild.
