@@ -99,6 +99,15 @@ mutations! {
 
     // Equal states.
     GivenUpElsewhere "given-up-elsewhere" "a transaction that its own node has given up runs on the others"
+
+    // Availability.
+    GrowthUnchecked "growth-unchecked" "a command allocates memory without checking the cluster's memory ceiling"
+    FreeSpaceIgnored "free-space-ignored" "snapshots and log purges ignore the free space of the volume"
+    AddressForgotten "address-forgotten" "every connection to a peer waits for a name lookup"
+    StalledLeaderStays "stalled-leader-stays" "a leader that cannot commit keeps its leadership"
+    NoElectionBackoff "no-election-backoff" "election timeouts do not grow after failed elections"
+    ReadyWithoutQuorum "ready-without-quorum" "a follower reports ready as long as it receives heartbeats"
+    CorruptAsTorn "corrupt-as-torn" "recovery takes a corrupt, acknowledged record for a torn write"
 }
 
 impl Mutation {

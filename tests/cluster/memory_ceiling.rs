@@ -1,0 +1,1 @@
+//! No command exhausts the memory of the nodes, or costs an election.

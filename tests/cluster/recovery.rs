@@ -1,0 +1,1 @@
+//! Recovery keeps what the disks hold, within the memory that serving needs.

@@ -1,0 +1,1 @@
+//! Slow networks, disks and large requests cost latency, not availability.
