@@ -17,6 +17,7 @@
 //! | 3 | leases for reads, with their messages and promises |
 //! | 3 | what exists follows from the stamps of the log alone |
 //! | 3 | scripts that do not write after `COMMAND`, `HELP` or `LOLWUT` |
+//! | 4 | the replicated memory ceiling |
 //!
 //! To add a feature that older programs cannot apply: a row here, one more in [`LEVEL`], and a look at
 //! the replicated level where the feature would first be used: commands find it in [`quorate_commands::State`], and the
@@ -31,7 +32,7 @@
 //! Called by: the leader's look after the membership.
 
 /// The highest level that this program knows.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
 
 /// That of a cluster whose members have not all said yet what they know.
 pub(crate) const NEW: u32 = 0;
