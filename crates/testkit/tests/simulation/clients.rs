@@ -53,6 +53,8 @@ pub(crate) struct Workload {
     pub(crate) pause_max: u64,
     /// Whether something happens to the cluster, or is about to. Requests at other times find little, so there are few.
     pub(crate) is_lively: AtomicBool,
+    /// Whether clients send nothing for now.
+    pub(crate) is_quiet: AtomicBool,
     /// Ends all long pauses.
     pub(crate) rouse: Notify,
     /// Whether some read with `CLIENT READMODE LEASE`.
@@ -80,6 +82,9 @@ impl Workload {
             let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.rouse.notified()).await;
         }
         sleep(between(&self.seeds, 0, lively_max)).await;
+        while self.is_quiet.load(Ordering::Relaxed) {
+            self.rouse.notified().await;
+        }
     }
 }
 
@@ -190,13 +195,13 @@ async fn listen(load: Arc<Workload>) {
     }
 }
 
-async fn connect(node: u32) -> io::Result<SimLine> {
+pub(crate) async fn connect(node: u32) -> io::Result<SimLine> {
     let connected = timeout(CONNECT_MAX, Stream::connect(node, CLIENT_PORT)).await;
     Ok(SimLine { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
 }
 
 /// A connection that speaks RESP.
-struct SimLine {
+pub(crate) struct SimLine {
     stream: Stream,
     received: BytesMut,
 }

@@ -1,6 +1,7 @@
 //! How faults begin and end: a function for each.
 //!
-//! Invariant: whatever begins here ends by itself, through a [`Repair`], before the run looks whether all is well.
+//! Invariant: whatever begins here ends by itself, through a [`Repair`], before the run looks whether all is well. The
+//! permanent faults of a liveness run end with [`Run::heal`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use quorate::{Node, Phase};
 
 use crate::clients;
 use crate::plan::{Death, Fault, Victim};
+use crate::resolver::Lookups;
 use crate::run::Run;
 use crate::sim;
-use crate::sim::network::{self, Way};
+use crate::sim::network::{self, Network, Way};
 use crate::world::between;
 
 /// Before a program that has ended is started again, as a supervisor does.
@@ -38,6 +40,8 @@ pub(crate) enum Repair {
     Over,
     Pace(u32),
     Room(u32),
+    Unhang(u32),
+    Lookups(u32),
     Promote(u64),
     /// An image is put back, as soon as another node remembers more, and within so many tries.
     PutBack(u32, u32),
@@ -165,7 +169,51 @@ impl Run {
                     self.order(Call::Remove { nodes: vec![id], force: true });
                 }
             }
+            Fault::LargePacketLoss { victim, inbound, outbound, length } => {
+                let number = self.number(victim);
+                let is_hit = |ends: [u32; 2]| {
+                    of_nodes(ends) && ((outbound && ends[0] == number) || (inbound && ends[1] == number))
+                };
+                self.spoil(length, is_hit, |way, until| way.drops_large_until = until);
+            }
+            Fault::Latency { victim, round_trip, length } => {
+                let remote = self.numbers(victim);
+                let is_hit = |ends: [u32; 2]| of_nodes(ends) && ends.iter().any(|end| remote.contains(end));
+                self.spoil(length, is_hit, |way, until| way.latency = (until, round_trip / 2));
+            }
+            Fault::Lookups { victim, how, length } => {
+                for number in self.numbers(victim) {
+                    self.hosts[&number].net.resolver.set(how);
+                    self.later(length, Repair::Lookups(number));
+                }
+            }
+            Fault::SlowFsync { latency, length } => {
+                for number in 1..=self.nodes {
+                    self.hosts[&number].pace.set_between(latency * 4 / 5, latency);
+                    self.later(length, Repair::Pace(number));
+                }
+            }
+            Fault::HungDisk { victim, length } => {
+                let number = self.number(victim);
+                self.hosts[&number].pace.set_hung(true);
+                self.later(length, Repair::Unhang(number));
+            }
         }
+    }
+
+    /// Ends all faults now.
+    pub(crate) fn heal(&mut self) {
+        self.note(format_args!("all faults are healed"));
+        network::with(Network::heal);
+        network::with(Network::resend);
+        self.sim.resume_all();
+        self.repairs.iter_mut().for_each(|(at, _)| *at = sim::now());
+    }
+
+    /// Moves the restart of a node that is down.
+    pub(crate) fn restart_after(&mut self, number: u32, down: Duration) {
+        self.repairs.retain(|(_, repair)| !matches!(repair, Repair::Start(other) if *other == number));
+        self.later(down, Repair::Start(number));
     }
 
     pub(crate) fn repair(&mut self, repair: Repair) {
@@ -178,8 +226,10 @@ impl Run {
             Repair::Room(number) => {
                 let host = self.host_mut(number);
                 host.is_full = false;
-                host.disk.set_capacity(None);
+                host.disk.set_capacity(host.quotas.disk_bytes);
             }
+            Repair::Unhang(number) => self.hosts[&number].pace.set_hung(false),
+            Repair::Lookups(number) => self.hosts[&number].net.resolver.set(Lookups::default()),
             Repair::Promote(id) => self.order(Call::Promote { nodes: vec![id], force: true }),
             Repair::PutBack(number, tries @ 1..) if self.rememberer(number).is_none() => {
                 self.later(ANSWERS_WITHIN / 2, Repair::PutBack(number, tries - 1));
@@ -407,7 +457,12 @@ impl Run {
         self.hosts[&number].node.lock().as_ref()?.id().map(|id| id.0)
     }
 
-    fn number(&self, victim: Victim) -> u32 {
+    /// One node, or all.
+    fn numbers(&self, victim: Option<Victim>) -> Vec<u32> {
+        victim.map_or_else(|| (1..=self.nodes).collect(), |victim| vec![self.number(victim)])
+    }
+
+    pub(crate) fn number(&self, victim: Victim) -> u32 {
         match victim {
             Victim::Node(number) => number,
             Victim::Leader => {

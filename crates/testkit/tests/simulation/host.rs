@@ -13,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::history::SharedRecord;
 use crate::invariants::origins::Ran;
+use crate::invariants::readiness::Readiness;
+use crate::liveness::scenario::Quotas;
 use crate::pace::Pace;
 use crate::port;
 use crate::sim::{self, Sim};
@@ -46,6 +48,8 @@ pub(crate) struct Host {
     pub(crate) net: SimNet,
     /// Attempts to connect to others, before this second.
     pub(crate) attempts_before: u64,
+    pub(crate) quotas: Quotas,
+    pub(crate) readiness: Arc<Readiness>,
 }
 
 /// What differs from host to host.
@@ -62,8 +66,9 @@ pub(crate) struct Nature {
     pub(crate) disk_pause: Duration,
     /// By how many feature levels the program of its first life is older.
     pub(crate) levels_behind: u32,
-    /// How long it holds requests while there is no leader.
-    pub(crate) hold: Duration,
+    /// How long it holds requests while there is no leader, if not as long as by default.
+    pub(crate) hold: Option<Duration>,
+    pub(crate) quotas: Quotas,
 }
 
 impl Host {
@@ -86,23 +91,26 @@ impl Host {
             pace: Pace::new(seeds, nature.disk_pause),
             net: SimNet::default(),
             attempts_before: 0,
+            quotas: nature.quotas,
+            readiness: Arc::default(),
         };
+        outside.disk.set_capacity(nature.quotas.disk_bytes);
         let drift_per_million = nature.drift_per_million;
         let clock = SkewedClock { error_ms: outside.clock_error_ms.clone(), drift_per_million };
         let (disk, slot, stop) = (outside.disk.clone(), outside.node.clone(), outside.stop.clone());
         let (net, pace, is_decayed) = (outside.net.clone(), outside.pace, outside.is_decayed.clone());
-        let (seeds, record) = (seeds.clone(), record.clone());
+        let (seeds, record, readiness) = (seeds.clone(), record.clone(), outside.readiness.clone());
         let lives = AtomicU64::new(0);
         sim.add(nature.number, nature.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
-            let mut options = world::options(nature.number, nature.nodes);
-            options.limits.hold = nature.hold;
+            let mut options = world::options(nature.number, nature.nodes, nature.quotas);
+            options.limits.hold = nature.hold.unwrap_or(options.limits.hold);
             if is_first {
                 options.feature_level -= nature.levels_behind;
             }
             let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
-            let is_decayed = is_decayed.clone();
+            let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
             let number = nature.number;
             async move {
                 let node = loop {
@@ -130,6 +138,7 @@ impl Host {
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
                 tokio::spawn(port::listen(node.clone(), record.clone(), drain.clone()));
+                tokio::spawn(readiness.watch(node.clone()));
                 stop.notified().await;
                 drain.cancel();
                 node.stop().await;

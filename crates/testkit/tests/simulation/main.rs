@@ -6,6 +6,7 @@
 //! QUORATE_SEED=17 cargo test …                         one seed, here and now
 //! QUORATE_SEED=17 QUORATE_TRACE=FILE cargo test …      and its every event
 //! QUORATE_SEED=17 QUORATE_PRINT=1 cargo test …         the same at once, with what the nodes log
+//! cargo test … -- liveness [THEME …]                 only the liveness runs among the seeds
 //! cargo test … -- mutations       whether it finds what is put into the product on purpose
 //! ```
 //!
@@ -19,11 +20,13 @@ mod faults;
 mod history;
 mod host;
 mod invariants;
+mod liveness;
 mod many;
 mod mutations;
 mod pace;
 mod plan;
 mod port;
+mod resolver;
 mod run;
 mod sim;
 mod worker;
@@ -52,15 +55,22 @@ fn main() -> ExitCode {
         return one(seed.parse().expect("QUORATE_SEED is a number"));
     }
     let mut args = std::env::args().skip(1);
-    match args.next().as_deref() {
+    let mode = args.next();
+    match mode.as_deref() {
         Some("mutations") => return mutations::find(&args.collect::<Vec<_>>()),
         Some(worker::ARGUMENT) => return worker::serve(one),
         _ => {}
     }
-    let seeds: Vec<u64> = match std::env::var("QUORATE_SEEDS") {
+    let mut seeds: Vec<u64> = match std::env::var("QUORATE_SEEDS") {
         Ok(wish) => range(&wish).expect("QUORATE_SEEDS is a number or a range such as 100..200").collect(),
         Err(_) => corpus().chain(SEEDS).collect(),
     };
+    if mode.as_deref() == Some("liveness") {
+        let names: Vec<String> = args.collect();
+        let is_wanted = |theme| names.is_empty() || names.contains(&format!("{theme:?}"));
+        seeds.retain(|seed| liveness::scenario::theme(*seed).is_some_and(is_wanted));
+        assert!(!seeds.is_empty(), "no seed in the range is a liveness run with one of the themes {names:?}");
+    }
     many::run(&seeds)
 }
 

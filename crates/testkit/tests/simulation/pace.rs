@@ -1,38 +1,57 @@
 //! How long a disk takes for what is written durably. Meanwhile its node goes on, as with a thread that writes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_storage::Later;
+use tokio::sync::watch;
 
 use crate::world::Seeds;
 
 #[derive(Debug)]
 pub(crate) struct Pace {
     seeds: Arc<Seeds>,
-    /// The longest time, in microseconds.
-    most: AtomicU64,
+    /// The shortest and the longest time.
+    latency: Mutex<(Duration, Duration)>,
+    /// No write completes while this is set.
+    is_hung: watch::Sender<bool>,
 }
 
 impl Pace {
     /// Lives as long as the process, which runs one seed.
     pub(crate) fn new(seeds: &Arc<Seeds>, most: Duration) -> &'static Pace {
-        let pace = Pace { seeds: Arc::clone(seeds), most: AtomicU64::default() };
-        pace.set(most);
+        let pace = Pace {
+            seeds: Arc::clone(seeds),
+            latency: Mutex::new((Duration::ZERO, most)),
+            is_hung: watch::Sender::new(false),
+        };
         Box::leak(Box::new(pace))
     }
 
     pub(crate) fn set(&self, most: Duration) {
-        self.most.store(most.as_micros() as u64, Ordering::Relaxed);
+        self.set_between(Duration::ZERO, most);
+    }
+
+    pub(crate) fn set_between(&self, least: Duration, most: Duration) {
+        *self.latency.lock() = (least, most);
+    }
+
+    pub(crate) fn set_hung(&self, is_hung: bool) {
+        self.is_hung.send_replace(is_hung);
     }
 }
 
 impl Later for Pace {
     fn run(&self, work: Box<dyn FnOnce() + Send>) {
-        let pause = Duration::from_micros(self.seeds.below(self.most.load(Ordering::Relaxed)));
+        let (least, most) = *self.latency.lock();
+        let pause = least + Duration::from_micros(self.seeds.below((most - least).as_micros() as u64));
+        let mut is_hung = self.is_hung.subscribe();
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
+            while *is_hung.borrow_and_update() {
+                is_hung.changed().await.expect("the sender is never dropped");
+            }
             work();
         });
     }

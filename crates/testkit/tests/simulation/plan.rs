@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_storage::disk::sim::Operation;
 
+use crate::resolver::Lookups;
 use crate::world::{Seeds, between};
 
 /// How a node dies.
@@ -85,6 +86,18 @@ pub(crate) enum Fault {
     Decay { victim: Victim, down: Duration },
     /// A node is removed from the cluster, and comes back with an empty disk.
     Remove { victim: Victim },
+
+    // Only liveness runs draw the following.
+    /// Large packets are lost between a node and the other nodes.
+    LargePacketLoss { victim: Victim, inbound: bool, outbound: bool, length: Duration },
+    /// Every round trip between nodes takes about so long: those of one node, or all.
+    Latency { victim: Option<Victim>, round_trip: Duration, length: Duration },
+    /// Name lookups are slow or fail, on one host or on all.
+    Lookups { victim: Option<Victim>, how: Lookups, length: Duration },
+    /// Every fsync on every host takes about so long.
+    SlowFsync { latency: Duration, length: Duration },
+    /// No write to a disk completes, and none fails.
+    HungDisk { victim: Victim, length: Duration },
 }
 
 /// A fault, and when it begins.

@@ -4,6 +4,8 @@
 //! forming ─► faults, for a while ─► everything is put right ─► all serve within a time ─► clients end ─► checks
 //! ```
 //!
+//! In a liveness run ([`crate::liveness`]) a majority also has to serve before anything is put right.
+//!
 //! Invariant: a run is a function of its seed, in a process whose randomness was replaced (see `main`).
 
 use std::collections::BTreeMap;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use quorate::admin::NodeReport;
 use quorate::session::{Backend, ReadMode};
 use quorate::{Error, Node, Phase};
 use quorate_chaos::{Common, Load};
@@ -21,6 +24,7 @@ use crate::faults::Repair;
 use crate::history::{Record, SharedRecord};
 use crate::host::{Host, Nature};
 use crate::invariants::{Invariants, handed, membership, replies};
+use crate::liveness::scenario::Scenario;
 use crate::plan::{self, Planned};
 use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
@@ -96,7 +100,9 @@ pub(crate) struct Run {
     pub(crate) liar: u32,
     /// No further fault begins.
     pub(crate) is_over: bool,
-    load: Arc<Workload>,
+    pub(crate) load: Arc<Workload>,
+    /// Makes this a liveness run.
+    scenario: Option<Scenario>,
     lively_until: Duration,
     /// How nodes that are behind are made to read, if at all.
     witness: Option<ReadMode>,
@@ -107,13 +113,17 @@ impl Run {
     fn new(seed: u64, keep_trace: bool) -> Run {
         let seeds = Seeds::new(seed);
         let latency_max = between(&seeds, 2, 15);
+        let scenario = Scenario::of(seed);
         let nodes = if seeds.below(6) == 0 { 5 } else { 3 };
+        let nodes = scenario.as_ref().map_or(nodes, |scenario| scenario.nodes);
+        let quotas = scenario.as_ref().map(|scenario| scenario.quotas).unwrap_or_default();
         let window_bytes = (4 << 10) << seeds.below(8);
         let mut sim = Sim::new(TICK, Network::new(seeds.draw(), latency_max, window_bytes));
         let record = Record::new(seed, nodes, keep_trace);
         let liar = 1 + seeds.below(u64::from(nodes)) as u32;
-        let hold = between(&seeds, 300, 2_500);
-        let is_mixed = seeds.below(5) == 0;
+        // Liveness is a guarantee of the default timeouts, and the memory ceiling one of the newest feature level.
+        let hold = scenario.is_none().then(|| between(&seeds, 300, 2_500));
+        let is_mixed = seeds.below(5) == 0 && quotas.memory_bytes.is_none();
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let hosts = (1..=nodes).map(|number| {
@@ -127,6 +137,7 @@ impl Run {
                 disk_pause,
                 levels_behind: if is_mixed { seeds.below(3) as u32 } else { 0 },
                 hold,
+                quotas,
             };
             (number, Host::new(&mut sim, nature, &seeds, &record))
         });
@@ -138,6 +149,7 @@ impl Run {
             nodes,
             pause_max: if seeds.below(4) == 0 { clients::PAUSE_BUSY } else { 20 + seeds.below(100) },
             is_lively: Default::default(),
+            is_quiet: Default::default(),
             rouse: Default::default(),
             has_leases: seeds.below(2) == 0,
             next_client: Default::default(),
@@ -168,19 +180,24 @@ impl Run {
             is_over: false,
             witness,
             load,
+            scenario,
             lively_until,
             steps: 0,
         }
     }
 
     fn through(&mut self) -> Result<(), String> {
-        let is_formed = self.seeds.below(16) > 0;
+        let is_formed = self.seeds.below(16) > 0 || self.scenario.is_some();
         if is_formed {
             self.until("the cluster forms", FORMS_WITHIN, Run::all_serve)?;
         }
         self.add_clients();
-        for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
-            self.strike(planned)?;
+        if let Some(scenario) = self.scenario.take() {
+            self.check_liveness(&scenario)?;
+        } else {
+            for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
+                self.strike(planned)?;
+            }
         }
         while !self.repairs.is_empty() {
             self.step()?;
@@ -194,6 +211,7 @@ impl Run {
         // The rest is to take little time.
         network::with(Network::resend);
         self.witness = None;
+        self.hosts.values().for_each(|host| host.readiness.stop());
         self.load.enough.store(true, Ordering::Relaxed);
         self.load.rouse.notify_waiters();
         self.restore_membership()?;
@@ -226,7 +244,7 @@ impl Run {
     }
 
     /// Begins a fault when its time has come.
-    fn strike(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
+    pub(crate) fn strike(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
         let (at, leader) = (sim::now() + after, self.invariants.leader());
         while sim::now() < at && !(meets_election && self.invariants.leader() != leader) {
             if at - sim::now() <= LIVELY {
@@ -254,23 +272,38 @@ impl Run {
     }
 
     /// Has clients be lively for a moment.
-    fn rouse(&mut self) {
+    pub(crate) fn rouse(&mut self) {
         self.lively_until = self.lively_until.max(sim::now() + LIVELY);
         if !self.load.is_lively.swap(true, Ordering::Relaxed) {
             self.load.rouse.notify_waiters();
         }
     }
 
-    fn until(&mut self, what: &str, within: Duration, reached: impl Fn(&Run) -> bool) -> Result<(), String> {
+    pub(crate) fn until(
+        &mut self,
+        what: &str,
+        within: Duration,
+        reached: impl Fn(&Run) -> bool,
+    ) -> Result<(), String> {
         let deadline = sim::now() + within;
         while !reached(self) {
             if sim::now() > deadline {
-                let reports: Vec<_> = self.nodes().map(|(number, node)| (number, node.report())).collect();
-                return Err(format!("it did not come to pass within {within:?} that {what}: {reports:?}"));
+                let nodes = self.describe_nodes();
+                return Err(format!("it did not come to pass within {within:?} that {what}{nodes}"));
             }
             self.step()?;
         }
         Ok(())
+    }
+
+    /// A line for each node that runs, for the report of a failure.
+    pub(crate) fn describe_nodes(&self) -> String {
+        let describe = |(number, node): (u32, Node)| {
+            let NodeReport { term, leader, first_log, last_log, applied, trouble, .. } = node.report();
+            let log = format!("log {first_log}..={last_log}, applied {applied}");
+            format!("\n  node {number}: term {term}, leader {leader:?}, {log}; {trouble}")
+        };
+        self.nodes().map(describe).collect()
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (u32, Node)> + '_ {
@@ -312,7 +345,7 @@ impl Run {
             if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(LOOK_EVERY) {
                 continue;
             }
-            self.invariants.check(*number, node, now.as_millis(), &mut record.trace)?;
+            self.invariants.check(*number, node, host.quotas, now.as_millis(), &mut record.trace)?;
             if record.goes_back_from.is_none() && handed::goes_back(node) {
                 record.goes_back_from = u64::try_from(now.as_micros()).ok();
             }
@@ -332,7 +365,7 @@ impl Run {
     }
 
     /// A tick passes.
-    fn step(&mut self) -> Result<(), String> {
+    pub(crate) fn step(&mut self) -> Result<(), String> {
         let now = sim::now();
         while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now) {
             let (_, repair) = self.repairs.remove(due);
@@ -352,6 +385,7 @@ impl Run {
         }
         if self.steps.is_multiple_of(16) {
             self.check_ends()?;
+            self.hosts.iter().try_for_each(|(number, host)| host.readiness.check(*number))?;
             self.supervise();
         }
         if now.as_millis().is_multiple_of(1_000) { self.check_attempts() } else { Ok(()) }

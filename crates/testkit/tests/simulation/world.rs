@@ -18,7 +18,9 @@ use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
 
+use crate::liveness::scenario::Quotas;
 use crate::pace::Pace;
+use crate::resolver::Resolver;
 use crate::sim::{self, sockets};
 
 /// The port that every node listens on, each on its own host.
@@ -32,15 +34,19 @@ pub(crate) fn host(number: u32) -> String {
 }
 
 /// Options that make much happen in little time: small segments, early snapshots, a short log.
-pub(crate) fn options(number: u32, nodes: u32) -> NodeOptions {
+pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
     let address = |number| format!("{}:{PEER_PORT}", host(number));
     let peers = (1..=nodes).map(|number| (number, address(number))).collect();
     let mut options =
         NodeOptions::new("", Membership::Static { number, peers }, format!("0.0.0.0:{PEER_PORT}"));
     options.announce.peer = address(number);
     options.segment_bytes = 16 << 10;
-    options.snapshot_log_bytes = 8 << 10;
-    options.log_kept_bytes_max = 4 << 10;
+    // With a quota these keep their defaults, which exceed the volume.
+    if quotas.disk_bytes.is_none() {
+        options.snapshot_log_bytes = 8 << 10;
+        options.log_kept_bytes_max = 4 << 10;
+    }
+    options.process_memory_max = quotas.memory_bytes.unwrap_or(0);
     // Several batches of a node are on their way at once.
     options.limits.batch_bytes_eager = 1 << 10;
     options
@@ -108,13 +114,15 @@ impl WallClock for SkewedClock {
 pub(crate) struct SimNet {
     /// Counts attempts to connect.
     pub(crate) attempts: Arc<AtomicU64>,
+    pub(crate) resolver: Arc<Resolver>,
 }
 
 impl Net for SimNet {
     fn connect(&self, _from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>> {
         self.attempts.fetch_add(1, Ordering::Relaxed);
+        let resolver = Arc::clone(&self.resolver);
         Box::pin(async move {
-            let number = addr.split(['-', ':']).nth(1).and_then(|number| number.parse().ok());
+            let number = sockets::computer_at(resolver.resolve(&addr).await?);
             sockets::Stream::connect(number.ok_or(io::ErrorKind::NotFound)?, PEER_PORT).await.map(connection)
         })
     }

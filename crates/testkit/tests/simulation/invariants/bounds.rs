@@ -3,22 +3,35 @@
 use std::sync::LazyLock;
 
 use quorate::NodeOptions;
+use quorate::admin::NodeReport;
 
 use super::Look;
+use crate::liveness::scenario::Quotas;
 use crate::world;
 
 /// What a log may have beside what it has to keep: a snapshot is begun once a second at most, and a slow disk takes its time.
 const LOG_BYTES_MORE: u64 = 512 << 10;
 
-static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1));
+static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1, Quotas::default()));
 
-pub(super) fn check(look: &Look) -> Result<(), String> {
+/// A node that exceeds its memory quota is killed, and so are all others, as they apply the same entry.
+pub(super) fn check_memory(number: u32, report: &NodeReport, quotas: Quotas) -> Result<(), String> {
+    let (used, index) = (report.memory_bytes, report.applied);
+    match quotas.memory_bytes {
+        Some(quota) if used > quota => {
+            Err(format!("node {number} is out of memory at entry {index}: {used} bytes, quota {quota}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check(look: &Look, quotas: Quotas) -> Result<(), String> {
     let limits = &OPTIONS.limits;
     let log_max = OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max + LOG_BYTES_MORE;
     let figures = [
         ("bytes that wait", look.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
         ("batches in flight", look.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),
-        ("bytes of log", look.report.log_bytes, log_max),
+        ("bytes of log", look.report.log_bytes, quotas.disk_bytes.unwrap_or(log_max)),
     ];
     match figures.into_iter().find(|(_, count, max)| count > max) {
         Some((what, count, max)) => {

@@ -12,6 +12,7 @@ mod matching;
 pub(crate) mod membership;
 pub(crate) mod origins;
 mod pace;
+pub(crate) mod readiness;
 mod reads;
 pub(crate) mod replies;
 mod states;
@@ -25,6 +26,7 @@ use quorate::{Gauges, Node};
 use quorate_storage::LogId;
 
 use crate::history::Trace;
+use crate::liveness::scenario::Quotas;
 
 /// One look at a node, between two steps of the simulation.
 pub(crate) struct Look {
@@ -97,10 +99,12 @@ impl Invariants {
         &mut self,
         number: u32,
         node: &Node,
+        quotas: Quotas,
         now: u128,
         trace: &mut Trace,
     ) -> Result<(), String> {
         let report = node.report();
+        bounds::check_memory(number, &report, quotas)?;
         let id = node.id().map(|id| id.0);
         self.pace.note(id, &report, now);
         let seen = (report.term, report.leader, report.applied);
@@ -140,6 +144,6 @@ impl Invariants {
         self.states.check(&look)?;
         self.time.check(&look)?;
         self.pace.check(&look)?;
-        bounds::check(&look)
+        bounds::check(&look, quotas)
     }
 }

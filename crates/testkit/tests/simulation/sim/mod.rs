@@ -96,6 +96,13 @@ impl Sim {
         }
     }
 
+    /// Ends all pauses now.
+    pub(crate) fn resume_all(&mut self) {
+        for life in self.computers.values_mut().filter_map(|computer| computer.life.as_mut()) {
+            life.stands_until = life.stands_until.min(Some(now()));
+        }
+    }
+
     /// Whether it stands still.
     pub(crate) fn is_paused(&self, number: u32) -> bool {
         self.computers[&number].life.as_ref().is_some_and(|life| life.stands_until.is_some())

@@ -21,6 +21,8 @@ const COMPUTERS_MAX: usize = 8;
 /// The first pause before what was lost is sent again, and the longest.
 const RESEND_MIN: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_millis(3_200);
+/// A larger write is lost on a way that drops large packets.
+const SMALL_PACKET_BYTES_MAX: usize = 1_360;
 /// A connection on which nothing is sent finds out after this that its other end has lost its power.
 const KEEPALIVE: Duration = Duration::from_secs(7);
 
@@ -58,6 +60,10 @@ pub(crate) struct Way {
     pub(crate) slow: (Duration, Duration),
     /// Until then so many of a thousand messages are lost.
     pub(crate) lossy: (Duration, u64),
+    /// Until then every message takes about so long, and no longer.
+    pub(crate) latency: (Duration, Duration),
+    /// Until then large packets are lost, as with a wrong MTU. A connection stalls at its first large write.
+    pub(crate) drops_large_until: Duration,
     /// Until then some connections stand still.
     lags_until: Duration,
 }
@@ -65,7 +71,8 @@ pub(crate) struct Way {
 impl Way {
     /// From when on nothing is wrong with it.
     pub(crate) fn sound_from(&self) -> Duration {
-        self.cut_until.max(self.held_until).max(self.slow.0).max(self.lossy.0).max(self.lags_until)
+        let loses_until = self.cut_until.max(self.lossy.0).max(self.drops_large_until);
+        loses_until.max(self.held_until).max(self.slow.0).max(self.latency.0).max(self.lags_until)
     }
 }
 
@@ -186,6 +193,13 @@ impl Network {
         }
     }
 
+    /// Ends the faults of all ways.
+    pub(crate) fn heal(&mut self) {
+        for way in self.ways.as_flattened_mut() {
+            *way = Way { latency_max: way.latency_max, ..Way::default() };
+        }
+    }
+
     /// What was lost is sent again now.
     pub(crate) fn resend(&mut self) {
         for pipe in self.pipes.iter_mut().filter(|pipe| !pipe.resend.is_zero()) {
@@ -225,12 +239,14 @@ impl Network {
 
     fn next_arrival(&mut self, pipe: usize) -> Option<Segment> {
         let (now, pipe) = (now(), &mut self.pipes[pipe]);
-        let (due, _) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
+        let (due, segment) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
         let way = &self.ways[pipe.from as usize][pipe.to as usize];
         if now < way.held_until.max(pipe.stands_until) {
             return None;
         }
+        let is_large = matches!(segment, Segment::Data(bytes) if bytes.len() > SMALL_PACKET_BYTES_MAX);
         let is_lost = now < way.cut_until
+            || (is_large && now < way.drops_large_until)
             || matches!(self.power[pipe.to as usize], Power::Off)
             || (now < way.lossy.0 && self.seeds.below(1_000) < way.lossy.1);
         if is_lost {
@@ -281,7 +297,8 @@ impl Network {
     fn arrival(&self, end: usize) -> Duration {
         let way = &self.ways[self.pipes[end].from as usize][self.pipes[end].to as usize];
         let most = if now() < way.slow.0 { way.slow.1 } else { way.latency_max };
-        now() + Duration::from_micros(1 + self.seeds.below(self.seeds.below(most.as_micros() as u64)))
+        let least = if now() < way.latency.0 { way.latency.1.saturating_sub(most) } else { Duration::ZERO };
+        now() + least + Duration::from_micros(1 + self.seeds.below(self.seeds.below(most.as_micros() as u64)))
     }
 
     fn send(&mut self, end: usize, segment: Segment) {

@@ -32,8 +32,15 @@ pub(crate) struct Listener {
     port: u16,
 }
 
-fn address(computer: u32, port: u16) -> SocketAddr {
+pub(crate) fn address(computer: u32, port: u16) -> SocketAddr {
     ([192, 0, 2, 1 + computer as u8], port).into()
+}
+
+/// The computer that has this address.
+pub(crate) fn computer_at(address: SocketAddr) -> Option<u32> {
+    let SocketAddr::V4(address) = address else { return None };
+    let [192, 0, 2, last] = address.ip().octets() else { return None };
+    u32::from(last).checked_sub(1)
 }
 
 impl Stream {

@@ -1,0 +1,44 @@
+//! Name lookups of a simulated host. `node-3:7000` resolves to the IP address of host 3.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::sim::sockets;
+
+/// How lookups behave. By default they succeed at once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Lookups {
+    pub(crate) latency: Duration,
+    pub(crate) fail: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Resolver(Mutex<Lookups>);
+
+impl Resolver {
+    pub(crate) fn set(&self, how: Lookups) {
+        *self.0.lock() = how;
+    }
+
+    /// Resolves `host:port`. An IP address needs no name server.
+    pub(crate) async fn resolve(&self, name: &str) -> io::Result<SocketAddr> {
+        if let Ok(address) = name.parse() {
+            return Ok(address);
+        }
+        let Lookups { latency, fail } = *self.0.lock();
+        if !latency.is_zero() {
+            tokio::time::sleep(latency).await;
+        }
+        if fail {
+            return Err(io::Error::other("temporary failure in name resolution"));
+        }
+        let parse = || {
+            let (number, port) = name.strip_prefix("node-")?.split_once(':')?;
+            Some(sockets::address(number.parse().ok()?, port.parse().ok()?))
+        };
+        parse().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+}
