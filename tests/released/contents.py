@@ -64,8 +64,10 @@ def keys(client: Client):
         replies = client.all([(*READING[kind][0], key, *READING[kind][1]) for kind, (key, _) in zip(kinds, kept)])
         for (key, expiry), kind, encoding, reply in zip(kept, kinds, encodings, replies):
             at = str(expiry) if expiry > 0 else "-"
-            content = short(READING[kind][2](reply))
-            yield str(database), text(key), kind.decode(), at, encoding.decode(), content
+            value = READING[kind][2](reply)
+            if kind == b"hash" and b"hash:timed" in key:
+                value = [value, client("HPEXPIRETIME", key, "FIELDS", len(value), *(field for field, _ in value))]
+            yield str(database), text(key), kind.decode(), at, encoding.decode(), short(value)
     client("SELECT", 0)
 
 

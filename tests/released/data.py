@@ -84,6 +84,31 @@ def round(to: Writer, p: str):
     transactions(to, p)
     scripts(to, p)
     waiting(to, p)
+    since_redis_7_4(to, p)
+
+
+def since_redis_7_4(to, p):
+    """Field expiry and the other commands of Redis 7.4 to 8 and Valkey 9."""
+    for key, fields in ((p + "hash:timed-packed", 6), (p + "hash:timed-table", 600)):
+        to("HSET", key, *itertools.chain(*((f"f{i}", i) for i in range(fields))))
+        to("HEXPIREAT", key, YEAR_2100, "FIELDS", 2, "f0", "f1")
+        to("HPEXPIREAT", key, YEAR_2100 * 1000 + 7, "FIELDS", 1, "f2")
+        to("HPERSIST", key, "FIELDS", 1, "f1")
+        to("HEXPIRE", key, 0, "FIELDS", 1, "f3")
+        to("HPEXPIRE", key, 0, "FIELDS", 1, "f4")
+        to("HGETDEL", key, "FIELDS", 1, "f5")
+        to("HSETEX", key, "EXAT", YEAR_2100 + 1, "FIELDS", 1, "set", "with an expiry")
+        to("HGETEX", key, "EXAT", YEAR_2100 + 2, "FIELDS", 1, "f1")
+    to("MSETEX", 2, p + "msetex:a", 1, p + "msetex:b", 2, "EXAT", YEAR_2100)
+    to("SET", p + "msetex:a", "replaced", "IFEQ", 1, "KEEPTTL")
+    to("DELIFEQ", p + "msetex:b", 2)
+    key = p + "stream:acked"
+    for i in range(1, 5):
+        to("XADD", key, f"{i}-1", "n", i)
+    to("XGROUP", "CREATE", key, "group", 0)
+    to("XREADGROUP", "GROUP", "group", "worker", "COUNT", 3, "STREAMS", key, ">")
+    to("XACKDEL", key, "group", "IDS", 1, "1-1")
+    to("XDELEX", key, "DELREF", "IDS", 1, "2-1")
 
 
 def strings(to, p):
