@@ -63,7 +63,10 @@ impl Cluster {
     pub fn prepare(binary: impl AsRef<Path>, count: u32, extra: &[&str]) -> Cluster {
         let folder = TempDir::with_prefix("quorate-test").expect("a folder for the test");
         let extra = extra.iter().map(ToString::to_string).collect();
-        let mut cluster = Cluster { binary: binary.as_ref().to_owned(), folder, extra, nodes: Vec::new() };
+        // To see a new test fail on a released version.
+        let binary =
+            std::env::var_os("QUORATE_TEST_BINARY").map_or(binary.as_ref().to_owned(), PathBuf::from);
+        let mut cluster = Cluster { binary, folder, extra, nodes: Vec::new() };
         let ports = free_ports(3 * count as usize);
         for (i, ports) in ports.chunks(3).enumerate() {
             cluster.nodes.push(cluster.node(i as u32 + 1, ports));
