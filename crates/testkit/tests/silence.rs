@@ -4,8 +4,12 @@
 //! Clock, network and disks are simulated, so that the pause is measured in elections and not in what a busy machine
 //! makes of them. `QUORATE_SEEDS=20 cargo test -p quorate-testkit --test silence` tries more seeds than one.
 
+#[expect(dead_code, reason = "this test uses few of the faults")]
 #[path = "simulation/pace.rs"]
 mod pace;
+#[expect(dead_code, reason = "this test uses few of the faults")]
+#[path = "simulation/resolver.rs"]
+mod resolver;
 #[expect(dead_code, reason = "of all that can go wrong, one thing does here")]
 #[path = "simulation/sim/mod.rs"]
 mod sim;
@@ -25,7 +29,7 @@ use rand::rngs::StdRng;
 use crate::pace::Pace;
 use crate::sim::Sim;
 use crate::sim::network::{self, Network};
-use crate::world::{Seeds, SimNet, SkewedClock};
+use crate::world::{Quotas, Seeds, SimNet, SkewedClock};
 
 const NODES: u32 = 3;
 /// The others agree after one election that they hear nothing; the rest is for that question, votes, and the way of a
@@ -81,7 +85,9 @@ fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<
         async move {
             let clock = SkewedClock { error_ms: Arc::default(), drift_per_million: 0 };
             let components = world::components(&disk, clock, &seeds, pace, SimNet::default());
-            let node = Node::start(world::options(number, NODES), components).await.expect("it starts");
+            let node = Node::start(world::options(number, NODES, Quotas::default()), components)
+                .await
+                .expect("it starts");
             *slot.lock() = Some(node.clone());
             node.serving().await.expect("it serves");
             for kind in ["write", "read"] {
@@ -122,7 +128,7 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     network::with(|network| network.set_power(leader, false));
     // Everything before this moment is another question.
     answers.lock().longest.clear();
-    run_for(&mut sim, world::options(1, NODES).election * 5);
+    run_for(&mut sim, world::options(1, NODES, Quotas::default()).election * 5);
     // A node answers others to the end, and can do so only in its network.
     (1..=NODES).for_each(|number| sim.kill(number));
     let answers = answers.lock();
@@ -135,7 +141,7 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
 
 #[test]
 fn a_leader_without_power_costs_one_election() {
-    let election = world::options(1, NODES).election;
+    let election = world::options(1, NODES, Quotas::default()).election;
     let body = move || {
         // What the standard library and tokio draw, once for the process.
         mad_turmoil::rand::set_rng(StdRng::seed_from_u64(1));

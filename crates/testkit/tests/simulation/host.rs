@@ -14,11 +14,10 @@ use tokio_util::sync::CancellationToken;
 use crate::history::SharedRecord;
 use crate::invariants::origins::Ran;
 use crate::invariants::readiness::Readiness;
-use crate::liveness::scenario::Quotas;
 use crate::pace::Pace;
 use crate::port;
 use crate::sim::{self, Sim};
-use crate::world::{self, Seeds, SimNet, SkewedClock};
+use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
 /// A node's host, as it is seen from outside.
 pub(crate) struct Host {

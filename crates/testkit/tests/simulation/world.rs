@@ -18,7 +18,6 @@ use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
 
-use crate::liveness::scenario::Quotas;
 use crate::pace::Pace;
 use crate::resolver::Resolver;
 use crate::sim::{self, sockets};
@@ -31,6 +30,13 @@ pub(crate) const EPOCH: i64 = 1_700_000_000_000;
 /// The name of a node's host.
 pub(crate) fn host(number: u32) -> String {
     format!("node-{number}")
+}
+
+/// Resource limits of every host.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Quotas {
+    pub(crate) memory_bytes: Option<u64>,
+    pub(crate) disk_bytes: Option<u64>,
 }
 
 /// Options that make much happen in little time: small segments, early snapshots, a short log.

@@ -6,8 +6,7 @@ use quorate::NodeOptions;
 use quorate::admin::NodeReport;
 
 use super::Look;
-use crate::liveness::scenario::Quotas;
-use crate::world;
+use crate::world::{self, Quotas};
 
 /// What a log may have beside what it has to keep: a snapshot is begun once a second at most, and a slow disk takes its time.
 const LOG_BYTES_MORE: u64 = 512 << 10;

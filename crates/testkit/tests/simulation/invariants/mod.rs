@@ -26,7 +26,7 @@ use quorate::{Gauges, Node};
 use quorate_storage::LogId;
 
 use crate::history::Trace;
-use crate::liveness::scenario::Quotas;
+use crate::world::Quotas;
 
 /// One look at a node, between two steps of the simulation.
 pub(crate) struct Look {

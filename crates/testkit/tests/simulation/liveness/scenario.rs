@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::plan::{self, Death, Fault, Planned, Victim};
 use crate::resolver::Lookups;
-use crate::world::{Seeds, between};
+use crate::world::{Quotas, Seeds, between};
 
 /// Seeds that are a multiple of this are liveness runs.
 const SEED_STRIDE: u64 = 8;
@@ -50,13 +50,6 @@ const THEMES: &[Theme] = &[
     Theme::CorruptRecord,
     Theme::Minority,
 ];
-
-/// Resource limits of every host.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Quotas {
-    pub(crate) memory_bytes: Option<u64>,
-    pub(crate) disk_bytes: Option<u64>,
-}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Scenario {
