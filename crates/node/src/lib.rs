@@ -43,6 +43,7 @@ pub use self::node::client::{Client, ClientError, Watch};
 pub use self::node::formats::FORMATS;
 pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cluster};
 pub use self::node::{Error, LogFigures, Node, Phase};
+pub use self::replication::health::{Bottleneck, NotReady};
 pub use self::requests::group;
 pub use self::requests::pipeline::{Gauges, Limits};
 pub use self::state::first_password::FirstPassword;

@@ -17,7 +17,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use quorate::Node;
-use quorate::session::Backend;
+use quorate::session::{Backend, MemberFacts};
 use quorate_tls::Reload;
 
 use crate::Hooks;
@@ -93,6 +93,13 @@ impl Collector for Scrape {
         w.counter("log_syncs", "Times that the log was synced to the device", log.syncs)?;
         w.counter("log_groups", "Groups of records written to the log", log.groups)?;
         w.gauge("members", "Members of the cluster", None, facts.members.len() as u64)?;
+        let voters = || facts.members.iter().filter(|member| member.voter);
+        let is_healthy = |member: &&MemberFacts| {
+            if member.id == facts.node { report.ready } else { member.alive && !member.closed }
+        };
+        let tolerated = voters().filter(is_healthy).count().saturating_sub(voters().count() / 2 + 1);
+        let help = "Voters that can still fail or stop before the cluster loses its quorum";
+        w.gauge("failures_tolerated", help, None, tolerated as u64)?;
         w.counter(
             "log_lines_dropped",
             "Lines for standard error that could not be written",

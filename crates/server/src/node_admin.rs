@@ -87,12 +87,7 @@ impl AdminBackend for NodeAdmin {
     }
 
     fn ready(&self) -> Result<(), String> {
-        let report = self.node.report();
-        match (report.ready, report.draining) {
-            (true, false) => Ok(()),
-            (true, true) => Err("the node drains for a planned stop".into()),
-            (false, _) => Err(report.trouble),
-        }
+        self.node.readiness().map_err(|cause| cause.to_string())
     }
 
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {

@@ -18,6 +18,14 @@ pub(super) fn render(status: &ClusterStatus) -> String {
         text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
         text.push('\n');
     }
+    text.push_str(&format!("failures that the cluster can still survive: {}\n", status.failures_tolerated()));
+    let learners: Vec<String> = status.unpromoted().iter().map(u64::to_string).collect();
+    if !learners.is_empty() {
+        let ids = learners.join(" ");
+        text.push_str(&format!(
+            "learners do not vote; to make them voters, run: quorate cluster promote {ids}\n"
+        ));
+    }
     let troubles = status.nodes.values().filter_map(|node| Some((node, node.report.as_ref()?)));
     for (node, report) in troubles.filter(|(_, report)| !report.trouble.is_empty()) {
         text.push_str(&format!("node {}: {}\n", node.id, report.trouble));
@@ -155,6 +163,7 @@ cluster abcd: quorum, leader 1, term 2, committed 12 (seen by node 1)
 ID  NODE  ROLE      STATE      RESP            PEER             APPLIED  LAG  KEYS  MEMORY  CLIENTS  UP
 1   1     leader    not ready  127.0.0.1:7001  127.0.0.1:10001  10       2    3     1.5M    4        1h01m
 2   2     follower  no answer  127.0.0.1:7002  127.0.0.1:10001  -        -    -     -       -        -
+failures that the cluster can still survive: 0
 node 1: catching up
 node 2: its clock is 86400.0 s behind the cluster's time
 "

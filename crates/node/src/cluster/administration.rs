@@ -13,7 +13,7 @@
 mod care;
 mod snapshots;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ const REPORT_MAX: Duration = Duration::from_millis(700);
 pub(crate) trait Local: Send + Sync + 'static {
     /// What this node tells of itself.
     fn report(&self) -> NodeReport;
+    /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
+    fn clocks_ahead(&self) -> BTreeMap<NodeId, i64>;
     /// Drains this node or takes it back; `false` if it was so already.
     fn drain(&self, on: bool) -> bool;
     /// Where it listens.
@@ -434,7 +436,7 @@ impl Cluster {
         }))
         .await;
         let voters = rules::voters(&members);
-        let clocks = self.leader.time.clocks_ahead(self.me);
+        let clocks = self.local.clocks_ahead();
         let nodes: BTreeMap<u64, NodeStatus> = members
             .nodes
             .iter()
@@ -465,14 +467,15 @@ impl Cluster {
                 (id.0, status)
             })
             .collect();
-        let alive = nodes.values().filter(|node| node.voter && node.alive).count();
+        let is_alive = |id: &&NodeId| nodes.get(&id.0).is_some_and(|node| node.alive);
+        let has_majority = |set: &BTreeSet<NodeId>| set.iter().filter(is_alive).count() > set.len() / 2;
         ClusterStatus {
             cluster: format!("{:032x}", self.cluster_id),
             answered_by: self.me.0,
             term: leadership.term,
             leader: leadership.leader.map(|leader| leader.0),
             committed: self.raft.metrics().committed.map_or(0, |id| id.index),
-            quorum: alive > voters.len() / 2,
+            quorum: !voters.is_empty() && members.voters.iter().all(has_majority),
             joint: members.voters.len() > 1,
             feature_level: self.shared.level(),
             nodes,

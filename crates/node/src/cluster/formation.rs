@@ -10,7 +10,8 @@
 //! A cluster forms only when *every* listed peer answers, has looked into its data directory, and none belongs to a
 //! cluster: a node that lost its disk can thus never form a second one beside the first. It never votes with a
 //! forgotten vote either, because it comes back under an id that has never voted ([`crate::membership::rules`]). A node
-//! that has set its data aside lost it as well: it joins, and takes no part in forming.
+//! that has set its data aside lost it as well: it joins, and takes no part in forming. So does a node that members of a
+//! cluster look for, whether or not `peers` lists them ([`crate::cluster::former_cluster`]).
 //!
 //! Invariants: FORM has been answered, and so made durable, by every peer before the first membership is
 //! written; after that, a node without an identity is one that lost it.
@@ -24,7 +25,7 @@ use futures_util::future::join_all;
 use quorate_raft::{NodeId, NodeInfo};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cluster::administration;
+use crate::cluster::{administration, former_cluster};
 use crate::membership::admin::{Addresses, Refusal};
 use crate::membership::rules;
 use crate::replication::peers::{
@@ -108,7 +109,9 @@ pub(crate) async fn find(
         tokio::select! {
             () = tokio::time::sleep(PAUSE) => {}
             Some(FormRequest { cluster_id, durable }) = formed.recv() => {
-                if let (Membership::Static { number, .. }, Some(_)) = (newcomer.membership, new_cluster_id) {
+                if let (Membership::Static { number, peers: all }, Some(_)) = (newcomer.membership, new_cluster_id)
+                    && former_cluster::members(*number, all, peers).is_empty()
+                {
                     let number = *number;
                     return (Found { cluster_id, node_id: rules::first_id(number) }, Some(durable));
                 }
@@ -143,7 +146,9 @@ pub(crate) async fn first_members(
     let mine = NodeInfo { number, ..administration::info(addresses) };
     members.insert(rules::first_id(number), mine);
     for ((other, address), answer) in others.into_iter().zip(answers) {
-        let mut info = NodeInfo { number: *other, ..administration::info(&answer.ok()?.addresses) };
+        // If the cluster has begun, this node has joined it, though it has the lowest number.
+        let answer = answer.ok().filter(|answer| !answer.formed)?;
+        let mut info = NodeInfo { number: *other, ..administration::info(&answer.addresses) };
         info.peer.clone_from(address);
         members.insert(rules::first_id(*other), info);
     }
@@ -189,6 +194,22 @@ async fn among_peers(
             Err(error) => missing.push(format!("node {other} at {address} ({error})")),
         }
     }
+    let invitations: Vec<String> = peers.invitations.lock().values().cloned().collect();
+    let former = former_cluster::members(number, all, peers);
+    if !former.is_empty() {
+        let mut refusal = String::new();
+        let found =
+            join(peers, &invitations, Some(number), newcomer, &mut |why| refusal = format!(" ({why})")).await;
+        if found.is_none() {
+            let ids = former.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            tell(format!(
+                "this node has no data, and members of its former cluster look for it: {ids}; it waits to rejoin \
+                 them{refusal}. If that lasts, add them to peers. To form a new cluster instead, stop them and restart \
+                 this node"
+            ));
+        }
+        return found;
+    }
     let Some(new_cluster_id) = new_cluster_id else {
         tell("this node has set aside the data of a cluster and waits for that cluster, which no node here knows; \
               to form a new one, remove aside-* from the data directories and start again"
@@ -197,6 +218,10 @@ async fn among_peers(
     };
     if !missing.is_empty() {
         tell(format!("a new cluster forms when all its nodes are there; missing: {}", missing.join(", ")));
+        return None;
+    }
+    if former_cluster::is_listening(number, all, peers) {
+        tell("checking that no existing cluster looks for this node".into());
         return None;
     }
     if !forms(number, all) {

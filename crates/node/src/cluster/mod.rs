@@ -8,5 +8,6 @@ pub(crate) mod addresses;
 pub(crate) mod administration;
 pub(crate) mod directory_check;
 pub(crate) mod formation;
+pub(crate) mod former_cluster;
 
 pub(crate) use self::administration::{Cluster, Local};

@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 /// One administrative change or question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,7 +187,7 @@ pub enum Role {
 }
 
 /// The cluster as one node sees it, with what it could ask of the others.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 pub struct ClusterStatus {
     /// The cluster's id in hexadecimal; empty before it has formed.
     pub cluster: String,
@@ -207,6 +208,44 @@ pub struct ClusterStatus {
     pub feature_level: u32,
     /// The members, by id.
     pub nodes: BTreeMap<u64, NodeStatus>,
+}
+
+impl ClusterStatus {
+    /// How many more voters can fail before the cluster loses its quorum. Only voters that are ready count. It is 0
+    /// without a quorum, and while the voters change. In JSON it is the field `failures_tolerated`.
+    pub fn failures_tolerated(&self) -> usize {
+        let voters = || self.nodes.values().filter(|node| node.voter);
+        let ready = voters().filter(|node| node.report.as_ref().is_some_and(|report| report.ready)).count();
+        if self.joint || !self.quorum { 0 } else { ready.saturating_sub(voters().count() / 2 + 1) }
+    }
+
+    /// The ids of the learners that stay learners until an operator promotes them. A node that has lost its disk is
+    /// not among them: it gets its vote back by itself.
+    pub fn unpromoted(&self) -> Vec<u64> {
+        let votes = |number| self.nodes.values().any(|node| node.voter && node.number == number);
+        let learners = self.nodes.values().filter(|node| node.role == Role::Learner && !votes(node.number));
+        learners.map(|node| node.id).collect()
+    }
+}
+
+/// Adds the derived field. Applications build this struct by its fields, so it cannot have one more.
+impl Serialize for ClusterStatus {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { cluster, answered_by, term, leader, committed, quorum, joint, feature_level, nodes } =
+            self;
+        let mut fields = serializer.serialize_struct("ClusterStatus", 10)?;
+        fields.serialize_field("cluster", cluster)?;
+        fields.serialize_field("answered_by", answered_by)?;
+        fields.serialize_field("term", term)?;
+        fields.serialize_field("leader", leader)?;
+        fields.serialize_field("committed", committed)?;
+        fields.serialize_field("quorum", quorum)?;
+        fields.serialize_field("joint", joint)?;
+        fields.serialize_field("feature_level", feature_level)?;
+        fields.serialize_field("nodes", nodes)?;
+        fields.serialize_field("failures_tolerated", &self.failures_tolerated())?;
+        fields.end()
+    }
 }
 
 /// One member of the cluster.

@@ -96,6 +96,10 @@ fn sound(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
         );
         return Err(refuse(RefusalKind::Unsafe, detail));
     }
+    has_living_majority(target, known)
+}
+
+fn has_living_majority(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
     let alive = target.iter().filter(|id| known.alive(**id)).count();
     if alive <= target.len() / 2 {
         let detail =
@@ -183,7 +187,10 @@ pub(crate) fn replace(
     let mut target = before;
     target.remove(&old);
     target.insert(new);
-    if !force {
+    if !force && number_of(old) == number_of(new) {
+        // A node gets its own vote back even if the operator has forced an even number of voters.
+        has_living_majority(&target, known)?;
+    } else if !force {
         sound(&target, known)?;
     }
     Ok(Some(target))
@@ -243,13 +250,21 @@ fn free_number(members: &Members, known: &Known) -> Result<u32, Refusal> {
         .ok_or_else(|| refuse(RefusalKind::Invalid, "all node numbers are taken"))
 }
 
-/// A member that came back with an empty disk and still waits to take the place of its former id: `(old, new)`.
-/// It may vote already, if somebody has promoted it.
-pub(crate) fn reborn(members: &Members) -> Option<(NodeId, NodeId)> {
-    let voters = voters(members);
-    members.nodes.keys().rev().find_map(|new| {
-        Some((*voters.iter().find(|old| number_of(**old) == number_of(*new) && *old < new)?, *new))
-    })
+/// Members that came back with an empty disk and still wait to take the place of their former ids: `(old, new)`,
+/// the newest first. They may vote already, if somebody has promoted them.
+pub(crate) fn reborn(members: &Members) -> Vec<(NodeId, NodeId)> {
+    members.nodes.keys().rev().filter_map(|new| Some((former_voter(members, *new)?, *new))).collect()
+}
+
+/// The id under which a node voted before it lost its disk, for as long as that id still is a voter.
+pub(crate) fn former_voter(members: &Members, node: NodeId) -> Option<NodeId> {
+    voters(members).into_iter().find(|old| number_of(*old) == number_of(node) && *old < node)
+}
+
+/// Learners that stay learners until an operator promotes them: their number votes under no id.
+pub(crate) fn unpromoted(members: &Members) -> BTreeSet<NodeId> {
+    let voting: BTreeSet<u32> = voters(members).into_iter().map(number_of).collect();
+    members.nodes.keys().copied().filter(|id| !voting.contains(&number_of(*id))).collect()
 }
 
 /// Former ids of nodes that lost their disks. They do not vote any more, and are to be removed.
@@ -326,18 +341,29 @@ mod tests {
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", false), Ok((NodeId(3), true)));
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", true), Ok((NodeId(1003), false)));
         let after = members(&[1, 2, 3], &[1003]);
-        assert_eq!(reborn(&after), Some((NodeId(3), NodeId(1003))));
+        assert_eq!(reborn(&after), [(NodeId(3), NodeId(1003))]);
         assert_eq!(remains(&after), ids(&[]));
         let alive = known(&[(1, 0), (2, 0), (1003, 3)]);
         assert_eq!(replace(&after, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let promoted = members(&[1, 2, 3, 1003], &[]);
-        assert_eq!(reborn(&promoted), Some((NodeId(3), NodeId(1003))));
+        assert_eq!(reborn(&promoted), [(NodeId(3), NodeId(1003))]);
         assert_eq!(replace(&promoted, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let demoted = members(&[1, 2, 1003], &[3]);
-        assert_eq!((reborn(&demoted), remains(&demoted)), (None, ids(&[3])));
+        assert_eq!((reborn(&demoted), remains(&demoted)), (Vec::new(), ids(&[3])));
         let done = members(&[1, 2, 1003], &[]);
         assert_eq!(replace(&done, &alive, NodeId(3), NodeId(1003), false), Ok(None));
         assert_eq!(admit(&done, &alive, Some(3), "host3:1", true), Ok((NodeId(2003), false)));
+    }
+
+    #[test]
+    fn a_lost_vote_comes_back_among_an_even_number_of_voters() {
+        let members = members(&[1, 2, 3, 4], &[5, 1003, 1004]);
+        assert_eq!(reborn(&members), [(NodeId(4), NodeId(1004)), (NodeId(3), NodeId(1003))]);
+        assert_eq!((former_voter(&members, NodeId(5)), unpromoted(&members)), (None, ids(&[5])));
+        let alive = known(&[(1, 0), (2, 0), (5, 0), (1003, 0)]);
+        let replaced = |new| replace(&members, &alive, NodeId(3), NodeId(new), false);
+        assert_eq!(replaced(1003), Ok(Some(ids(&[1, 2, 4, 1003]))));
+        assert_eq!(kind(replaced(5)), RefusalKind::Unsafe);
     }
 
     #[test]

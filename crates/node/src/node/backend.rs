@@ -26,7 +26,10 @@ use crate::host::memory::Room;
 use crate::membership::admin::{Call, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
+use crate::replication::barrier::BEHIND;
+use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, Group, Slot};
+use crate::requests::pipeline::NO_LEADER;
 use crate::requests::upkeep;
 use crate::session::{self, Admission, Backend, Front, MemberFacts, NodeFacts, ReadMode};
 use crate::state::shared::NEVER_DUE;
@@ -89,20 +92,21 @@ impl Node {
 impl Backend for Node {
     async fn write(&self, group: Group) -> Result<Bytes, Failure> {
         let running = self.serving_parts()?;
-        running.pipeline.write(group).await
+        running.pipeline.write(group).await.map_err(|failure| running.name_cause(failure, NO_LEADER))
     }
 
     async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
         let running = self.serving_parts()?;
+        let with_cause = |failure| running.name_cause(failure, NO_LEADER);
         match mode {
-            ReadMode::Index => running.barriers.wait(false).await,
+            ReadMode::Index => running.barriers.wait(false).await.map_err(with_cause),
             ReadMode::Lease => match running.alone() {
                 Some(alone) if alone.is_committed || running.shared.applied() >= alone.index => {
                     running.shared.wait_applied(alone.index).await;
                     Ok(running.shared.clock())
                 }
                 // What a follower has received and not applied may take longer than the leader's word.
-                _ => running.barriers.wait(true).await,
+                _ => running.barriers.wait(true).await.map_err(with_cause),
             },
             ReadMode::Local => {
                 let leadership = *running.raft.leadership().borrow();
@@ -114,6 +118,8 @@ impl Backend for Node {
                 let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
                 if heard && (is_recent(shown, now, bound) || running.contact.is_within(bound)) {
                     Ok(shown)
+                } else if heard && running.contact.is_confirmed_within(bound) {
+                    Err(Failure::Refused(BEHIND.into()))
                 } else {
                     Err(Failure::Refused(TOO_STALE.into()))
                 }
@@ -216,7 +222,9 @@ impl Backend for Node {
             return if self.inner.is_removed() { Admission::Removed } else { Admission::Loading };
         }
         if !self.inner.is_settled.load(Ordering::Acquire) {
-            return Admission::Unled;
+            // With a leader, it is catching up.
+            let is_led = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
+            return if is_led { Admission::Loading } else { Admission::Unled };
         }
         if self.inner.draining.load(Ordering::Acquire) {
             return Admission::Draining;
@@ -228,6 +236,10 @@ impl Backend for Node {
             Room::Enough | Room::Little => Admission::Open,
             room => Admission::Cramped { runs_scripts: room == Room::NoData },
         }
+    }
+
+    fn readiness(&self) -> Result<(), NotReady> {
+        Node::readiness(self)
     }
 
     async fn snapshot(&self) -> Result<(), String> {
@@ -292,7 +304,7 @@ impl Backend for Node {
             resp: info.resp.clone(),
             sentinel: info.sentinel.clone(),
             voter: members.is_voter(*id),
-            alive: *id == running.identity.node || self.inner.peers.heard_of(*id),
+            alive: *id == running.identity.node || self.inner.peers.is_replicating(*id),
             closed: *id != running.identity.node && !self.inner.peers.is_open(*id),
             durable: metrics.replication.get(id).map(|matched| index(*matched)),
         });
@@ -304,7 +316,7 @@ impl Backend for Node {
             show_roles: self.inner.options.show_roles,
             leader,
             last_leader,
-            in_touch: self.inner.is_in_touch(running),
+            in_touch: running.contact.has_quorum(),
             term: metrics.term,
             members: members.collect(),
             last_log: metrics.last_log.unwrap_or(0),

@@ -12,6 +12,7 @@
 //!
 //! Called by: the server's composition, embedding programs, tests.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,7 +34,6 @@ use crate::cluster::formation::FormRequest;
 use crate::cluster::{Cluster, Local};
 use crate::host::clock::SharedClock;
 use crate::membership::admin::{Addresses, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
-use crate::membership::rules;
 use crate::node::binding::{self, Unbound};
 use crate::node::error::Error;
 use crate::node::options::{Components, NodeOptions};
@@ -114,8 +114,7 @@ pub(crate) struct Inner {
     pub(crate) last_leader: AtomicU64,
     /// Whether it has looked into its data directory, and found that it belongs to no cluster.
     pub(crate) is_blank: AtomicBool,
-    /// Whether it has applied what a leader knew after the start ([`crate::node::readiness`]). Later elections do not
-    /// make a node unready.
+    /// Whether it has applied what a leader knew after the start ([`crate::node::readiness`]).
     pub(crate) is_settled: AtomicBool,
     /// In a simulation nothing may depend on the real machine, or on the process that it runs in.
     pub(crate) is_simulated: bool,
@@ -296,7 +295,7 @@ impl Node {
                 quorum: false,
                 joint: false,
                 feature_level: 0,
-                nodes: std::collections::BTreeMap::new(),
+                nodes: BTreeMap::new(),
             },
         }
     }
@@ -447,27 +446,9 @@ impl Node {
 impl Inner {
     /// What this node tells of itself.
     pub(crate) fn report(&self) -> NodeReport {
-        let phase = self.phase.borrow().clone();
-        let (ready, mut trouble) = match phase {
-            Phase::Serving if self.is_settled.load(Ordering::Relaxed) => (true, String::new()),
-            Phase::Serving => (false, "waiting for a leader".into()),
-            Phase::Starting(why) => (false, why),
-            Phase::Removed { .. } => (false, REMOVED.into()),
-            Phase::Stopped => (false, "stopped".into()),
-            Phase::Failed(error) => (false, error.to_string()),
-        };
+        let health = self.health();
         let running = self.running.get();
         let metrics = running.map(|running| running.raft.metrics()).unwrap_or_default();
-        if let Some(error) = &metrics.error
-            && trouble.is_empty()
-        {
-            trouble = error.to_string();
-        } else if metrics.disk_full {
-            trouble = "the disk is full".into();
-        } else if ready && running.is_some_and(|running| !self.is_in_touch(running)) {
-            // A balancer must not send clients here: they would wait, and then be refused.
-            trouble = "no leader with a quorum has been heard of lately".into();
-        }
         let index = |id: Option<quorate_raft::LogId>| id.map_or(0, |id| id.index);
         NodeReport {
             version: env!("CARGO_PKG_VERSION").into(),
@@ -483,25 +464,12 @@ impl Inner {
             keys: self.shared.keys(),
             memory_bytes: self.shared.memory_bytes(),
             clients: self.front.clients.len() as u64,
-            ready: ready && trouble.is_empty(),
-            trouble,
+            ready: health.is_ok(),
+            trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
             draining: self.draining.load(Ordering::Acquire),
             feature_level: self.options.feature_level,
             pid: if self.is_simulated { 0 } else { std::process::id() },
         }
-    }
-
-    /// Whether this node has lately heard from a leader, or as the leader from a quorum; lately is the
-    /// bound on staleness. A leader that is cut off goes on believing that it leads.
-    pub(crate) fn is_in_touch(&self, running: &Running) -> bool {
-        let lately = self.options.staleness_max;
-        let leadership = *running.raft.leadership().borrow();
-        if leadership.leader_is_me {
-            // A cluster of one has nobody to hear from.
-            let is_alone = rules::voters(&running.raft.members()).len() == 1;
-            return is_alone || running.raft.metrics().since_quorum_ack.is_some_and(|since| since <= lately);
-        }
-        leadership.leader.is_some_and(|leader| self.peers.heard_within(leader, lately))
     }
 
     /// Whether this node is known to be no member of its cluster any more.
@@ -568,6 +536,10 @@ impl Running {
 impl Local for Inner {
     fn report(&self) -> NodeReport {
         Inner::report(self)
+    }
+
+    fn clocks_ahead(&self) -> BTreeMap<NodeId, i64> {
+        Inner::clocks_ahead(self)
     }
 
     fn drain(&self, on: bool) -> bool {

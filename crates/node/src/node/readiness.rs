@@ -8,7 +8,7 @@
 //! way to a client is lost with its node.
 //!
 //! What it leaves to others: what clients hear meanwhile ([`crate::session`]), reads later on
-//! ([`crate::replication::barrier`]).
+//! ([`crate::replication::barrier`]), whether it stays ready ([`crate::node::health`]).
 //!
 //! Invariants: a task that sees that the node is settled sees the users and settings that a leader knew after the
 //! start. A leader is waited for only so long; then clients hear that there is none, instead of a start.
@@ -23,8 +23,6 @@ use crate::membership::level;
 use crate::node::Inner;
 use crate::replication::barrier::{Barrier, Source};
 
-/// One question to a leader takes this long at most.
-const ASK_MAX: Duration = Duration::from_millis(1500);
 /// The pause after a question without an answer, if the leadership does not change before.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long the first feature level is waited for. A member that is down holds it back, and the others have to serve.
@@ -33,7 +31,7 @@ const LEVEL_MAX: Duration = Duration::from_secs(5);
 /// Waits until the node is settled, or until no leader has answered for as long as requests are held.
 pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
     inner.starting("waiting for a leader to say how far the cluster is".into());
-    match tokio::time::timeout(inner.options.limits.hold, told(source)).await {
+    match tokio::time::timeout(inner.options.limits.hold, told(inner, source)).await {
         Ok(barrier) => {
             if source.shared.applied() < barrier.index {
                 inner.starting(format!("applying the log up to entry {}", barrier.index));
@@ -46,18 +44,19 @@ pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
 
 /// Goes on waiting, for as long as it takes.
 pub(crate) async fn reach_later(inner: Arc<Inner>, source: Source) {
-    let settled = async { settle(&inner, &source, told(&source).await).await };
+    let settled = async { settle(&inner, &source, told(&inner, &source).await).await };
     if inner.stop.run_until_cancelled(settled).await.is_some() {
         tracing::info!("a leader has been heard of; clients are served");
     }
 }
 
 /// What a leader says, as soon as there is one.
-async fn told(source: &Source) -> Barrier {
+async fn told(inner: &Inner, source: &Source) -> Barrier {
+    let contact = &inner.running.get().expect("consensus has started").contact;
     let mut leadership = source.raft.leadership();
     loop {
         leadership.mark_unchanged();
-        if let Ok(Some(barrier)) = tokio::time::timeout(ASK_MAX, source.ask(false)).await {
+        if let Some(barrier) = contact.probe(true).await {
             return barrier;
         }
         tokio::select! {

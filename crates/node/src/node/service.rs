@@ -17,14 +17,15 @@ use tokio::sync::oneshot;
 use crate::cluster::addresses;
 use crate::cluster::directory_check;
 use crate::cluster::formation::{FormRequest, Membership};
+use crate::cluster::former_cluster;
 use crate::membership::admin::{Call, Refusal};
 use crate::membership::rules;
 use crate::node::{Inner, Node};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
-    AGAIN, ASK_CLIENTS, BARRIER, CALL, CLIENTS, DISCOVER, Discovered, FORM, Form, JOIN, Join, Joined, LEASE,
-    PAST, PING, PROGRESS, PROGRESS_MAX, Pong, REPORT, TIME, Word, cluster_id, encode_lease, json, parse,
-    progress_index,
+    AGAIN, ASK_CLIENTS, BARRIER, CALL, CLIENTS, DISCOVER, Discovered, FORM, Form, INVITE, JOIN, Join, Joined,
+    LEASE, PAST, PING, PROGRESS, PROGRESS_MAX, Pong, REPORT, TIME, Word, cluster_id, encode_lease, json,
+    parse, progress_index,
 };
 use crate::session::elsewhere;
 
@@ -52,8 +53,11 @@ impl PeerService for Service {
                 }
                 BARRIER | LEASE => {
                     let running = node.running.get().ok_or("the node is starting")?;
-                    running.raft.hurry(from.identity.node);
                     let asker = Support::decode(body).map(|support| (from.identity.node, support));
+                    // Without support it is a health probe, for which no client waits.
+                    if asker.is_some() {
+                        running.raft.hurry(from.identity.node);
+                    }
                     let wants_lease = kind == LEASE && asker.is_some();
                     let answer = running.source.answer(asker, wants_lease).await;
                     let (barrier, lease) = answer.map_err(|refused| refused.to_string())?;
@@ -71,6 +75,12 @@ impl PeerService for Service {
                 }
                 DISCOVER => Ok(json(&discovered(&node).await)),
                 FORM => form(&node, &body).await,
+                INVITE => {
+                    if let Membership::Static { number, .. } = node.options.membership {
+                        former_cluster::invited(&node.peers, number, from.identity.node, &read(&body)?);
+                    }
+                    Ok(json(&()))
+                }
                 JOIN => Ok(json(&join(&node, &body).await?)),
                 CALL => {
                     let running = node.running.get().ok_or("the node is starting")?;
@@ -167,7 +177,16 @@ async fn discovered(node: &Inner) -> Discovered {
     let (formed, undecided) = match node.running.get() {
         // The first entry of every log is a membership; consensus tells of it a moment after it has read the log.
         Some(running) => (running.has_log() || !running.raft.members().nodes.is_empty(), false),
-        None => (false, !node.is_blank.load(Ordering::Acquire)),
+        None => {
+            let may_have_cluster = match &node.options.membership {
+                Membership::Static { number, peers } => {
+                    former_cluster::is_listening(*number, peers, &node.peers)
+                        || !former_cluster::members(*number, peers, &node.peers).is_empty()
+                }
+                Membership::Join { .. } => false,
+            };
+            (false, may_have_cluster || !node.is_blank.load(Ordering::Acquire))
+        }
     };
     let cluster = (identity.cluster != 0).then(|| format!("{:032x}", identity.cluster));
     Discovered { number, cluster, formed, undecided, addresses: node.options.announce.clone() }

@@ -28,16 +28,16 @@ use crate::cluster::formation::{self, FormRequest, Found, Membership, Newcomer};
 use crate::log::batch::Origin;
 use crate::membership::rules;
 use crate::node::options::NodeOptions;
-use crate::node::readiness;
 use crate::node::relay;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
+use crate::node::{departures, health, readiness};
 use crate::replication::agreed_time::AgreedTime;
 use crate::replication::barrier::{Barriers, Source};
 use crate::replication::contact::Contact;
 use crate::replication::forwarding::Driver;
 use crate::replication::leader::Leader;
-use crate::replication::ledger;
+use crate::replication::{self, ledger};
 use crate::requests::pipeline::Pipeline;
 use crate::requests::upkeep;
 use crate::state::first_password;
@@ -316,7 +316,10 @@ impl Startup {
         inner.tasks.spawn(supervision::leadership(raft.clone(), stop.clone()));
         tasks.spawn("uses", supervision::uses(inner.clone(), pipeline.clone()));
         tasks.spawn("subscriptions", supervision::subscriptions(inner.clone(), pipeline.clone()));
-        tasks.spawn("absent nodes", supervision::absent(inner.clone(), raft.clone(), pipeline.clone()));
+        let forgetting = departures::forget_subscriptions(inner.clone(), raft.clone(), pipeline.clone());
+        tasks.spawn("absent nodes", forgetting);
+        tasks.spawn("departures", departures::detect(inner.clone(), raft.clone()));
+        inner.tasks.spawn(health::log_changes(inner.clone()));
         tasks.spawn(
             "silent waiters",
             supervision::silent_waiters(inner.clone(), raft.clone(), leader.clone()),
@@ -328,11 +331,12 @@ impl Startup {
         let (running_barriers, running_source, barrier_stop) =
             (barriers.clone(), source.clone(), stop.clone());
         tasks.spawn("barriers", async move { running_barriers.run(running_source, barrier_stop).await });
-        let contact = Arc::new(Contact::default());
-        let (asking, asked, asking_stop) = (contact.clone(), source.clone(), stop.clone());
-        let staleness_max = inner.options.staleness_max;
+        let NodeOptions { staleness_max, election, .. } = inner.options;
+        let timeout = replication::health::timeout(staleness_max, inner.options.limits.hold, election);
+        let contact = Arc::new(Contact::new(source.clone(), pipeline.clone(), staleness_max, timeout));
+        let (asking, asking_stop) = (contact.clone(), stop.clone());
         tasks.spawn("contact", async move {
-            asking_stop.run_until_cancelled(asking.run(asked, staleness_max)).await.unwrap_or_default();
+            asking_stop.run_until_cancelled(asking.run()).await.unwrap_or_default();
         });
         let (first_pipeline, first_source) = (pipeline.clone(), source.clone());
         let running = Running {

@@ -16,19 +16,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_commands::State;
-use quorate_raft::{NodeId, Raft};
+use quorate_raft::{CallError, NodeId, Raft};
 use quorate_storage::{DataDir, Disk};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::clients::notifications::report;
+use crate::cluster::former_cluster;
 use crate::host::clock::APART_MAX;
 use crate::log::batch::{self, Origin};
 use crate::membership::rules;
 use crate::node::{Error, Inner, Node, Phase, REMOVED};
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::HEARD_MAX;
-use crate::requests::group::Slot;
 use crate::requests::pipeline::Pipeline;
 use crate::requests::upkeep;
 use crate::state::divergence::Verdict;
@@ -36,8 +35,6 @@ use crate::state::shared::Replicated;
 
 /// How often the log is told of reads.
 const TELL_USES: Duration = Duration::from_millis(250);
-/// How long a node is not heard of before it counts as having no clients.
-pub(crate) const ABSENT: Duration = Duration::from_secs(5);
 /// How often every other member is pinged, for its clock, and to hear whether it is there.
 const PING: Duration = Duration::from_secs(1);
 /// The same until the clocks of a quorum are known: no leader begins without them.
@@ -127,31 +124,6 @@ pub(crate) async fn subscriptions(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
     }
 }
 
-/// As the leader, has the subscriptions of nodes forgotten that have not been heard of for long.
-pub(crate) async fn absent(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Pipeline>) {
-    let mut rounds = inner.peers.transport().rounds().every(PING);
-    let me = pipeline.origin().node;
-    let began = Instant::now();
-    loop {
-        tokio::select! {
-            () = inner.stop.cancelled() => return,
-            _ = rounds.tick() => {}
-        }
-        if !raft.leadership().borrow().leader_is_me || began.elapsed() < ABSENT {
-            continue;
-        }
-        let is_absent = |node: &NodeId| *node != me && !inner.peers.heard_within(*node, ABSENT);
-        let absent: Vec<_> = raft.members().nodes.into_keys().filter(is_absent).collect();
-        for node in absent {
-            let has_any = |replicated: &Replicated| replicated.state.subscriptions.has(node.0);
-            if inner.shared.read_patiently(has_any).await {
-                // If it does not get through, the next round tries again.
-                let _told = pipeline.write(vec![Slot::Internal(report::forget(node))].into()).await;
-            }
-        }
-    }
-}
-
 /// On the leader: has the waiters of nodes go that it does not hear of, before they take what nobody is there to get,
 /// and what they have taken go back.
 pub(crate) async fn silent_waiters(inner: Arc<Inner>, raft: Raft, leader: Arc<Leader>) {
@@ -197,10 +169,20 @@ impl Node {
     /// By how many milliseconds the wall clock of each voter is ahead of the agreed time, by node id, as far as this
     /// node knows; negative where it is behind.
     pub fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
-        let Some(running) = self.inner.running.get() else { return BTreeMap::new() };
+        self.inner.clocks_ahead().into_iter().map(|(node, ahead)| (node.0, ahead)).collect()
+    }
+}
+
+impl Inner {
+    /// [`Node::clocks_ahead`]. It is empty until a leader has confirmed this node's cluster time.
+    pub(crate) fn clocks_ahead(&self) -> BTreeMap<NodeId, i64> {
+        let Some(running) = self.running.get() else { return BTreeMap::new() };
+        if !running.leader.time.now().is_some_and(|time| running.contact.confirms_time(time)) {
+            return BTreeMap::new();
+        }
         let members = running.raft.members();
         let clocks = running.leader.time.clocks_ahead(running.identity.node).into_iter();
-        clocks.filter(|(node, _)| members.is_voter(*node)).map(|(node, ahead)| (node.0, ahead)).collect()
+        clocks.filter(|(node, _)| members.is_voter(*node)).collect()
     }
 }
 
@@ -265,11 +247,16 @@ async fn ping(inner: Arc<Inner>, heard: Arc<Heard>, node: NodeId, votes: bool) {
         Ok(pong) => pong,
         Err(error) => {
             heard.errors.lock().insert(node, error.to_string());
+            if matches!(error, CallError::Rejected { .. }) {
+                former_cluster::invite(&inner.peers, node, &inner.options.announce.peer).await;
+            }
             return;
         }
     };
     inner.divergence.heard(node, pong.checks);
-    if votes {
+    inner.peers.note_applied(node, pong.applied, inner.shared.applied());
+    // If this process was paused meanwhile, the sample is old.
+    if votes && sent.elapsed() <= PING {
         inner.clock.sample(node, pong.wall, sent.elapsed());
     }
     if !pong.asker_is_member {

@@ -3,7 +3,8 @@
 //! A read that begins now must see every write that was acknowledged before now. So the node asks the
 //! leader for its commit index, the leader makes sure with a quorum that it still leads, and the node
 //! waits until it has applied that far. One barrier at a time is under way; all reads that arrive in the
-//! meantime share the next one, because that one begins after they arrived.
+//! meantime share the next one, because that one begins after they arrived. On a node that lags, a barrier that takes
+//! long to apply is left to a task of its own, so that the next one can begin.
 //!
 //! What exists follows from the log up to that index. The answer also tells what time it is for the leader, so that a read
 //! knows whether the log has yet to say that a key has expired. In a cluster with nodes of version 0.1.0 what exists
@@ -44,6 +45,9 @@ use crate::state::shared::SharedState;
 const TRY_MAX: Duration = Duration::from_millis(1500);
 /// The pause after a try that failed, if the leadership does not change before.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The reply to a read whose barrier the leader has confirmed, and this node has not applied in time.
+pub(crate) const BEHIND: &str =
+    "CLUSTERDOWN This node is too far behind the leader to reply in time; the command was not executed";
 
 /// What a leader answers: apply this far, and what time it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,7 +128,7 @@ impl Barriers {
 
     /// Runs until `stop`. Reads that wait then are refused, and those that come later.
     pub(crate) async fn run(&self, source: Source, stop: CancellationToken) {
-        stop.run_until_cancelled(self.serve(source)).await;
+        stop.run_until_cancelled(self.serve(source, &stop)).await;
         self.close();
     }
 
@@ -135,7 +139,7 @@ impl Barriers {
         queue.waiting.clear();
     }
 
-    async fn serve(&self, source: Source) {
+    async fn serve(&self, source: Source, stop: &CancellationToken) {
         let mut leadership = source.raft.leadership();
         loop {
             let (mut waiters, mut wants_lease) = self.begin();
@@ -145,7 +149,11 @@ impl Barriers {
             }
             loop {
                 leadership.mark_unchanged();
-                let attempt = tokio::time::timeout(TRY_MAX, source.barrier(wants_lease));
+                let (asked, mut confirmed) = (Instant::now(), None);
+                let attempt = tokio::time::timeout(TRY_MAX, async {
+                    let barrier = *confirmed.insert(source.ask(wants_lease).await?);
+                    Some(source.reach(barrier, asked).await)
+                });
                 let reached = tokio::select! {
                     biased;
                     reached = attempt => reached.ok().flatten(),
@@ -159,6 +167,12 @@ impl Barriers {
                     for (_, waiter) in waiters.drain(..) {
                         let _gone = waiter.send(Ok(time));
                     }
+                    break;
+                }
+                if let Some(barrier) = confirmed {
+                    // A newer barrier would be further ahead still, and a node that lags would never reach one.
+                    let lagging = release_late(source.clone(), barrier, asked, waiters, self.hold);
+                    tokio::spawn(stop.clone().run_until_cancelled_owned(lagging));
                     break;
                 }
                 // The next try also serves those who came meanwhile: it begins after they did.
@@ -191,6 +205,21 @@ impl Barriers {
     }
 }
 
+/// Releases waiters, oldest first, when their barrier has been applied, or rejects each after `hold`.
+async fn release_late(
+    source: Source,
+    barrier: Barrier,
+    asked: Instant,
+    waiters: Vec<Waiter>,
+    hold: Duration,
+) {
+    for (since, waiter) in waiters {
+        let reached =
+            tokio::time::timeout(hold.saturating_sub(since.elapsed()), source.reach(barrier, asked));
+        let _gone = waiter.send(reached.await.map_err(|_| Failure::Refused(BEHIND.into())));
+    }
+}
+
 /// Where barriers come from.
 #[derive(Clone)]
 pub(crate) struct Source {
@@ -214,10 +243,8 @@ impl Source {
         self.raft.alone().filter(|_| self.wall.wall().0 < ends)
     }
 
-    /// One barrier, from the node that leads, applied here; and a lease, if it is to be had.
-    async fn barrier(&self, wants_lease: bool) -> Option<Millis> {
-        let asked = Instant::now();
-        let barrier = self.ask(wants_lease).await?;
+    /// Waits until a barrier is applied here; returns the least time to read at.
+    async fn reach(&self, barrier: Barrier, asked: Instant) -> Millis {
         if !Mutation::ReadAhead.is_on() {
             self.shared.wait_applied(barrier.index).await;
         }
@@ -226,7 +253,16 @@ impl Source {
             self.leader.time.hear_leader(barrier.time, asked);
             least = self.shared.clock();
         }
-        Some(if Mutation::EarlyExpiry.is_on() { clock::plus_grant(least) } else { least })
+        if Mutation::EarlyExpiry.is_on() { clock::plus_grant(least) } else { least }
+    }
+
+    /// One barrier for which no client waits. It carries no support, which tells the leader so.
+    pub(crate) async fn ask_in_background(&self) -> Option<Barrier> {
+        let leadership = *self.raft.leadership().borrow();
+        if leadership.leader_is_me {
+            return self.ask(false).await;
+        }
+        self.peers.read_barrier(leadership.leader?, None, TRY_MAX).await.ok()
     }
 
     /// One barrier, from the node that leads, and a lease for this node, if it is to be had.

@@ -1,59 +1,173 @@
-//! How a node knows that it is up to date while nothing is written.
+//! The read-index probe: every node requests a read barrier about once a second, whether or not a client reads.
 //!
-//! Each stamp in the log tells a node two things: what time it is, and that its state is no older than that. An idle leader
-//! makes hardly any, as each costs a write on every disk. So a node whose log stands still asks for a read barrier now and
-//! then. It tells the same, and touches no disk.
+//! A barrier touches no disk, so an idle cluster stays idle. It proves that the leader has a quorum, and it carries the
+//! commit index and the cluster time. Three things follow from it:
+//! - readiness ([`crate::replication::health`]);
+//! - how stale a local read may be while nothing is written (`node::backend`);
+//! - the cluster time on a node whose newest applied timestamp is old, because the cluster is idle or the node lags.
 //!
-//! What it leaves to others: barriers ([`crate::replication::barrier`]), and what follows for a local read (`node::backend`).
+//! Invariant: if [`Contact::is_within`] holds, this node has applied everything that was acknowledged that long ago.
 //!
-//! Invariant: all that was acknowledged anywhere before the time that is noted here has been applied on this node.
-//!
-//! Called by: its own task (`run`), connection tasks (`is_within`).
+//! Called by: its own task (`run`), the node's start (`probe`), connection tasks and health checks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use quorate_keyspace::Millis;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::membership::level::STAMPS_DECIDE;
-use crate::replication::barrier::Source;
+use crate::replication::barrier::{Barrier, Source};
+use crate::replication::health::{Health, NotReady, Position};
+use crate::requests::pipeline::Pipeline;
 
-/// The longest and the shortest time between two questions.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// So many questions fit into the age that a local read may have. The first after a write comes up to two pauses later.
-const QUESTIONS_PER_STALENESS: u32 = 4;
+/// The longest and the shortest interval between two probes.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// So many probes fit into the staleness of a local read, and into the readiness timeout.
+const PROBES_PER_TIMEOUT: u32 = 4;
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// A node knows the cluster time if its own is this close to the leader's, in milliseconds.
+const TIME_ERROR_MAX_MS: u64 = 500;
 
-/// When this node was last known to be up to date, other than by a stamp.
-#[derive(Debug, Default)]
-pub(crate) struct Contact(Mutex<Option<Instant>>);
+/// What this node knows of the leader from its probes.
+pub(crate) struct Contact {
+    source: Source,
+    pipeline: Arc<Pipeline>,
+    interval: Duration,
+    /// The readiness timeout.
+    timeout: Duration,
+    state: Mutex<State>,
+}
+
+struct State {
+    health: Health,
+    /// The newest barrier, and when it was requested.
+    latest: Option<(Barrier, Instant)>,
+    /// When the newest applied barrier before that one was requested.
+    up_to_date: Option<Instant>,
+}
+
+impl State {
+    fn up_to_date(&self, applied: u64) -> Option<Instant> {
+        let latest = self.latest.filter(|(barrier, _)| barrier.index <= applied);
+        latest.map(|(_, requested)| requested).max(self.up_to_date)
+    }
+}
 
 impl Contact {
-    /// Whether this node has applied all that was acknowledged so long ago.
-    pub(crate) fn is_within(&self, span: Duration) -> bool {
-        self.0.lock().is_some_and(|asked| asked.elapsed() <= span)
+    /// `staleness_max` is what local reads allow, `timeout` the readiness timeout.
+    pub(crate) fn new(
+        source: Source,
+        pipeline: Arc<Pipeline>,
+        staleness_max: Duration,
+        timeout: Duration,
+    ) -> Contact {
+        let interval = (staleness_max.min(timeout) / PROBES_PER_TIMEOUT).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let state = Mutex::new(State { health: Health::new(timeout), latest: None, up_to_date: None });
+        Contact { source, pipeline, interval, timeout, state }
     }
 
-    /// Asks while the log stands still, until it is dropped. `staleness_max` is what local reads allow.
-    pub(crate) async fn run(&self, source: Source, staleness_max: Duration) {
-        let pause = (staleness_max / QUESTIONS_PER_STALENESS).clamp(PAUSE_MIN, PAUSE_MAX);
-        let mut rounds = source.peers.transport().rounds().every(pause);
-        let mut clock = source.shared.clock();
+    /// Whether this node has applied all that was acknowledged so long ago.
+    pub(crate) fn is_within(&self, span: Duration) -> bool {
+        let applied = self.source.shared.applied();
+        self.state.lock().up_to_date(applied).is_some_and(|requested| requested.elapsed() <= span)
+    }
+
+    /// Whether a leader with a quorum has replied to a probe that is no older than this.
+    pub(crate) fn is_confirmed_within(&self, span: Duration) -> bool {
+        self.state.lock().latest.is_some_and(|(_, requested)| requested.elapsed() <= span)
+    }
+
+    /// Whether a leader with a quorum has replied within the readiness timeout.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.state.lock().health.has_quorum(Instant::now())
+    }
+
+    /// Whether `time` is the leader's cluster time, roughly. The timestamps of a backlog make a node's own time wrong.
+    pub(crate) fn confirms_time(&self, time: Millis) -> bool {
+        self.state.lock().latest.is_some_and(|(barrier, requested)| {
+            let leader = barrier.time.0.saturating_add(requested.elapsed().as_millis() as i64);
+            leader.abs_diff(time.0) <= TIME_ERROR_MAX_MS
+        })
+    }
+
+    /// Whether replication lets this node serve a read and a write now.
+    pub(crate) fn check(&self) -> Result<(), NotReady> {
+        let position = self.position();
+        self.state.lock().health.check(Instant::now(), &position)
+    }
+
+    /// Probes until it is dropped.
+    pub(crate) async fn run(&self) {
+        let Source { raft, peers, shared, .. } = &self.source;
+        let mut rounds = peers.transport().rounds().every(self.interval);
+        let mut leadership = raft.leadership();
+        let (mut applied, mut has_failed) = (shared.applied(), false);
         loop {
-            rounds.tick().await;
-            let before = std::mem::replace(&mut clock, source.shared.clock());
-            // Below that level the leader makes ticks, for the sake of older nodes.
-            if before == clock && source.shared.level() >= STAMPS_DECIDE {
-                let _asked_again = timeout(PAUSE_MAX, self.ask(&source)).await;
+            tokio::select! {
+                biased;
+                _ = rounds.tick() => self.observe(),
+                Ok(()) = leadership.changed() => {}
+                () = sleep(RETRY_BACKOFF), if has_failed => {}
             }
+            let is_idle = std::mem::replace(&mut applied, shared.applied()) == applied;
+            has_failed = tokio::select! {
+                biased;
+                barrier = self.probe(is_idle || has_failed) => barrier.is_none(),
+                // A leader that lost its power does not reply.
+                Ok(()) = leadership.changed() => true,
+            };
         }
     }
 
-    async fn ask(&self, source: &Source) {
-        let asked = Instant::now();
-        let Some(barrier) = source.ask(false).await else { return };
-        source.leader.time.keep_up(barrier.time);
-        source.shared.wait_applied(barrier.index).await;
-        *self.0.lock() = Some(asked);
+    /// Requests one barrier and records it. A request `as_reader` saves the leader a round trip, but makes it send
+    /// commit notices eagerly for a while, which costs throughput under load.
+    pub(crate) async fn probe(&self, as_reader: bool) -> Option<Barrier> {
+        let requested = Instant::now();
+        let request = async {
+            if as_reader { self.source.ask(false).await } else { self.source.ask_in_background().await }
+        };
+        let barrier = timeout(PROBE_TIMEOUT, request).await.ok()??;
+        // Below that level a barrier's time is not the leader's clock, and the leader makes ticks instead.
+        if self.source.shared.level() >= STAMPS_DECIDE {
+            self.source.leader.time.keep_up(barrier.time);
+        }
+        let applied = self.source.shared.applied();
+        let mut state = self.state.lock();
+        state.up_to_date = state.up_to_date(applied);
+        state.latest = Some((barrier, requested));
+        state.health.confirm(Instant::now(), barrier.index);
+        Some(barrier)
+    }
+
+    fn observe(&self) {
+        let position = self.position();
+        let leadership = *self.source.raft.leadership().borrow();
+        let leader_log_end = match leadership.leader.filter(|_| leadership.term == position.term) {
+            Some(_) if leadership.leader_is_me => Some(position.received),
+            Some(leader) => self.source.peers.log_end(leader, position.term),
+            None => None,
+        };
+        self.state.lock().health.observe(Instant::now(), &position, leader_log_end);
+    }
+
+    fn position(&self) -> Position {
+        let Source { raft, peers, shared, .. } = &self.source;
+        let metrics = raft.metrics();
+        let is_reachable =
+            |leader: &_| *leader == metrics.node || peers.heard_within(*leader, self.timeout / 2);
+        Position {
+            term: metrics.term,
+            leader: metrics.leader.filter(is_reachable).map(|leader| leader.0),
+            received: metrics.last_log.unwrap_or(0),
+            durable: metrics.durable.map_or(0, |id| id.index),
+            committed: metrics.committed.map_or(0, |id| id.index),
+            applied: shared.applied(),
+            oldest_batch: None,
+            can_forward: !self.pipeline.disconnected(),
+        }
     }
 }

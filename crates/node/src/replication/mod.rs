@@ -9,6 +9,7 @@ pub(crate) mod agreed_time;
 pub(crate) mod barrier;
 pub(crate) mod contact;
 pub(crate) mod forwarding;
+pub(crate) mod health;
 pub(crate) mod leader;
 pub(crate) mod ledger;
 pub(crate) mod peers;

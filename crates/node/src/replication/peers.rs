@@ -21,6 +21,7 @@
 //! Admin    85 past         JSON past::Start                JSON past::Past
 //! Admin    86 clients      type, or –                      lines of CLIENT LIST
 //! Admin    87 ask clients  requests: `session::elsewhere`  i64 each (LE)
+//! Admin    88 invite       JSON Invitation                 JSON null
 //! ```
 //!
 //! Cold messages are JSON, so that nodes of neighbouring versions can still form and be administered;
@@ -41,6 +42,7 @@ use quorate_raft::transport::USER_KIND_MIN;
 use quorate_raft::{CallError, Channel, Lease, NodeId, Support, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::host::memory::Rooms;
@@ -61,6 +63,7 @@ pub(crate) const REPORT: u8 = USER_KIND_MIN + 20;
 pub(crate) const PAST: u8 = USER_KIND_MIN + 21;
 pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
 pub(crate) const ASK_CLIENTS: u8 = USER_KIND_MIN + 23;
+pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
 /// The answers to a forwarded batch: it went into the log, which version 0.1.0 says and others show by applying it; or it
 /// is to be sent again.
 pub(crate) const TAKEN: &[u8] = &[0];
@@ -68,6 +71,9 @@ pub(crate) const AGAIN: &[u8] = &[1];
 
 /// A node that has not been heard of for this long counts as dead in decisions about membership.
 pub(crate) const HEARD_MAX: Duration = Duration::from_secs(3);
+
+/// A node that takes longer than this to apply what this node has applied does not count as a replica.
+const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a node that is asked for its progress keeps the answer back while there is none.
 pub(crate) const PROGRESS_MAX: Duration = Duration::from_secs(1);
@@ -181,6 +187,34 @@ pub(crate) struct Joined {
     pub(crate) node: u64,
 }
 
+/// A member tells a node without an identity that the cluster expects a member at that node's address.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Invitation {
+    /// The id of the expected member.
+    pub(crate) node: u64,
+    /// The sender's peer address, to join through.
+    pub(crate) through: String,
+}
+
+/// Whether another node keeps up with the log.
+#[derive(Debug, Clone, Copy)]
+struct Pace {
+    /// The entry that it has to apply next, and when this node had applied it.
+    target: (u64, Instant),
+    lags: bool,
+}
+
+impl Pace {
+    fn update(&mut self, theirs: u64, ours: u64, now: Instant) {
+        self.lags |= now - self.target.1 > LAG_TIMEOUT;
+        if theirs >= self.target.0 {
+            let lags = theirs < ours && now - self.target.1 > LAG_TIMEOUT;
+            *self = Pace { target: (ours, now), lags };
+        }
+    }
+}
+
 /// Calls to other nodes.
 #[derive(Clone)]
 pub(crate) struct Peers {
@@ -188,6 +222,14 @@ pub(crate) struct Peers {
     heard: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     /// Those that said last that they take no clients: they start, are about to stop, or are cut off.
     closed: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// Nodes whose process has ended, until they reply again (`node::departures`).
+    dead: watch::Sender<BTreeSet<NodeId>>,
+    paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
+    /// The last node that reported itself as the leader, its term, and the end of its log.
+    leader_log: Arc<Mutex<Option<(NodeId, u64, u64)>>>,
+    /// Peer addresses, by node number, of members that have invited this node (`cluster::former_cluster`).
+    pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
+    created: Instant,
     /// What the nodes say of their memory, each with its ping.
     pub(crate) rooms: Arc<Rooms>,
     /// Where this node's own peer port is, as pings tell it.
@@ -200,6 +242,11 @@ impl Peers {
             transport,
             heard: Arc::default(),
             closed: Arc::default(),
+            dead: watch::Sender::default(),
+            paces: Arc::default(),
+            leader_log: Arc::default(),
+            invitations: Arc::default(),
+            created: Instant::now(),
             rooms: Arc::default(),
             here: here.to_owned(),
         }
@@ -214,6 +261,47 @@ impl Peers {
         self.heard_within(node, HEARD_MAX)
     }
 
+    /// For how long the peer port has been open.
+    pub(crate) fn age(&self) -> Duration {
+        self.created.elapsed()
+    }
+
+    /// Records that a node's process has ended.
+    pub(crate) fn mark_dead(&self, node: NodeId) {
+        self.dead.send_if_modified(|dead| dead.insert(node));
+    }
+
+    /// Whether a node's process has ended, as far as its connections show.
+    pub(crate) fn is_dead(&self, node: NodeId) -> bool {
+        self.dead.borrow().contains(&node) && !self.transport.is_connected(node)
+    }
+
+    /// Changes when a node is marked as dead.
+    pub(crate) fn deaths(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.dead.subscribe()
+    }
+
+    /// Records how far a node has applied the log, and how far this node has.
+    pub(crate) fn note_applied(&self, node: NodeId, theirs: u64, ours: u64) {
+        let now = Instant::now();
+        let mut paces = self.paces.lock();
+        paces.entry(node).or_insert(Pace { target: (ours, now), lags: false }).update(theirs, ours, now);
+    }
+
+    /// Whether a node runs and keeps up with the log, so that `WAIT` can count on it.
+    pub(crate) fn is_replicating(&self, node: NodeId) -> bool {
+        // Before the first ping has been answered, the node's own connections have to do.
+        let heard = self.heard.lock().get(&node).copied();
+        let runs = heard.map_or_else(|| self.transport.is_connected(node), |at| at.elapsed() < HEARD_MAX);
+        runs && !self.is_dead(node) && self.paces.lock().get(&node).is_none_or(|pace| !pace.lags)
+    }
+
+    /// The last entry in the log of that term's leader, as it has last reported.
+    pub(crate) fn log_end(&self, leader: NodeId, term: u64) -> Option<u64> {
+        let (node, reported_term, index) = (*self.leader_log.lock())?;
+        ((node, reported_term) == (leader, term)).then_some(index)
+    }
+
     /// Whether a node takes clients, as far as it has said.
     pub(crate) fn is_open(&self, node: NodeId) -> bool {
         !self.closed.lock().contains(&node)
@@ -222,6 +310,13 @@ impl Peers {
     /// Asks a node whether it takes clients.
     pub(crate) async fn look_whether_open(&self, node: NodeId, within: Duration) {
         let Some(report) = self.report(node, within).await else { return };
+        if report.leader == Some(node.0) {
+            let mut known = self.leader_log.lock();
+            // A deposed leader may not know it yet.
+            if known.is_none_or(|(_, term, _)| term <= report.term) {
+                *known = Some((node, report.term, report.last_log));
+            }
+        }
         let mut closed = self.closed.lock();
         if report.ready && !report.draining {
             closed.remove(&node);
@@ -242,6 +337,7 @@ impl Peers {
         let answer = self.transport.call(node, Channel::Control, PING, told, within).await?;
         let pong = Pong::decode(&answer).ok_or_else(malformed)?;
         self.heard.lock().insert(node, Instant::now());
+        self.dead.send_if_modified(|dead| dead.remove(&node));
         Ok(pong)
     }
 
@@ -378,6 +474,18 @@ pub(crate) fn cluster_id(hex: &str) -> Option<u128> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_stays_behind_lags_until_it_has_caught_up() {
+        let start = Instant::now();
+        let mut pace = Pace { target: (0, start), lags: false };
+        let behind = |second| if (10..30).contains(&second) { 6 } else { 1 };
+        let lagging = (0..40).filter(|second| {
+            pace.update(100 + second - behind(*second), 100 + second, start + Duration::from_secs(*second));
+            pace.lags
+        });
+        assert_eq!(lagging.collect::<Vec<_>>(), Vec::from_iter(14..30));
+    }
 
     #[test]
     fn a_word_survives_the_wire() {

@@ -23,6 +23,7 @@ pub use quorate_settings::ReadMode;
 use super::front::Front;
 use crate::clients::waiting::Reader;
 use crate::membership::admin::Role;
+use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, Group};
 
 /// A node as its sessions see it.
@@ -104,6 +105,14 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Whether requests are taken now. Asked for every request, so it must be as cheap as an atomic load.
     fn admission(&self) -> Admission;
+
+    /// Whether the node can serve reads and writes now. For health checks, not for every request.
+    ///
+    /// # Errors
+    /// The reason why it cannot.
+    fn readiness(&self) -> Result<(), NotReady> {
+        Ok(())
+    }
 
     /// Takes a snapshot of the state on this node; returns when it is durable.
     ///
@@ -252,7 +261,7 @@ pub struct MemberFacts {
     pub sentinel: String,
     /// Whether it votes.
     pub voter: bool,
-    /// Whether this node has heard of it lately.
+    /// Whether it runs and keeps up with the log, as far as this node knows.
     pub alive: bool,
     /// Whether it has said that it takes no clients: it starts, or is about to stop. Never so of this node itself.
     pub closed: bool,
@@ -264,6 +273,11 @@ impl NodeFacts {
     /// The members but for this node.
     pub fn others(&self) -> impl Iterator<Item = &MemberFacts> {
         self.members.iter().filter(|member| member.id != self.node)
+    }
+
+    /// The other members that count as connected replicas: a client may `WAIT` for that many.
+    pub(crate) fn connected(&self) -> impl Iterator<Item = &MemberFacts> {
+        self.others().filter(|member| member.alive)
     }
 
     /// Whose replica clients are to see in this node; `None` if it is a master. Without a leader it stays a replica, as

@@ -65,8 +65,8 @@ impl<B: Backend> Session<B> {
         reply.integer(offset);
         // Stock replicas stand behind the nodes of the cluster, as in INFO.
         let replicas = self.backend.front().followers.places.replicas();
-        reply.array(facts.others().count() + replicas.len());
-        for member in facts.others() {
+        reply.array(facts.connected().count() + replicas.len());
+        for member in facts.connected() {
             let (host, port) = host_and_port(&member.resp);
             reply.array(3);
             reply.bulk(host.as_bytes());

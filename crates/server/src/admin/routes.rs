@@ -266,7 +266,7 @@ async fn livez(State(backend): State<SharedBackend>) -> Result<&'static str, Pro
     }
 }
 
-/// Whether this node serves clients. Needs no token.
+/// Whether this node can serve reads and writes now. Needs no token.
 #[utoipa::path(get, path = "/readyz", tag = "health", security(()), responses(
     (status = 200, body = String, content_type = "text/plain"),
     (status = 503, body = Problem, content_type = "application/problem+json"),

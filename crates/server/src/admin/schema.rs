@@ -255,6 +255,8 @@ pub(super) mod doc {
         pub(crate) joint: bool,
         /// What the entries of the log may be made of, as all members know it.
         pub(crate) feature_level: u32,
+        /// How many more voters can fail before the cluster loses its quorum. Only ready voters count.
+        pub(crate) failures_tolerated: u32,
         /// The members, by id.
         pub(crate) nodes: BTreeMap<u64, NodeStatus>,
     }

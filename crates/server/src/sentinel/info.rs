@@ -77,7 +77,7 @@ fn sentinel(shared: &Shared, view: &View, text: &mut String) {
     line(text, format_args!("sentinel_simulate_failure_flags:0"));
     let Some(master) = master else { return };
     let status = if view.down.is_some() { "odown" } else { "ok" };
-    let (slaves, sentinels) = (view.replicas().count(), view.sentinels().count() + 1);
+    let (slaves, sentinels) = (view.connected_replicas(), view.sentinels().count() + 1);
     for (i, name) in shared.names().iter().enumerate() {
         line(
             text,

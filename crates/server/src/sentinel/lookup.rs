@@ -253,7 +253,7 @@ fn master(view: &View, name: &str, reply: &mut Reply) {
     fields.down_after();
     fields.role("master");
     fields.add("config-epoch", view.epoch);
-    fields.add("num-slaves", view.replicas().count());
+    fields.add("num-slaves", view.connected_replicas());
     fields.add("num-other-sentinels", view.sentinels().count());
     fields.add("quorum", view.quorum());
     fields.add("failover-timeout", FAILOVER_TIMEOUT_MS);

@@ -195,6 +195,10 @@ impl<B: Backend> Facade<B> {
         };
         let old = self.shared.view();
         let new = View::of(&facts, self.backend.admission(), self.roles, since, old.master);
+        let new = match self.backend.readiness() {
+            Ok(()) => new,
+            Err(cause) => new.not_ready(&cause, self.roles, since),
+        };
         if new == *old {
             return;
         }

@@ -2,10 +2,11 @@
 //!
 //! For: deciding which node is the master of every set, and which are its replicas and Sentinels.
 //! Leaves to others: telling it (`lookup`), and what changed (`events`). Invariant: a view follows from the node's
-//! facts and from how long it has been without a leader, nothing else.
+//! facts, its readiness and from how long it has been without a leader, nothing else.
 
 use std::time::Duration;
 
+use quorate::NotReady;
 use quorate::session::{Admission, MemberFacts, NodeFacts};
 
 use crate::{HostPort, Roles};
@@ -92,6 +93,36 @@ impl View {
         }
     }
 
+    /// The view of a node that is not ready: it sends clients to a node that is, or calls the master down.
+    pub(super) fn not_ready(mut self, cause: &NotReady, roles: Roles, leaderless: Duration) -> View {
+        let me = self.me;
+        // The readiness timeout has passed already.
+        let down = Some(DOWN_AFTER + leaderless);
+        match cause {
+            // The admission covers these.
+            NotReady::Starting(_) | NotReady::Ended(_) | NotReady::Draining => return self,
+            NotReady::NoLeader | NotReady::NoQuorum { .. } | NotReady::CommitStalled { .. } => {
+                self.down = down
+            }
+            _ if self.master == Some(me) => {
+                let others = || self.members.iter().filter(|member| member.id != me && member.open);
+                let leader = others().find(|member| Some(member.id) == self.leader);
+                let ready = leader.or_else(|| others().next()).map(|member| member.id);
+                match ready.filter(|_| roles == Roles::Any) {
+                    Some(ready) => self.master = Some(ready),
+                    None if matches!(cause, NotReady::Lagging { .. } | NotReady::WritesStalled) => {
+                        self.down = down;
+                    }
+                    // It still serves reads.
+                    None => {}
+                }
+            }
+            _ => {}
+        }
+        self.members.iter_mut().filter(|member| member.id == me).for_each(|member| member.open = false);
+        self
+    }
+
     pub(super) fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
@@ -104,6 +135,11 @@ impl View {
     /// All nodes but the master.
     pub(super) fn replicas(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| Some(member.id) != self.master)
+    }
+
+    /// How many replicas run and keep up with the log.
+    pub(super) fn connected_replicas(&self) -> usize {
+        self.replicas().filter(|member| member.alive).count()
     }
 
     /// The façades of other nodes.
@@ -197,6 +233,28 @@ pub(super) mod tests {
         cut_off.members[0].alive = false;
         assert_eq!(master(&cut_off, Admission::Draining, Roles::Any, None), Some(3));
         assert!(View::of(&cut_off, Admission::Open, Roles::Any, DOWN_AFTER, None).down.is_some());
+    }
+
+    #[test]
+    fn a_node_that_is_not_ready_sends_no_client_to_itself() {
+        let lagging = NotReady::Lagging { entries: 9, bottleneck: quorate::Bottleneck::Disk };
+        let mut alone = facts();
+        alone.members.iter_mut().for_each(|member| member.closed = true);
+        let leading = NodeFacts { leader: Some(2), ..facts() };
+        for (facts, cause, roles, master, is_down) in [
+            (&facts(), &lagging, Roles::Any, 1, false),
+            (&facts(), &lagging, Roles::Leader, 1, false),
+            (&leading, &lagging, Roles::Leader, 2, true),
+            (&alone, &lagging, Roles::Any, 2, true),
+            (&alone, &NotReady::DiskFull, Roles::Any, 2, false),
+            (&facts(), &NotReady::NoQuorum { leader: 1 }, Roles::Any, 2, true),
+            (&facts(), &NotReady::CommitStalled { index: 1 }, Roles::Leader, 1, true),
+        ] {
+            let view = View::of(facts, Admission::Open, roles, Duration::ZERO, None);
+            let view = view.not_ready(cause, roles, Duration::ZERO);
+            assert_eq!((view.master, view.down.is_some()), (Some(master), is_down), "{cause:?} {roles:?}");
+            assert!(view.member(2).is_some_and(|me| !me.open));
+        }
     }
 
     #[test]

@@ -117,9 +117,20 @@ impl Cluster {
             let _one_at_a_time = self.changing.lock().await;
             self.raft.remove_nodes(remains).await.map_err(failed)?;
         }
-        if let Some((old, new)) = rules::reborn(&self.raft.members()) {
-            let done = self.change(Call::Replace { old: old.0, new: new.0, force: false }).await?;
-            tracing::info!(old = old.0, new = new.0, message = done.message, "a lost disk was replaced");
+        // One that is down again, or still catches up, must not hold up the others.
+        for (old, new) in rules::reborn(&self.raft.members()) {
+            match self.change(Call::Replace { old: old.0, new: new.0, force: false }).await {
+                Ok(done) => {
+                    tracing::info!(
+                        old = old.0,
+                        new = new.0,
+                        message = done.message,
+                        "a lost disk was replaced"
+                    );
+                    break;
+                }
+                Err(refusal) => tracing::debug!(%refusal, new = new.0, "a lost disk cannot be replaced yet"),
+            }
         }
         Ok(())
     }

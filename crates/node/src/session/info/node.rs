@@ -117,8 +117,8 @@ pub(super) fn replication(facts: &Facts<'_>, text: &mut String) {
         }
         None => {
             line(text, "role", "master");
-            line(text, "connected_slaves", node.others().count() + replicas.len());
-            let members = node.others().map(|member| {
+            line(text, "connected_slaves", node.connected().count() + replicas.len());
+            let members = node.connected().map(|member| {
                 let (host, port) = host_and_port(&member.resp);
                 let offset = member.durable.unwrap_or(0);
                 format!("ip={host},port={port},state=online,offset={offset},lag=0")

@@ -128,6 +128,7 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
         resp: resp.to_owned(),
         voter: true,
         durable: Some(7),
+        alive: true,
         ..MemberFacts::default()
     };
     let facts = NodeFacts {

@@ -1,0 +1,83 @@
+//! Detection of dead peers, and removal of their Pub/Sub subscriptions from the replicated state.
+//!
+//! The kernel closes the connections of a process that ends. Every node watches for that, so that a new leader already
+//! knows that its predecessor is dead. A host that loses its power closes nothing, and is noticed by a timeout.
+//!
+//! Invariant: a wrong verdict is harmless. A living node whose subscriptions were removed registers them again.
+//! Decisions that depend on a timeout for their safety, such as those on pending deliveries, do not use this verdict.
+//!
+//! Called by: two tasks of the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_raft::{NodeId, Raft};
+use tokio::time::Instant;
+
+use crate::clients::notifications::report;
+use crate::node::Inner;
+use crate::replication::peers::Peers;
+use crate::requests::group::Slot;
+use crate::requests::pipeline::Pipeline;
+use crate::state::shared::Replicated;
+
+/// How long a node is unreachable before it counts as having no clients.
+const ABSENT_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Pings that must fail after a peer's last connection has closed. The first may use a connection that was reset too.
+const PINGS: usize = 2;
+const PING_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Marks peers as dead whose connections have all closed and that reply to no ping.
+pub(crate) async fn detect(inner: Arc<Inner>, raft: Raft) {
+    let (peers, me) = (&inner.peers, inner.peers.transport().identity().node);
+    let mut departures = peers.transport().rounds().every(CHECK_INTERVAL);
+    let detecting = async {
+        loop {
+            departures.tick().await;
+            let others = raft.members().nodes.into_keys().filter(|node| *node != me);
+            join_all(others.map(|node| check(peers, node))).await;
+        }
+    };
+    inner.stop.run_until_cancelled(detecting).await;
+}
+
+async fn check(peers: &Peers, node: NodeId) {
+    for _ in 0..PINGS {
+        let transport = peers.transport();
+        let has_left = transport.last_incarnation(node) > 0 && !transport.is_connected(node);
+        if !has_left || peers.is_dead(node) || peers.ping(node, PING_TIMEOUT).await.is_ok() {
+            return;
+        }
+    }
+    peers.mark_dead(node);
+}
+
+/// On the leader: removes the subscriptions of nodes that are dead or have long been unreachable.
+pub(crate) async fn forget_subscriptions(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Pipeline>) {
+    let peers = &inner.peers;
+    let mut rounds = peers.transport().rounds().every(CHECK_INTERVAL);
+    let (mut leadership, mut deaths) = (raft.leadership(), peers.deaths());
+    let (me, began) = (pipeline.origin().node, Instant::now());
+    loop {
+        tokio::select! {
+            biased;
+            () = inner.stop.cancelled() => return,
+            _ = rounds.tick() => {}
+            Ok(()) = deaths.changed() => {}
+            Ok(()) = leadership.changed() => {}
+        }
+        if !leadership.borrow().leader_is_me {
+            continue;
+        }
+        for node in raft.members().nodes.into_keys().filter(|node| *node != me) {
+            let is_absent = began.elapsed() >= ABSENT_TIMEOUT && !peers.heard_within(node, ABSENT_TIMEOUT);
+            let has_any = |replicated: &Replicated| replicated.state.subscriptions.has(node.0);
+            if (is_absent || peers.is_dead(node)) && inner.shared.read_patiently(has_any).await {
+                // If the write fails, the next round repeats it.
+                let _repeated = pipeline.write(vec![Slot::Internal(report::forget(node))].into()).await;
+            }
+        }
+    }
+}
