@@ -1,7 +1,7 @@
 //! The allocator: its figures, for the node's `INFO memory` and metrics, and that it gives back what it does not need.
 
 use quorate_server::ProcessMemory;
-use tikv_jemalloc_ctl::{background_thread, epoch, max_background_threads, stats};
+use tikv_jemalloc_ctl::{Access, AsName, arenas, background_thread, epoch, max_background_threads, stats};
 
 /// Has freed memory given back to the system by a thread of the allocator. Else that happens as memory is asked for, and a
 /// node that has become idle would keep it, and count as full.
@@ -9,6 +9,16 @@ pub(crate) fn give_back() {
     let started = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     if let Err(error) = started {
         tracing::warn!(%error, "freed memory goes back to the system only while more is asked for");
+    }
+}
+
+/// Returns all freed memory to the system now. Otherwise it stays resident for seconds, and only threads of the same arena
+/// can reuse it.
+pub(crate) fn release() {
+    for arena in 0..arenas::narenas::read().unwrap_or(0) {
+        // Setting the decay time purges the arena. This fails for an arena that was never used.
+        let name = format!("arena.{arena}.dirty_decay_ms\0");
+        let _unused = name.name().read().and_then(|decay_ms: isize| name.name().write(decay_ms));
     }
 }
 

@@ -68,8 +68,12 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
         if stop_with_stdin {
             stop_at_end_of_stdin(shutdown.clone());
         }
-        let hooks =
-            Hooks { memory: Arc::new(memory::figures), log: Some(Arc::new(level)), ..Hooks::default() };
+        let hooks = Hooks {
+            memory: Arc::new(memory::figures),
+            release_memory: memory::release,
+            log: Some(Arc::new(level)),
+            ..Hooks::default()
+        };
         signals.spawn("SIGHUP", reload(hooks.reload.clone()).context("cannot listen for signals")?);
         tokio::select! {
             served = quorate_server::serve(options, hooks, shutdown) => Ok::<_, anyhow::Error>(served),

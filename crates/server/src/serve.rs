@@ -1,7 +1,7 @@
 //! One serving node from options to a planned stop: the composition of node, RESP listener and admin API.
 //!
 //! Invariant: whatever ends [`serve`], its ports are closed and its data directory is unlocked when it
-//! returns; but for a node that has failed and does not end in time, which the end of the process has to end.
+//! returns; but for a node that has failed or is still starting, and does not end in time, which the end of the process has to end.
 //!
 //! Called once by the process's main task.
 
@@ -33,6 +33,10 @@ use crate::{Binds, Bound, OptionsError, PeerTls, Roles, Secret, ServeOptions};
 
 /// How long a node that has failed may take to end. What it waits for may never come.
 const FAILED_END_MAX: Duration = Duration::from_secs(5);
+
+/// How long a node that is still starting may take to end. It has no clients to wait for, and reading a large log or
+/// snapshot cannot be interrupted. Ending the process instead is as safe as any crash.
+const STARTING_END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a node did not start, or stopped unasked. One variant for each reaction of the operator; the cause
 /// is the source, so that who prints the whole chain says nothing twice.
@@ -86,6 +90,8 @@ pub enum ServeError {
 pub struct Hooks {
     /// The allocator's figures, for `INFO memory` and metrics; `None` if the allocator has none.
     pub memory: Arc<dyn Fn() -> Option<ProcessMemory> + Send + Sync>,
+    /// Makes the allocator return freed memory to the system at once.
+    pub release_memory: fn(),
     /// Called once, when all ports are bound.
     pub bound: Arc<dyn Fn(Bound) + Send + Sync>,
     /// The log of the process, for `CONFIG SET loglevel`; `None` if clients cannot change it.
@@ -96,7 +102,13 @@ pub struct Hooks {
 
 impl Default for Hooks {
     fn default() -> Self {
-        Self { memory: Arc::new(|| None), bound: Arc::new(|_| ()), log: None, reload: Arc::default() }
+        Self {
+            memory: Arc::new(|| None),
+            release_memory: || (),
+            bound: Arc::new(|_| ()),
+            log: None,
+            reload: Arc::default(),
+        }
     }
 }
 
@@ -165,6 +177,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let node = Node::start(node_options, components).await.map_err(|error| start_error(&options, error))?;
     let memory = hooks.memory.clone();
     node.measure_memory_by(move || memory().map(|memory| memory.allocated_bytes));
+    node.front().release_memory_by(hooks.release_memory);
     node.front().reach_others_by(Arc::new(Connections::default()));
     if let Some(log) = hooks.log.clone() {
         node.front().log_by(log);
@@ -196,6 +209,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
 
     let outcome = until_over(&node, &shutdown).await.map_err(|error| start_error(&options, error));
     let has_failed = outcome.is_err();
+    let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
     let ending = async {
         // Leadership moves while this node still answers; then its clients' open requests are finished.
         if !has_failed {
@@ -208,7 +222,11 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         node.stop().await;
         admin.end().await;
     };
-    if !has_failed {
+    if is_starting && !has_failed {
+        if tokio::time::timeout(STARTING_END_TIMEOUT, ending).await.is_err() {
+            tracing::info!("the start is abandoned");
+        }
+    } else if !has_failed {
         ending.await;
     } else if tokio::time::timeout(FAILED_END_MAX, ending).await.is_err() {
         tracing::warn!("the node has not ended in order");

@@ -157,6 +157,7 @@ impl Decoder {
         partial.key.extend_from_slice(bytes.up_to(&mut partial.key_left));
         if partial.key_left == 0 {
             partial.value.push(bytes.up_to(&mut partial.value_left))?;
+            partial.value.reserve(partial.value_left);
         }
         if partial.key_left > 0 || partial.value_left > 0 {
             self.partial = Some(partial);
@@ -201,7 +202,12 @@ struct Partial {
     value: Build,
 }
 
-/// A value in the making. It grows with the bytes that came, not with what a length announced.
+/// The announced length of a value is believed once this much of it has arrived.
+const PROVEN_BYTES_MIN: usize = 1 << 20;
+/// No more is reserved at once: the length of the longest string.
+const RESERVED_BYTES_MAX: u64 = 512 << 20;
+
+/// A value in the making. Up to [`PROVEN_BYTES_MIN`] it grows with the bytes that came, not with what a length announced.
 #[derive(Debug)]
 struct Build {
     tag: u8,
@@ -248,6 +254,13 @@ impl Build {
         }
         self.rest.drain(..used);
         Ok(())
+    }
+
+    /// Allocates the rest of a long string at once: growing it step by step would hold it twice.
+    fn reserve(&mut self, left: u64) {
+        if matches!(self.parts, Parts::None) && self.rest.len() >= PROVEN_BYTES_MIN {
+            let _grows_later = self.rest.try_reserve_exact(left.min(RESERVED_BYTES_MAX) as usize);
+        }
     }
 
     fn finish(self) -> Result<Value, Error> {

@@ -1,4 +1,4 @@
-//! What clients ask of the program that a node runs in: connections to other servers, and its log.
+//! What clients ask of the program that a node runs in: connections to other servers, its log, and its allocator.
 //!
 //! For: the seam between sessions and what has sockets and a log. Leaves to others: both of them (`quorate-server`, the
 //! program), and what is said over a connection (`session::migrate`).
@@ -19,6 +19,7 @@ use super::moving::Moving;
 pub(crate) struct Outside {
     targets: OnceLock<Arc<dyn Targets>>,
     log: OnceLock<Arc<dyn Log>>,
+    release_memory: OnceLock<fn()>,
     /// Keys on their way to other servers.
     pub(crate) moving: Moving,
 }
@@ -96,6 +97,16 @@ impl Front {
     /// Lets clients of this node change what is logged. Only the first call counts.
     pub fn log_by(&self, log: Arc<dyn Log>) {
         let _has_one = self.outside.log.set(log);
+    }
+
+    /// Tells the node how to make the allocator return freed memory to the system. The node calls `release` between
+    /// dropping its data and loading a snapshot. Only the first call counts.
+    pub fn release_memory_by(&self, release: fn()) {
+        let _has_one = self.outside.release_memory.set(release);
+    }
+
+    pub(crate) fn release_memory(&self) {
+        self.outside.release_memory.get().inspect(|release| release());
     }
 
     pub(crate) fn targets(&self) -> Option<&Arc<dyn Targets>> {

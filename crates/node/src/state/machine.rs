@@ -365,16 +365,19 @@ impl StateMachine for Machine {
         let damaged = || Fault::new("the head of the snapshot is damaged");
         let mut replicated = decode_head(&head).ok_or_else(damaged)?;
         self.check_level(replicated.level)?;
-        let mut decoder = StateDecoder::new();
-        for block in blocks {
-            decoder.push(&block?).map_err(Fault::new)?;
-        }
-        replicated.state = decoder.finish().map_err(Fault::new)?;
-        replicated.state.feature_level = replicated.level;
         let own = replicated.origins.last(self.pipeline.origin());
-        let old = {
-            let mut shared = self.shared.write();
-            let old = std::mem::replace(&mut *shared, replicated);
+        let load = || {
+            self.front.release_memory();
+            let mut decoder = StateDecoder::new();
+            for block in blocks {
+                decoder.push(&block?).map_err(Fault::new)?;
+            }
+            replicated.state = decoder.finish().map_err(Fault::new)?;
+            replicated.state.feature_level = replicated.level;
+            Ok::<_, Fault>(replicated)
+        };
+        {
+            let mut shared = self.shared.replace(load)?;
             self.shared.publish(&shared);
             // Sessions go by a copy of settings and users.
             self.front.refresh(&shared.state);
@@ -382,9 +385,7 @@ impl StateMachine for Machine {
             self.waits.overtaken(self.pipeline.origin(), waiters, keyspace);
             self.pipeline.receipts().overtaken(hand_overs.iter());
             self.front.followers.note_all();
-            old
-        };
-        self.reclaimer.free_state(old.state);
+        }
         self.pipeline.overtaken(own);
         self.deliver(vec![Effect::Gap]);
         *self.shared.members.lock() = members.nodes.keys().copied().collect();

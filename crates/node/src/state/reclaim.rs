@@ -8,31 +8,20 @@
 
 use std::sync::mpsc;
 
-use quorate_commands::State;
 use quorate_keyspace::Garbage;
-
-enum Rubbish {
-    Values(Vec<Garbage>),
-    State(Box<State>),
-}
 
 /// Where dropped values go.
 #[derive(Clone)]
 pub(crate) struct Reclaimer {
-    queue: Option<mpsc::Sender<Rubbish>>,
+    queue: Option<mpsc::Sender<Vec<Garbage>>>,
 }
 
 impl Reclaimer {
     /// Starts the thread; it ends with the last clone.
     pub(crate) fn threaded() -> std::io::Result<Reclaimer> {
-        let (queue, rubbish) = mpsc::channel::<Rubbish>();
+        let (queue, rubbish) = mpsc::channel::<Vec<Garbage>>();
         std::thread::Builder::new().name("quorate-reclaim".into()).spawn(move || {
-            for item in rubbish {
-                match item {
-                    Rubbish::Values(values) => drop(values),
-                    Rubbish::State(state) => drop(state),
-                }
-            }
+            rubbish.into_iter().for_each(drop);
         })?;
         Ok(Reclaimer { queue: Some(queue) })
     }
@@ -48,19 +37,9 @@ impl Reclaimer {
     }
 
     pub(crate) fn free(&self, values: Vec<Garbage>) {
-        if !values.is_empty() {
-            self.give(Rubbish::Values(values));
-        }
-    }
-
-    pub(crate) fn free_state(&self, state: State) {
-        self.give(Rubbish::State(Box::new(state)));
-    }
-
-    fn give(&self, rubbish: Rubbish) {
-        if let Some(queue) = &self.queue {
-            // Without its thread the value comes back in the error and is dropped here.
-            let _rest = queue.send(rubbish);
+        if let Some(queue) = self.queue.as_ref().filter(|_| !values.is_empty()) {
+            // Without its thread the values come back in the error and are dropped here.
+            let _rest = queue.send(values);
         }
     }
 }

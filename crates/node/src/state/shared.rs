@@ -28,6 +28,9 @@ const READERS_MAX: Duration = Duration::from_millis(2);
 /// How long a task waits for the next entry before it tries to look again.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
+/// How often a blocked reader checks whether it waits for a whole snapshot.
+const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The end of time.
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
 
@@ -89,6 +92,8 @@ pub(crate) struct SharedState {
     pub(crate) evicted: AtomicU64,
     pub(crate) out_of_memory: AtomicBool,
     has_more_to_evict: AtomicBool,
+    /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
+    is_loading: AtomicBool,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
 }
 
@@ -110,20 +115,58 @@ impl SharedState {
             evicted: AtomicU64::new(0),
             out_of_memory: AtomicBool::new(false),
             has_more_to_evict: AtomicBool::new(false),
+            is_loading: AtomicBool::new(false),
             batch_observer: OnceLock::new(),
         })
     }
 
     /// Looks at the state. Keep it short: apply waits. For connections; they wait for as long as a command takes.
     pub(crate) fn read<R>(&self, look: impl FnOnce(&Replicated) -> R) -> R {
-        look(&self.replicated.read())
+        let replicated = loop {
+            if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
+                break replicated;
+            }
+            if self.is_loading() {
+                // Health checks and heartbeats share this thread.
+                break apart(|| self.replicated.read());
+            }
+        };
+        assert!(!self.is_loading(), "nothing is read after a snapshot has failed to load");
+        look(&replicated)
+    }
+
+    /// Replaces the state by the one that `load` returns, and returns with the write lock. The old state is dropped before
+    /// `load` is called, so that the two are never in memory together. Readers wait meanwhile. After an error there is no
+    /// state, and the node has to stop.
+    pub(crate) fn replace<E>(
+        &self,
+        load: impl FnOnce() -> Result<Replicated, E>,
+    ) -> Result<RwLockWriteGuard<'_, Replicated>, E> {
+        if self.applied() == 0 {
+            // There is nothing to drop.
+            let loaded = load()?;
+            let mut replicated = self.write();
+            *replicated = loaded;
+            return Ok(replicated);
+        }
+        let mut replicated = self.write();
+        self.is_loading.store(true, Ordering::Relaxed);
+        *replicated = Replicated::new();
+        *replicated = load()?;
+        self.is_loading.store(false, Ordering::Relaxed);
+        Ok(replicated)
+    }
+
+    /// Whether a snapshot is replacing the state.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is_loading.load(Ordering::Relaxed)
     }
 
     /// The same for tasks on the thread of consensus, which goes on with others meanwhile.
     pub(crate) async fn read_patiently<R>(&self, look: impl FnOnce(&Replicated) -> R) -> R {
         let mut applied = self.applied.subscribe();
         loop {
-            if let Some(replicated) = self.replicated.try_read() {
+            if let Some(replicated) = self.replicated.try_read().filter(|_| !self.is_loading()) {
                 return look(&replicated);
             }
             // Nothing is told of an entry that fails.
