@@ -1,1 +1,316 @@
 //! Readiness and status report what a node and the cluster can do now.
+
+mod proxy;
+
+use std::time::{Duration, Instant};
+
+use quorate_resp::Value;
+use quorate_testkit::process::COMES_UP;
+use quorate_testkit::{Client, Cluster, until};
+use serde_json::{Value as Json, json};
+
+use self::proxy::{Fault, Proxy};
+use crate::{QUORATE, calm};
+
+const WITH_SENTINEL: [&str; 4] = ["--sentinel-bind", "127.0.0.1:0", "--roles", "any"];
+
+#[test]
+fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
+    let mut cluster = Cluster::start(QUORATE, 5, &calm(&WITH_SENTINEL));
+    wait_tolerated(&cluster, 0, 2);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut sentinel = sentinel(&cluster, follower);
+    let dying: Vec<_> = (0..5).filter(|i| ![leader, follower].contains(i)).collect();
+    for (i, tolerated) in dying.iter().zip([1, 0, 0]) {
+        cluster.kill(*i);
+        wait_tolerated(&cluster, follower, tolerated);
+    }
+    for node in [follower, leader] {
+        wait_not_ready(&cluster, node, "a majority of the voters must run");
+    }
+    let url = cluster.nodes[follower].admin.to_string();
+    let health = cluster.program().args(["health", "--url", &url]).output().expect("it runs");
+    assert_eq!(health.status.code(), Some(4));
+    until("the Sentinel port names no master", COMES_UP, || {
+        master_port(&mut sentinel).is_none().then_some(())
+    });
+
+    cluster.spawn(dying[0]);
+    cluster.wait_ready();
+    cluster.wait_logged(follower, "ready again");
+}
+
+#[test]
+fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&WITH_SENTINEL));
+    cluster.give(2, &["--hold-max", "4s"]);
+    let proxies = Proxy::start_all(&mut cluster);
+    lead(&cluster, 0);
+    let mut sentinel = sentinel(&cluster, 2);
+    proxies[2].set(Fault::BlockLog);
+    assert_eq!(cluster.client(0).text(&["SET", "key", "new"]).as_deref(), Some("OK"));
+
+    wait_not_ready(&cluster, 2, "too far behind the leader");
+    let reply = format!("{:?}", cluster.client(2).call(&["GET", "key"]));
+    assert!(reply.contains("CLUSTERDOWN") && reply.contains("too far behind the leader"), "{reply}");
+    until("the Sentinel port names another node", COMES_UP, || {
+        (master_port(&mut sentinel)? != cluster.nodes[2].resp.port().to_string()).then_some(())
+    });
+    wait_connected_slaves(&cluster, 0, 1);
+    wait_tolerated(&cluster, 0, 0);
+
+    proxies[2].set(Fault::None);
+    cluster.wait_ready();
+    assert_eq!(cluster.client(2).text(&["GET", "key"]).as_deref(), Some("new"));
+    wait_connected_slaves(&cluster, 0, 2);
+}
+
+#[test]
+fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let proxies = Proxy::start_all(&mut cluster);
+    lead(&cluster, 0);
+    cluster.kill(2);
+    proxies[2].set(Fault::DelayLog(Duration::from_millis(1800)));
+    let (mut writer, reader) = (cluster.client(0), cluster.nodes[2].resp);
+    cluster.spawn(2);
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(|| {
+            for _ in 0..3 {
+                until("the lagging node serves a read", COMES_UP, || {
+                    let reply = Client::connect(reader).ok()?.call(&["GET", "counter"]).ok()?;
+                    matches!(reply, Value::Bulk(_)).then_some(())
+                });
+            }
+        });
+        // `until` paces the writes.
+        until("the reads end", COMES_UP * 3, || {
+            writer.integer(&["INCR", "counter"]);
+            reading.is_finished().then_some(())
+        });
+    });
+    assert!(!cluster.has_logged(2, "its clock is wrong"));
+}
+
+#[test]
+fn no_node_is_ready_while_heartbeats_flow_and_nothing_commits() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let proxies = Proxy::start_all(&mut cluster);
+    let mut writer = cluster.client(cluster.leader());
+    proxies.iter().for_each(|proxy| proxy.set(Fault::BlockLog));
+    writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
+    until("no node is ready", COMES_UP, || {
+        cluster.nodes.iter().all(|node| node.get("/readyz").is_err()).then_some(())
+    });
+    proxies.iter().for_each(|proxy| proxy.set(Fault::None));
+    cluster.wait_ready();
+}
+
+#[test]
+fn a_follower_that_cannot_forward_writes_is_not_ready() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let proxies = Proxy::start_all(&mut cluster);
+    let follower = cluster.follower();
+    proxies.iter().for_each(|proxy| proxy.set(Fault::BlockForwardedWrites));
+    let mut writer = cluster.client(follower);
+    writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
+    until("a follower is not ready", COMES_UP, || {
+        let mut causes = cluster.nodes.iter().filter_map(|node| node.get("/readyz").err());
+        causes.any(|cause| cause.contains("writes of this node do not reach the log")).then_some(())
+    });
+    proxies.iter().for_each(|proxy| proxy.set(Fault::None));
+    cluster.wait_ready();
+}
+
+#[test]
+fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    for i in 0..3 {
+        cluster.kill(i);
+        cluster.lose_disk(i);
+        cluster.spawn(i);
+        until("the node is ready", COMES_UP, || cluster.nodes[i].get("/readyz").ok());
+        let status = status(&cluster, i);
+        assert_eq!(status["nodes"][(1001 + i).to_string()]["voter"], true, "{status}");
+    }
+    assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
+}
+
+#[test]
+fn a_dead_node_is_no_connected_replica() {
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&WITH_SENTINEL));
+    wait_connected_slaves(&cluster, 0, 2);
+    cluster.kill(2);
+    wait_connected_slaves(&cluster, 0, 1);
+    let mut client = cluster.client(0);
+    client.integer(&["INCR", "counter"]);
+    assert_eq!(client.integer(&["WAIT", "1", "0"]), 1);
+    let Ok(Value::Array(role)) = client.call(&["ROLE"]) else { panic!("a role") };
+    assert!(matches!(&role[2], Value::Array(replicas) if replicas.len() == 1), "{role:?}");
+    let mut sentinel = sentinel(&cluster, 0);
+    until("the Sentinel port counts one replica", COMES_UP, || {
+        sentinel.text(&["INFO", "sentinel"])?.contains(",slaves=1,").then_some(())
+    });
+    cluster.spawn(2);
+    wait_connected_slaves(&cluster, 0, 2);
+}
+
+#[test]
+fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
+    /// The timeout for a silent node takes four seconds at least.
+    const SOONER: Duration = Duration::from_secs(3);
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    for is_leader in [false, true] {
+        // A busy machine may spoil an attempt.
+        let attempts = (0..4).map(|_| {
+            cluster.wait_ready();
+            let dying = if is_leader { cluster.leader() } else { cluster.follower() };
+            let (mut subscriber, mut counter) = (cluster.client(dying), cluster.client((dying + 1) % 3));
+            subscriber.call(&["SUBSCRIBE", "channel"]).expect("it subscribes");
+            assert_eq!(counter.integer(&["PUBLISH", "channel", "hello"]), 1);
+            cluster.kill(dying);
+            let killed = Instant::now();
+            until("it is forgotten", COMES_UP, || {
+                (counter.integer(&["PUBLISH", "channel", "hello"]) == 0).then_some(())
+            });
+            let took = killed.elapsed();
+            cluster.spawn(dying);
+            took
+        });
+        let mut times = Vec::new();
+        let is_soon = attempts.inspect(|took| times.push(*took)).any(|took| took < SOONER);
+        assert!(is_soon, "leader: {is_leader}, {times:?}");
+    }
+}
+
+/// The node that began the cluster is number 2, so the lowest number of `peers` is among those that join.
+#[test]
+fn nodes_added_to_peers_are_named_until_they_are_promoted() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let all = peers(&cluster, &[0, 1, 2]);
+    cluster.give(1, &["--peers", &peers(&cluster, &[1])]);
+    cluster.spawn(1);
+    cluster.wait_ready();
+    assert_eq!(cluster.client(1).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    cluster.stop(1);
+    cluster.give(1, &["--peers", &all]);
+    (0..3).for_each(|i| cluster.spawn(i));
+    cluster.wait_ready();
+    assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
+
+    cluster.wait_logged(1, "quorate cluster promote 1 3");
+    let url = cluster.nodes[1].admin.to_string();
+    let run = |words: &[&str]| {
+        let output =
+            cluster.program().args(["cluster", "--url", &url]).args(words).output().expect("it runs");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let table = run(&["status"]);
+    assert!(table.contains("can still survive: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
+    run(&["promote", "1", "3", "--wait", "60s"]);
+    until("the cluster survives a failure", COMES_UP, || {
+        let table = run(&["status"]);
+        (table.contains("can still survive: 1\n") && !table.contains("promote")).then_some(())
+    });
+    until("JSON says the same", COMES_UP, || {
+        run(&["status", "--json"]).contains(r#""failures_tolerated":1"#).then_some(())
+    });
+}
+
+#[test]
+fn the_first_node_of_a_cluster_that_grew_by_joins_rejoins_it_with_an_empty_disk() {
+    let mut cluster = grown(1, 2);
+    let id = status(&cluster, 0)["cluster"].clone();
+    cluster.kill(0);
+    cluster.lose_disk(0);
+    cluster.spawn(0);
+    cluster.wait_ready();
+    assert_eq!(status(&cluster, 0)["cluster"], id);
+    assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
+}
+
+#[test]
+fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
+    let mut cluster = grown(2, 1);
+    for i in 0..2 {
+        cluster.kill(i);
+        cluster.lose_disk(i);
+    }
+    (0..2).for_each(|i| cluster.spawn(i));
+    for i in 0..2 {
+        wait_not_ready(&cluster, i, "members of its former cluster look for it: 3");
+        assert_eq!(status(&cluster, i)["cluster"], "");
+    }
+    // The way out that the message names.
+    cluster.kill_all();
+    (0..2).for_each(|i| cluster.spawn(i));
+    cluster.wait_ready();
+    assert_eq!(cluster.client(0).text(&["GET", "key"]), None);
+}
+
+/// A cluster with one key, which was formed by some nodes and joined by more. All vote.
+fn grown(formed: u32, joined: usize) -> Cluster {
+    let mut cluster = Cluster::start(QUORATE, formed, &calm(&[]));
+    assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
+    let nodes: Vec<_> = (0..joined).map(|_| cluster.join() + 1).collect();
+    cluster.wait_ready();
+    until("they are promoted", COMES_UP, || {
+        cluster.nodes[0].request("POST", "/v1/voters", Some(json!({ "nodes": nodes }))).ok()
+    });
+    until("all know it", COMES_UP, || {
+        (0..cluster.nodes.len()).all(|i| status(&cluster, i)["joint"] == false).then_some(())
+    });
+    cluster
+}
+
+fn peers(cluster: &Cluster, listed: &[usize]) -> String {
+    let entries: Vec<_> = listed.iter().map(|i| format!("{}={}", i + 1, cluster.nodes[*i].peer)).collect();
+    entries.join(",")
+}
+
+fn status(cluster: &Cluster, asked: usize) -> Json {
+    cluster.nodes[asked].get("/v1/cluster").expect("a status")
+}
+
+fn lead(cluster: &Cluster, i: usize) {
+    until("the node leads", COMES_UP, || {
+        cluster.nodes[i].request("POST", "/v1/leader/transfer", Some(json!({ "to": i + 1 }))).ok()?;
+        (cluster.leader() == i).then_some(())
+    });
+}
+
+/// Waits until `/readyz` and the log both name this cause.
+fn wait_not_ready(cluster: &Cluster, i: usize, cause: &str) {
+    until(&format!("node {i} is not ready: {cause}"), COMES_UP, || {
+        cluster.nodes[i].get("/readyz").err().filter(|why| why.contains(cause))
+    });
+    cluster.wait_logged(i, cause);
+}
+
+fn wait_tolerated(cluster: &Cluster, asked: usize, failures: u64) {
+    until(&format!("the cluster survives {failures} more failures"), COMES_UP, || {
+        (status(cluster, asked)["failures_tolerated"] == failures).then_some(())
+    });
+}
+
+fn wait_connected_slaves(cluster: &Cluster, asked: usize, count: usize) {
+    let (mut client, line) = (cluster.client(asked), format!("connected_slaves:{count}\r\n"));
+    until(&line, COMES_UP, || client.text(&["INFO", "replication"])?.contains(&line).then_some(()));
+}
+
+fn sentinel(cluster: &Cluster, i: usize) -> Client {
+    until("the node announces its Sentinel port", COMES_UP, || {
+        let status = status(cluster, i);
+        Client::connect(status["nodes"][(i + 1).to_string()]["addresses"]["sentinel"].as_str()?.parse().ok()?)
+            .ok()
+    })
+}
+
+/// The port of the master that a Sentinel port names, if it names one.
+fn master_port(sentinel: &mut Client) -> Option<String> {
+    match sentinel.call(&["SENTINEL", "get-master-addr-by-name", "mymaster"]).expect("a reply") {
+        Value::Array(address) => Some(address.get(1)?.as_str()?.to_owned()),
+        _ => None,
+    }
+}
