@@ -21,6 +21,7 @@ mod real;
 pub mod sim;
 
 pub use real::RealDisk;
+pub(crate) use real::free_bytes_at;
 
 /// A folder that holds a node's data. Calls block; they come from the log's threads, from snapshot tasks, and at start.
 pub trait Disk: Send + Sync + 'static {

@@ -16,7 +16,7 @@ use std::{
     fs, io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -25,6 +25,8 @@ use crate::{error::Error, panics};
 /// Larger values would end up in blob files, which sled never syncs.
 pub(crate) const VALUE_BYTES_MAX: usize = 4000;
 const CACHE_BYTES: u64 = 8 << 20;
+/// Bytes of one commit of a copy.
+const COPY_BYTES_MAX: usize = 8 << 20;
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 const SENTINEL_KEY: &[u8] = b"\0sentinel";
 const SENTINEL_VALUE: &[u8] = b"quorate sled store 1";
@@ -49,6 +51,7 @@ pub(crate) struct DurableSled {
     /// Our own handle of sled's `db` file, for the syncs that sled leaves out.
     file: fs::File,
     syncs: AtomicU64,
+    has_sync_failed: AtomicBool,
 }
 
 /// Changes to be committed together.
@@ -90,7 +93,8 @@ impl DurableSled {
     /// Opens the database in `folder`, or makes one.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if it does not open, panics, or lost its content.
+    /// [`Error::Corrupt`] if it does not open, panics, or lost its content. [`Error::DiskFull`] says nothing about the
+    /// content.
     pub(crate) fn open(folder: &Path) -> Result<(Self, Found), Error> {
         let name = folder.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let existed = folder.join("db").exists();
@@ -99,12 +103,20 @@ impl DurableSled {
             .mode(sled::Mode::HighThroughput)
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None);
-        let db =
-            open_unlocked(&config).map_err(|error| Error::corrupt(name.as_str(), 0, error.to_string()))?;
+        let db = open_unlocked(&config).map_err(|error| match error {
+            Error::DiskFull { .. } => error,
+            error => Error::corrupt(name.as_str(), 0, error.to_string()),
+        })?;
         let io = |error| Error::io("open", name.as_str(), error);
         let file = fs::OpenOptions::new().read(true).write(true).open(folder.join("db")).map_err(io)?;
         sync_tree(folder).map_err(|error| Error::io("sync", name.as_str(), error))?;
-        let store = Self { db, folder: folder.to_owned(), file, syncs: AtomicU64::new(0) };
+        let store = Self {
+            db,
+            folder: folder.to_owned(),
+            file,
+            syncs: AtomicU64::new(0),
+            has_sync_failed: AtomicBool::new(false),
+        };
         let sentinel = store.get(SENTINEL_KEY)?;
         match (existed, sentinel.as_deref() == Some(SENTINEL_VALUE)) {
             (_, true) => Ok((store, Found::Existing)),
@@ -134,9 +146,40 @@ impl DurableSled {
             self.db.apply_batch(changes.batch)?;
             self.db.flush()
         })?;
-        self.file.sync_data().map_err(|error| Error::io("sync", "db", error))?;
+        self.file.sync_data().map_err(|error| {
+            self.has_sync_failed.store(true, Relaxed);
+            Error::io("sync", "db", error)
+        })?;
         self.syncs.fetch_add(1, Relaxed);
         Ok(())
+    }
+
+    /// A handle of the data file that has seen every writeback error since the open; `None` if it has reported one.
+    pub(crate) fn trusted_file(&self) -> Option<fs::File> {
+        self.file.try_clone().ok().filter(|_| !self.has_sync_failed.load(Relaxed))
+    }
+
+    /// Closes the database. sled panics when its last fsync fails.
+    pub(crate) fn close(self) {
+        let _ = guard(|| {
+            drop(self);
+            Ok(())
+        });
+    }
+
+    /// Closes a database that was deleted, and frees its space even if sled's threads keep the file open.
+    pub(crate) fn discard(self) {
+        let file = self.file.try_clone();
+        self.close();
+        if let Err(error) = file.and_then(|file| file.set_len(0)) {
+            tracing::debug!(%error, "cannot truncate a replaced database");
+        }
+    }
+
+    /// Makes every later fsync of a commit fail.
+    #[cfg(test)]
+    pub(crate) fn fail_syncs(&mut self) {
+        self.file = std::os::fd::OwnedFd::from(io::pipe().unwrap().0).into();
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
@@ -194,14 +237,23 @@ impl DurableSled {
         Ok(self.file.metadata().map_err(|error| Error::io("measure", "db", error))?.len())
     }
 
-    /// Writes the content into a new database in `folder`, which takes only the room that it needs.
-    pub(crate) fn copy_to(&self, folder: &Path) -> Result<(), Error> {
-        let (copy, _) = Self::open(folder)?;
-        let mut changes = Changes::new();
-        for (key, value) in self.scan(b"")? {
-            changes.set(&key, &value);
+    /// Copies the pairs from key `start` on and before `end` into another database.
+    pub(crate) fn copy_to(&self, copy: &Self, start: &[u8], end: &[u8]) -> Result<(), Error> {
+        let mut next = Some(start.to_vec());
+        while let Some(start) = next.take().filter(|start| start.as_slice() < end) {
+            let (mut changes, mut bytes) = (Changes::new(), 0);
+            self.for_each(&start, end, |key, value| {
+                if bytes >= COPY_BYTES_MAX {
+                    next = Some(key.to_vec());
+                    return false;
+                }
+                changes.set(key, value);
+                bytes += key.len() + value.len();
+                true
+            })?;
+            copy.commit(changes)?;
         }
-        copy.commit(changes)
+        Ok(())
     }
 
     fn is_empty(&self) -> Result<bool, Error> {
@@ -242,6 +294,11 @@ fn open_unlocked(config: &sled::Config) -> Result<sled::Db, Error> {
 /// Runs a call into sled, and makes its panics errors.
 fn guard<T>(call: impl FnOnce() -> Result<T, sled::Error>) -> Result<T, Error> {
     match catch_unwind(AssertUnwindSafe(call)) {
+        Ok(Err(sled::Error::Io(error)))
+            if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) =>
+        {
+            Err(Error::DiskFull { what: "a sled database", needed_bytes: 0 })
+        }
         Ok(result) => Ok(result?),
         Err(panic) => {
             let text = panics::message(panic.as_ref());

@@ -4,7 +4,8 @@
 //! compared with it. A log that is *older* was rolled back (a restored image, a lost disk), and its node must not vote
 //! with a forgotten vote. It also keeps what people ask for later: snapshots, memberships, an audit trail.
 //!
-//! It lives in sled, through [`DurableSled`], and may be lost: a ledger that is missing, damaged or behind is made anew.
+//! It lives in sled, through [`SledStore`], and may be lost: a ledger that is missing, damaged or behind is made anew.
+//! After an I/O error, the next write reopens the database.
 //! Invariant: it is written *after* the log or the file that it mirrors is durable, so it can never be ahead of them
 //! unless they went back.
 //!
@@ -25,6 +26,7 @@ use crate::{
     id::{LogId, Vote},
     identity::Identity,
     log::Recovered,
+    sled_store::{SledStore, remove_folder},
     snapshot::{SnapshotId, SnapshotInfo},
 };
 
@@ -76,7 +78,7 @@ pub struct Ledger {
 
 #[derive(Debug)]
 struct Shared {
-    store: DurableSled,
+    store: SledStore,
     /// Number of the next line of the audit trail.
     next_line: Mutex<u64>,
 }
@@ -95,9 +97,12 @@ impl Ledger {
         let (opened, reason) = match open_compact(&folder) {
             Ok((store, Found::Existing)) => return Self::with(store, None),
             Ok((store, Found::New)) => return Self::with(store, Some("there was no ledger".into())),
+            Err(error @ Error::DiskFull { .. }) => {
+                (Err(error), "there is no free space to open the ledger".to_owned())
+            }
             Err(error) => {
                 tracing::warn!(%error, "the ledger is damaged, it is set aside and made anew");
-                (set_aside(&folder).and_then(|()| DurableSled::open(&folder)), error.to_string())
+                (set_aside(&folder).and_then(|()| SledStore::open(&folder)), error.to_string())
             }
         };
         match opened {
@@ -109,9 +114,9 @@ impl Ledger {
         }
     }
 
-    fn with(store: DurableSled, reason: Option<String>) -> (Self, Option<String>) {
+    fn with(store: SledStore, reason: Option<String>) -> (Self, Option<String>) {
         let last = store
-            .scan(PREFIX_AUDIT)
+            .read(|db| db.scan(PREFIX_AUDIT))
             .ok()
             .and_then(|lines| lines.last().and_then(|(key, _)| line_number(key)));
         let next_line = Mutex::new(last.map_or(0, |last| last.saturating_add(1)));
@@ -148,7 +153,11 @@ impl Ledger {
     /// The identity that the ledger remembers.
     pub fn identity(&self) -> Result<Option<Identity>, Error> {
         let Some(shared) = &self.shared else { return Ok(None) };
-        shared.store.get(KEY_IDENTITY)?.map(|bytes| Identity::decode(&bytes, "ledger")).transpose()
+        shared
+            .store
+            .read(|db| db.get(KEY_IDENTITY))?
+            .map(|bytes| Identity::decode(&bytes, "ledger"))
+            .transpose()
     }
 
     /// Mirrors the identity.
@@ -188,7 +197,7 @@ impl Ledger {
     /// Names of the snapshots in the catalogue, oldest first.
     pub fn snapshots(&self) -> Result<Vec<SnapshotId>, Error> {
         let Some(shared) = &self.shared else { return Ok(Vec::new()) };
-        let names = shared.store.scan(PREFIX_SNAPSHOT)?.into_iter();
+        let names = shared.store.read(|db| db.scan(PREFIX_SNAPSHOT))?.into_iter();
         names
             .map(|(key, _)| SnapshotId::parse(&String::from_utf8_lossy(key.get(1..).unwrap_or_default())))
             .collect()
@@ -197,10 +206,11 @@ impl Ledger {
     /// Adds a membership to the history.
     pub fn record_membership(&self, at: LogId, membership: &[u8]) -> Result<(), Error> {
         let Some(shared) = &self.shared else { return Ok(()) };
+        shared.store.repair()?;
         let known = shared.membership_keys()?;
         let mut changes = Changes::new();
         for old in known.iter().take((known.len() + 1).saturating_sub(MEMBERSHIPS_MAX)) {
-            shared.store.remove_split(old, &mut changes)?;
+            shared.store.read(|db| db.remove_split(old, &mut changes))?;
         }
         let value = codec::encode(LEDGER, &(codec::log_id_to_v1(at), membership.to_vec()))?;
         changes.set_split(&membership_key(at), &value);
@@ -212,7 +222,7 @@ impl Ledger {
         let Some(shared) = &self.shared else { return Ok(Vec::new()) };
         let mut memberships = Vec::new();
         for key in shared.membership_keys()? {
-            let value = shared.store.get_split(&key)?.unwrap_or_default();
+            let value = shared.store.read(|db| db.get_split(&key))?.unwrap_or_default();
             let (at, membership): (LogIdV1, Vec<u8>) = codec::decode(LEDGER, &value, "ledger")?;
             memberships.push((codec::log_id_from_v1(at), membership));
         }
@@ -239,13 +249,13 @@ impl Ledger {
     /// The audit trail, oldest first: milliseconds and text.
     pub fn audit_trail(&self) -> Result<Vec<(u64, String)>, Error> {
         let Some(shared) = &self.shared else { return Ok(Vec::new()) };
-        let lines = shared.store.scan(PREFIX_AUDIT)?;
+        let lines = shared.store.read(|db| db.scan(PREFIX_AUDIT))?;
         lines.iter().map(|(_, value)| codec::decode(LEDGER, value, "ledger")).collect()
     }
 
     fn get<T: bincode::Decode<()>>(&self, key: &[u8]) -> Result<Option<T>, Error> {
         let Some(shared) = &self.shared else { return Ok(None) };
-        shared.store.get(key)?.map(|bytes| codec::decode(LEDGER, &bytes, "ledger")).transpose()
+        shared.store.read(|db| db.get(key))?.map(|bytes| codec::decode(LEDGER, &bytes, "ledger")).transpose()
     }
 
     fn set<T: bincode::Encode>(&self, key: &[u8], value: &T) -> Result<(), Error> {
@@ -261,7 +271,7 @@ impl Shared {
     fn membership_keys(&self) -> Result<Vec<Vec<u8>>, Error> {
         let length = membership_key(LogId::default()).len();
         let mut keys: Vec<Vec<u8>> =
-            self.store.scan(PREFIX_MEMBERSHIP)?.into_iter().map(|(key, _)| key).collect();
+            self.store.read(|db| db.scan(PREFIX_MEMBERSHIP))?.into_iter().map(|(key, _)| key).collect();
         keys.iter_mut().for_each(|key| key.truncate(length));
         keys.dedup();
         Ok(keys)
@@ -269,19 +279,16 @@ impl Shared {
 }
 
 /// Opens the database, rewritten first if it has grown too large.
-fn open_compact(folder: &Path) -> Result<(DurableSled, Found), Error> {
-    let (store, found) = DurableSled::open(folder)?;
-    if store.file_bytes()? <= DATABASE_BYTES_MAX {
-        return Ok((store, found));
+fn open_compact(folder: &Path) -> Result<(SledStore, Found), Error> {
+    let (store, found) = SledStore::open(folder)?;
+    if store.read(DurableSled::file_bytes)? > DATABASE_BYTES_MAX {
+        // Every key starts with an ASCII character.
+        match store.rewrite(|db, copy| db.copy_to(copy, &[], &[u8::MAX])) {
+            Ok(()) | Err(Error::DiskFull { .. }) => {}
+            Err(error) => return Err(error),
+        }
     }
-    let copy = folder.with_extension("new");
-    let io = |error| Error::io("rewrite", "ledger", error);
-    remove_folder(&copy).map_err(io)?;
-    store.copy_to(&copy)?;
-    drop(store);
-    set_aside(folder)?;
-    fs::rename(&copy, folder).map_err(io)?;
-    DurableSled::open(folder)
+    Ok((store, found))
 }
 
 /// Gives the folder the ending `.bad`, in place of an earlier one.
@@ -290,13 +297,6 @@ fn set_aside(folder: &Path) -> Result<(), Error> {
     remove_folder(&aside)
         .and_then(|()| fs::rename(folder, &aside))
         .map_err(|error| Error::io("set aside", "ledger", error))
-}
-
-fn remove_folder(folder: &Path) -> std::io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 fn snapshot_key(id: &SnapshotId) -> Vec<u8> {

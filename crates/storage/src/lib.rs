@@ -27,6 +27,7 @@ mod panics;
 mod rejoin;
 #[cfg(test)]
 mod released;
+mod sled_store;
 mod snapshot;
 
 pub use crc::{Crc, crc32c};
@@ -38,8 +39,8 @@ pub use identity::Identity;
 pub use ledger::{AUDIT_LINES_MAX, Ledger, LedgerVerdict};
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
-    Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogState, Recovered, SyncHistogram,
-    WhenFull,
+    Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,
+    SyncHistogram, WhenFull,
 };
 pub use snapshot::FORMAT_VERSION as SNAPSHOT_FORMAT_VERSION;
 pub use snapshot::{

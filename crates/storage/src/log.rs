@@ -13,8 +13,8 @@
 //!
 //! Invariants:
 //! - `done(Ok)` is called only after the sync that covers the operation returned, in the order of the calls;
-//!   so a vote reported as saved implies that every entry appended before it is saved as well; only a purge may go
-//!   before appends that wait for room;
+//!   so a vote reported as saved implies that every entry appended before it is saved as well; the exception is a full
+//!   disk, where purges and votes overtake the appends that wait for free space ([`LogState::overtaking_votes`]);
 //! - an entry leaves the memory only when it is durable, so reading never waits for the writer;
 //! - after a failed write or sync nothing is written any more: the log is poisoned until a restart recovers it;
 //! - a full disk is not such a failure: the appends concerned fail, or wait, and leave no trace.
@@ -35,6 +35,7 @@ mod engine;
 mod metrics;
 mod segments;
 mod sled_engine;
+mod space;
 mod state;
 mod view;
 mod writer;
@@ -43,12 +44,14 @@ pub(crate) use self::engine::{LogEngine, LogReader, Record};
 pub use self::metrics::{LogMetrics, SyncHistogram};
 pub use self::segments::FORMAT_VERSION;
 pub(crate) use self::sled_engine::FOLDER as SLED_FOLDER;
+pub use self::space::LogSpace;
 use self::writer::Handle;
 
 /// Limits and sizes of a log.
 #[derive(Clone, Debug)]
 pub struct LogOptions {
-    /// Size of a segment file in bytes; a larger single append gets a segment of its own size.
+    /// Size of a segment file in bytes; a larger single append gets a segment of its own size. Segments are smaller
+    /// while the volume has free space for fewer than eight.
     pub segment_bytes: u64,
     /// Recent entries that stay readable from memory, in bytes. Entries not yet durable come on top.
     pub recent_bytes_max: usize,
@@ -81,7 +84,7 @@ pub enum WhenFull {
     /// Its `done` gets [`Error::DiskFull`]; it and the appends queued behind it are no longer readable.
     Fail,
     /// It stays readable, and waits until there is room; its `done` is called then. Operations behind it wait as well,
-    /// but for purges of durable entries, which may make room.
+    /// except for purges, which free space, and votes.
     /// [`LogState::disk_full`] tells the proposer to stop. Ignored by [`Executor::Inline`], where nobody can wait.
     Wait,
 }
@@ -91,7 +94,7 @@ pub enum WhenFull {
 pub enum LogEngineKind {
     /// Segmented write-ahead log.
     Segments,
-    /// The sled database; several times slower, experimental, never gives room back. Needs a real folder.
+    /// The sled database; several times slower, experimental. Needs a real folder.
     Sled,
 }
 
@@ -156,8 +159,11 @@ pub struct LogState {
     pub bytes: u64,
     /// Bytes of the operations that are not durable yet.
     pub unsynced_bytes: u64,
-    /// The last attempt to make room for entries failed; proposals should be refused until it clears.
+    /// The last write failed for lack of free space.
     pub disk_full: bool,
+    /// Votes that were saved ahead of appends that waited for free space. Such a vote does not imply that earlier
+    /// entries are durable.
+    pub overtaking_votes: u64,
 }
 
 /// What was found at start.
@@ -255,6 +261,28 @@ impl Log {
     #[must_use]
     pub fn log_id_at(&self, index: u64) -> Option<LogId> {
         self.handle.log_id_at(index)
+    }
+
+    /// Bytes of the entries after `index`; of all entries for `None`.
+    #[must_use]
+    pub fn bytes_after(&self, index: Option<u64>) -> u64 {
+        self.handle.with_view(|view| view.bytes_from(index.map_or(0, |index| index.saturating_add(1))))
+    }
+
+    /// The last entry that is followed by at least `bytes` of entries.
+    #[must_use]
+    pub fn index_before(&self, bytes: u64) -> Option<u64> {
+        self.handle.with_view(|view| view.index_before(bytes))
+    }
+
+    /// Keeps `bytes` of the volume free for other files, and reports how much the log can still store. Appends that
+    /// would need the reserve find the disk full; votes and purges may use it. If less than the reserve is free, purged
+    /// segments are deleted instead of being kept for reuse.
+    ///
+    /// # Errors
+    /// If the free space cannot be measured.
+    pub fn reserve(&self, bytes: u64) -> Result<LogSpace, Error> {
+        self.handle.reserve(bytes)
     }
 
     /// Counters and the latency of syncs.

@@ -127,6 +127,8 @@ struct Shared {
     /// Newest first.
     finished: Mutex<Vec<SnapshotInfo>>,
     next_temporary: AtomicU64,
+    /// Bytes of the snapshots that are being written.
+    unfinished_bytes: AtomicU64,
 }
 
 impl std::fmt::Debug for SnapshotStore {
@@ -163,7 +165,12 @@ impl SnapshotStore {
             disk.sync_dir(FOLDER).map_err(|error| Error::io("sync", FOLDER, error))?;
         }
         finished.sort_by_key(|info| std::cmp::Reverse(sort_key(info)));
-        let shared = Shared { disk, finished: Mutex::new(finished), next_temporary: AtomicU64::new(0) };
+        let shared = Shared {
+            disk,
+            finished: Mutex::new(finished),
+            next_temporary: AtomicU64::new(0),
+            unfinished_bytes: AtomicU64::new(0),
+        };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -179,11 +186,17 @@ impl SnapshotStore {
         self.shared.finished.lock().clone()
     }
 
+    /// Bytes that snapshots which are being written occupy so far.
+    #[must_use]
+    pub fn unfinished_bytes(&self) -> u64 {
+        self.shared.unfinished_bytes.load(Relaxed)
+    }
+
     /// Opens the newest finished snapshot, if there is one.
     pub fn latest(&self) -> Result<Option<SnapshotReader>, Error> {
         let finished = self.shared.finished.lock();
         let info = if Mutation::OldSnapshot.is_on() { finished.last() } else { finished.first() }.cloned();
-        drop(finished);
+        // Opened under the lock: otherwise a newer snapshot could get this one deleted first.
         info.map(|info| SnapshotReader::open(self.shared.disk.as_ref(), info)).transpose()
     }
 
@@ -219,14 +232,30 @@ impl SnapshotStore {
 
     /// Starts, or takes up again, receiving the file of a peer's snapshot, `total_bytes` long. Parts of other snapshots
     /// are removed: only one is received at a time.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] if the rest of the file does not fit. Its part is deleted then: it could take the space that
+    /// the node needs to shrink its log.
     pub fn receive(&self, id: &SnapshotId, total_bytes: u64) -> Result<SnapshotReceiver, Error> {
+        self.delete_partial(Some(id))?;
+        let receiver = SnapshotReceiver::open(self.clone(), id.clone(), total_bytes)?;
+        let free = self.shared.disk.free_bytes().map_err(|error| Error::io("measure", FOLDER, error))?;
+        if free < total_bytes.saturating_sub(receiver.offset()) {
+            receiver.abort()?;
+            return Err(Error::DiskFull { what: "a snapshot from the leader", needed_bytes: total_bytes });
+        }
+        Ok(receiver)
+    }
+
+    /// Deletes partly received snapshots, except the one named.
+    pub fn delete_partial(&self, except: Option<&SnapshotId>) -> Result<(), Error> {
         for name in self.shared.disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))? {
-            if name.strip_suffix(".part").is_some_and(|part| part != id.as_str()) {
+            if name.strip_suffix(".part").is_some_and(|part| Some(part) != except.map(SnapshotId::as_str)) {
                 let path = format!("{FOLDER}/{name}");
                 self.shared.disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
             }
         }
-        SnapshotReceiver::open(self.clone(), id.clone(), total_bytes)
+        Ok(())
     }
 
     fn find(&self, id: &SnapshotId) -> Option<SnapshotInfo> {

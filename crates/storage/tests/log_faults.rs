@@ -331,6 +331,63 @@ fn a_purge_makes_room_for_appends_that_wait() {
     assert_eq!(read_all(&open_sim(&disk, small()).unwrap().0), entries(1, 381..520));
 }
 
+/// A log of 400 entries on a full disk, and the outcome of an append of 120 more that waits for space.
+fn log_that_waits(disk: &SimDisk) -> (quorate_storage::Log, impl FnOnce() -> support::Outcome) {
+    let options = LogOptions { when_full: WhenFull::Wait, ..small() };
+    let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
+    for start in (0..400).step_by(20) {
+        append(&log, entries(1, start..start + 20)).unwrap();
+    }
+    disk.set_capacity(Some(disk.used_bytes()));
+    let (done, wait) = waiter();
+    log.append(entries(1, 400..520), done);
+    (log, wait)
+}
+
+#[test]
+fn a_purge_that_covers_waiting_appends_frees_space_for_them() {
+    let disk = SimDisk::new(1);
+    let (log, wait) = log_that_waits(&disk);
+    purge(&log, id(1, 450)).unwrap();
+    wait().expect("there is space now");
+    drop(log);
+    disk.restart();
+    assert_eq!(read_all(&open_sim(&disk, small()).unwrap().0), entries(1, 451..520));
+}
+
+#[test]
+fn votes_overtake_waiting_appends_and_may_use_the_reserve() {
+    let disk = SimDisk::new(1);
+    let (log, _wait) = log_that_waits(&disk);
+    log.reserve(u64::MAX).unwrap();
+    disk.set_capacity(None);
+    // More than the allocated segments hold.
+    for term in 2..400 {
+        save_vote(&log, vote(term)).unwrap();
+    }
+    assert_eq!((log.state().durable, log.state().overtaking_votes), (Some(id(1, 399)), 398));
+    disk.cut_power();
+    drop(log);
+    disk.restart();
+    let (log, recovered) = open_sim(&disk, small()).unwrap();
+    assert_eq!((recovered.state.vote, read_all(&log)), (Some(vote(399)), entries(1, 0..400)));
+}
+
+#[test]
+fn entries_leave_the_reserve_free() {
+    let disk = SimDisk::new(1);
+    let (log, _) = open_sim(&disk, small()).unwrap();
+    disk.set_capacity(Some(100_000));
+    assert!(!log.reserve(60_000).unwrap().is_low());
+    let end = fill(&log, 0);
+    let space = log.reserve(60_000).unwrap();
+    assert!(space.is_low() && (60_000..70_000).contains(&space.free_bytes), "{space:?}");
+    // Purged segments are not kept for reuse at the expense of the reserve.
+    purge(&log, id(1, end - 1)).unwrap();
+    log.reserve(100_000).unwrap();
+    assert_eq!(disk.list("log").unwrap().len(), 1);
+}
+
 #[test]
 fn damage_before_the_last_group_is_reported_and_changes_nothing() {
     let disk = SimDisk::new(1);

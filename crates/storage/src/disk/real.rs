@@ -57,6 +57,12 @@ impl RealDisk {
     }
 }
 
+/// Free space of the volume that holds `path`, for a user without privileges.
+pub(crate) fn free_bytes_at(path: &Path) -> io::Result<u64> {
+    let stat = rustix::fs::statvfs(path)?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
 /// Makes a folder and those above it; each new one is made durable in its parent.
 fn make_folder(folder: &Path) -> io::Result<()> {
     if folder.is_dir() {
@@ -146,8 +152,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(&self.root)?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        free_bytes_at(&self.root)
     }
 
     fn folder(&self) -> Option<&Path> {

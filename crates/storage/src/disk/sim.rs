@@ -254,7 +254,7 @@ impl Inner {
 
     fn check_room(&self, more_bytes: u64) -> io::Result<()> {
         match self.capacity_bytes {
-            Some(capacity) if self.used_bytes().saturating_add(more_bytes) > capacity => {
+            Some(capacity) if more_bytes > 0 && self.used_bytes().saturating_add(more_bytes) > capacity => {
                 Err(io::ErrorKind::StorageFull.into())
             }
             _ => Ok(()),

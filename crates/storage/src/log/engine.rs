@@ -8,6 +8,7 @@ use super::{
     Executor, LogEngineKind, LogOptions,
     segments::{self, Segments},
     sled_engine::{self, SledEngine},
+    space::Allocator,
     view::View,
 };
 use crate::{
@@ -41,6 +42,8 @@ pub(crate) trait LogEngine: Send {
     fn write(&mut self, group: &[&Record]) -> Result<(), Error>;
     /// The reading side.
     fn reader(&self) -> Arc<dyn LogReader>;
+    /// The free-space accounting.
+    fn allocator(&self) -> Arc<dyn Allocator>;
 }
 
 /// Gives entries back, from any thread, while the engine writes.
@@ -81,7 +84,7 @@ pub(crate) fn open(
             if segments::exist(disk.as_ref())? {
                 return Err(Error::OtherEngine { folder: segments::FOLDER });
             }
-            let (engine, recovery) = SledEngine::open(folder)?;
+            let (engine, recovery) = SledEngine::open(disk, folder)?;
             Ok((Box::new(engine), recovery))
         }
     }

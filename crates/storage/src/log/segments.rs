@@ -12,6 +12,7 @@
 
 use std::{
     hash::{BuildHasher, Hasher},
+    io,
     sync::Arc,
 };
 
@@ -28,9 +29,11 @@ pub use self::format::FORMAT_VERSION;
 use self::{
     format::{EncodedGroup, SEGMENT_HEADER_BYTES, record_bytes},
     index::{Index, SegmentReader},
-    maker::Maker,
+    maker::{Maker, Stock},
 };
-use super::{Executor, LogEngine, LogOptions, LogReader, Record, engine::Recovery};
+use super::{
+    Executor, LogEngine, LogOptions, LogReader, LogSpace, Record, engine::Recovery, space::Allocator,
+};
 use crate::{
     disk::{Disk, File},
     error::Error,
@@ -80,7 +83,7 @@ impl Segments {
         maker.retire(found.retired)?;
         match index.segments.back() {
             Some(last) => maker.prepare(last.number + 1, found.ready),
-            None => index.segments.push_back(maker.take(1, 0)?),
+            None => index.segments.push_back(maker.take(1, 0, true)?),
         }
         let engine = Self {
             index: Arc::new(RwLock::new(index)),
@@ -107,7 +110,7 @@ impl Segments {
             }
         };
         let needed = SEGMENT_HEADER_BYTES.saturating_add(bytes).saturating_add(self.reserve_bytes);
-        let segment = self.maker.take(next, needed)?;
+        let segment = self.maker.take(next, needed, has_entries)?;
         let mut index = self.index.write();
         if let Some(full) = index.segments.back() {
             full.file.end_appends();
@@ -190,6 +193,28 @@ impl LogEngine for Segments {
 
     fn reader(&self) -> Arc<dyn LogReader> {
         Arc::new(SegmentReader { index: Arc::clone(&self.index) })
+    }
+
+    fn allocator(&self) -> Arc<dyn Allocator> {
+        let (index, stock) = (Arc::clone(&self.index), self.maker.stock());
+        Arc::new(SegmentAllocator { index, stock, tail_bytes: self.reserve_bytes })
+    }
+}
+
+struct SegmentAllocator {
+    index: Arc<RwLock<Index>>,
+    stock: Arc<Stock>,
+    /// The end of a segment that entries do not use.
+    tail_bytes: u64,
+}
+
+impl Allocator for SegmentAllocator {
+    fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
+        let mut space = self.stock.reserve(bytes)?;
+        let unused =
+            self.index.read().segments.back().map_or(0, |last| last.file_bytes.saturating_sub(last.end));
+        space.writable_bytes = space.writable_bytes.saturating_add(unused.saturating_sub(self.tail_bytes));
+        Ok(space)
     }
 }
 

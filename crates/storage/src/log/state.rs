@@ -33,7 +33,10 @@ pub(super) struct State {
     pub(super) tail_bytes: usize,
     /// Entries below this index are durable, and nothing that is queued removes them.
     pub(super) durable_end: u64,
+    /// The entry before `durable_end`, remembered past a purge of the view. `None` once it is purged on disk.
+    pub(super) last_written: Option<LogId>,
     pub(super) disk_full: bool,
+    pub(super) overtaking_votes: u64,
     pub(super) poisoned: Option<String>,
     pub(super) closing: bool,
     /// The writer waits and wants to be woken, or to be run.
@@ -54,6 +57,7 @@ impl State {
             bytes: self.view.bytes(),
             unsynced_bytes: self.unsynced_bytes,
             disk_full: self.disk_full,
+            overtaking_votes: self.overtaking_votes,
         }
     }
 
@@ -105,6 +109,9 @@ impl State {
     }
 
     pub(super) fn truncate(&mut self, next: u64) {
+        if next < self.durable_end {
+            self.last_written = next.checked_sub(1).and_then(|index| self.view.log_id_at(index));
+        }
         self.view.truncate(next);
         self.durable_end = self.durable_end.min(next);
         while self.tail.back().is_some_and(|entry| entry.id.index >= next) {
@@ -140,12 +147,16 @@ impl State {
         let cuts = queued.filter(|record| matches!(record, Record::Truncate(_)));
         for record in group.iter().copied().chain(cuts) {
             match record {
-                Record::Entry(entry) => self.durable_end = next(&entry.id),
-                Record::Truncate(last) => {
-                    self.durable_end = self.durable_end.min(last.as_ref().map_or(0, next));
+                Record::Entry(entry) => {
+                    (self.durable_end, self.last_written) = (next(&entry.id), Some(entry.id));
                 }
-                Record::Purge(upto) => self.durable_end = self.durable_end.max(next(upto)),
-                Record::Vote(_) | Record::Committed(_) => {}
+                Record::Truncate(last) if last.as_ref().map_or(0, next) < self.durable_end => {
+                    (self.durable_end, self.last_written) = (last.as_ref().map_or(0, next), *last);
+                }
+                Record::Purge(upto) if next(upto) >= self.durable_end => {
+                    (self.durable_end, self.last_written) = (next(upto), None);
+                }
+                Record::Truncate(_) | Record::Purge(_) | Record::Vote(_) | Record::Committed(_) => {}
             }
         }
     }
@@ -164,17 +175,32 @@ impl State {
         group
     }
 
-    /// Takes what need not wait for room with the first append: all that comes before it, and purges of what is durable,
-    /// which are the same before and after it and may be what makes room.
+    /// Takes the operations that need not wait for free space with the first append: all before it, votes, and purges.
+    ///
+    /// A purge beyond the durable entries must stay behind the appends that it covers. The durable part of it is purged
+    /// now, since that may free the space which those appends wait for.
     pub(super) fn take_ahead(&mut self) -> Vec<Operation> {
-        let (durable_end, mut is_behind) = (self.durable_end, false);
-        let is_ahead = |operation: &Operation| {
+        let (mut ahead, mut is_behind, mut covers_durable) = (Vec::new(), false, false);
+        for operation in std::mem::take(&mut self.queue) {
             is_behind |= operation.is_append;
-            !is_behind || matches!(operation.records[..], [Record::Purge(upto)] if upto.index < durable_end)
-        };
-        let (ahead, rest): (VecDeque<_>, _) = std::mem::take(&mut self.queue).into_iter().partition(is_ahead);
-        self.queue = rest;
-        ahead.into()
+            match operation.records[..] {
+                _ if !is_behind => ahead.push(operation),
+                [Record::Vote(_)] => {
+                    self.overtaking_votes += 1;
+                    ahead.push(operation);
+                }
+                [Record::Purge(upto)] if upto.index < self.durable_end => ahead.push(operation),
+                _ => {
+                    covers_durable |= matches!(operation.records[..], [Record::Purge(_)]);
+                    self.queue.push_back(operation);
+                }
+            }
+        }
+        if let Some(upto) = self.last_written.take_if(|_| covers_durable) {
+            let records = vec![Record::Purge(upto)];
+            ahead.push(Operation { records, bytes: 0, is_append: false, done: None });
+        }
+        ahead
     }
 
     /// Takes everything that can no longer succeed once an append failed for lack of room: it and all later appends.

@@ -58,6 +58,20 @@ impl View {
         self.ends.back().map_or(0, |end| end.saturating_sub(self.bytes_before))
     }
 
+    /// Bytes of the entries from `index` on.
+    pub(crate) fn bytes_from(&self, index: u64) -> u64 {
+        let skipped = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        let Some(last_skipped) = skipped.checked_sub(1) else { return self.bytes() };
+        self.ends.back().zip(self.ends.get(last_skipped)).map_or(0, |(end, start)| end - start)
+    }
+
+    /// The last entry that is followed by at least `bytes` of entries.
+    pub(crate) fn index_before(&self, bytes: u64) -> Option<u64> {
+        let limit = self.ends.back()?.checked_sub(bytes)?;
+        let position = self.ends.partition_point(|end| *end <= limit).checked_sub(1)?;
+        Some(self.first + position as u64)
+    }
+
     pub(crate) fn log_id_at(&self, index: u64) -> Option<LogId> {
         if !self.indexes().contains(&index) {
             return self.purged.filter(|purged| purged.index == index);
@@ -159,6 +173,15 @@ mod tests {
         assert_eq!((view.last(), view.indexes(), view.bytes()), (Some(LogId::new(9, 1, 100)), 101..101, 0));
         assert!(!view.purge(LogId::new(1, 1, 50)));
         assert_eq!(view.purged(), Some(LogId::new(9, 1, 100)));
+    }
+
+    #[test]
+    fn bytes_are_counted_from_any_index() {
+        let mut view = view(&[(1, 0), (1, 1), (1, 2), (1, 3), (1, 4)]);
+        view.purge(LogId::new(1, 1, 1));
+        assert_eq!([0, 2, 3, 4, 5, 99].map(|index| view.bytes_from(index)), [30, 30, 20, 10, 0, 0]);
+        let found = [0, 1, 10, 20, 21, 99].map(|bytes| view.index_before(bytes));
+        assert_eq!(found, [Some(4), Some(3), Some(3), Some(2), None, None]);
     }
 
     #[test]

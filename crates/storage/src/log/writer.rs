@@ -13,10 +13,12 @@ use std::{
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
-    Done, Executor, Later, LogEngine, LogMetrics, LogOptions, LogReader, LogState, Record, Recovered,
-    WhenFull,
+    Done, Executor, Later, LogEngine, LogMetrics, LogOptions, LogReader, LogSpace, LogState, Record,
+    Recovered, WhenFull,
     engine::Recovery,
+    space::Allocator,
     state::{Operation, State},
+    view::View,
 };
 use crate::{
     error::Error,
@@ -25,7 +27,7 @@ use crate::{
 };
 
 /// Between two attempts to find room, when appends wait for it.
-const FULL_RETRY: Duration = Duration::from_millis(200);
+const FULL_RETRY: Duration = Duration::from_millis(25);
 
 /// What is said to have panicked.
 const WRITER: &str = "the log's writer";
@@ -34,6 +36,7 @@ struct Shared {
     state: Mutex<State>,
     wake: Condvar,
     reader: Arc<dyn LogReader>,
+    allocator: Arc<dyn Allocator>,
     metrics: Arc<LogMetrics>,
     options: LogOptions,
     executor: Executor,
@@ -56,6 +59,7 @@ impl Handle {
             queue: VecDeque::new(),
             unsynced_bytes: 0,
             durable_end: recovery.view.indexes().end,
+            last_written: recovery.view.last(),
             vote: recovery.vote,
             // It rode with whatever group came next, so it may be ahead of the last one that was written.
             committed: recovery.committed.filter(|committed| recovery.view.has(*committed)),
@@ -64,6 +68,7 @@ impl Handle {
             tail: VecDeque::new(),
             tail_bytes: 0,
             disk_full: false,
+            overtaking_votes: 0,
             poisoned: None,
             closing: false,
             sleeping: !executor.has_threads(),
@@ -76,10 +81,17 @@ impl Handle {
             segments: recovery.segments,
             is_new: recovery.is_new,
         };
-        let reader = engine.reader();
+        let (reader, allocator) = (engine.reader(), engine.allocator());
         let metrics = Arc::new(LogMetrics::default());
-        let shared =
-            Shared { state: Mutex::new(state), wake: Condvar::new(), reader, metrics, options, executor };
+        let shared = Shared {
+            state: Mutex::new(state),
+            wake: Condvar::new(),
+            reader,
+            allocator,
+            metrics,
+            options,
+            executor,
+        };
         shared.state.lock().engine = Some(engine);
         let shared = Arc::new(shared);
         let writer = match executor {
@@ -207,6 +219,14 @@ impl Handle {
         self.shared.state.lock().view.log_id_at(index)
     }
 
+    pub(super) fn with_view<T>(&self, read: impl FnOnce(&View) -> T) -> T {
+        read(&self.shared.state.lock().view)
+    }
+
+    pub(super) fn reserve(&self, bytes: u64) -> Result<LogSpace, Error> {
+        self.shared.allocator.reserve(bytes).map_err(|error| Error::io("measure", "the free space", error))
+    }
+
     pub(super) fn metrics(&self) -> Arc<LogMetrics> {
         Arc::clone(&self.shared.metrics)
     }
@@ -245,12 +265,13 @@ impl Drop for Handle {
 impl Shared {
     fn submit(self: &Arc<Self>, mut state: MutexGuard<'_, State>, operation: Operation) {
         state.unsynced_bytes += operation.bytes as u64;
+        let may_overtake = state.disk_full && !operation.is_append;
         state.queue.push_back(operation);
         match self.executor {
             Executor::Inline => self.drain(&mut state),
             Executor::Later(later) => self.drain_later(state, later),
             Executor::Thread => {
-                let wake = std::mem::take(&mut state.sleeping);
+                let wake = std::mem::take(&mut state.sleeping) || may_overtake;
                 drop(state);
                 if wake {
                     self.wake.notify_one();
@@ -344,7 +365,8 @@ impl Shared {
                 self.count(&group, &records);
                 state.advance_durable(&records);
                 state.evict(self.options.recent_bytes_max);
-                if group.iter().any(|operation| operation.is_append) {
+                let has_caught_up = self.waits_for_space() && state.queue.is_empty();
+                if has_caught_up || group.iter().any(|operation| operation.is_append) {
                     state.disk_full = false;
                 }
                 self.finish(state, group, Ok(()));
@@ -361,6 +383,10 @@ impl Shared {
         }
     }
 
+    fn waits_for_space(&self) -> bool {
+        self.options.when_full == WhenFull::Wait && !matches!(self.executor, Executor::Inline)
+    }
+
     /// Nothing of the group was written for lack of room. False if it waits in the queue.
     fn no_room(
         &self,
@@ -369,11 +395,11 @@ impl Shared {
         mut group: Vec<Operation>,
         error: Error,
     ) -> bool {
-        let can_wait = !matches!(self.executor, Executor::Inline);
-        let waits = self.options.when_full == WhenFull::Wait && can_wait && !state.closing;
+        let waits = self.waits_for_space() && !state.closing;
         self.metrics.disk_full.fetch_add(1, Relaxed);
         if !std::mem::replace(&mut state.disk_full, true) {
-            tracing::warn!(%error, waits, "no room for the log");
+            // Usually a snapshot is about to free space. The caller knows whether it is, and warns if not.
+            tracing::debug!(%error, waits, "a log write found no free space");
         }
         let has_appends = group.iter().any(|operation| operation.is_append);
         if waits {

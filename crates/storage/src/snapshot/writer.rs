@@ -1,6 +1,6 @@
 //! Writing a snapshot.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 
@@ -106,6 +106,7 @@ impl SnapshotWriter {
     fn write(&mut self, parts: &[&[u8]]) -> Result<(), Error> {
         let written = write_at(self.file.as_ref(), &self.path, self.offset, parts)?;
         self.offset += written;
+        self.store.shared.unfinished_bytes.fetch_add(written, Relaxed);
         self.unsynced_bytes += written;
         Ok(())
     }
@@ -118,6 +119,7 @@ impl SnapshotWriter {
 
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
+        self.store.shared.unfinished_bytes.fetch_sub(self.offset, Relaxed);
         if !self.is_published {
             // If this fails, the next open removes it.
             let _ = self.store.shared.disk.remove(&self.path);

@@ -10,6 +10,8 @@
 //! recycled:  N.log ─rename─► next.tmp ─► folder sync ─► header, sync ┴─► rename M.log ─► folder sync
 //! ```
 //!
+//! A segment is the unit in which space is freed, so it is at most an eighth of the free space above the reserve.
+//!
 //! Without its thread (simulation) the same steps run when the segment is asked for.
 
 use std::{collections::VecDeque, io, io::IoSlice, sync::Arc, thread};
@@ -17,25 +19,40 @@ use std::{collections::VecDeque, io, io::IoSlice, sync::Arc, thread};
 use parking_lot::{Condvar, Mutex};
 
 use super::{FOLDER, format::SegmentHeader, index::Segment, segment_path};
-use crate::{disk::Disk, error::Error, panics::caught};
+use crate::{disk::Disk, error::Error, log::LogSpace, panics::caught};
 
 const TEMPORARY: &str = "log/next.tmp";
 /// Room that must stay free beside a new segment, for identity, ledger and names.
-const FREE_BYTES_MIN: u64 = 16 << 20;
+const FREE_BYTES_MIN: u64 = 4 << 20;
+/// A new segment takes at most this fraction of the allocatable space.
+const SEGMENTS_MIN: u64 = 8;
+/// Segments do not shrink below this size for lack of space.
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Hands out segments.
 pub(super) struct Maker {
-    shared: Arc<Shared>,
+    shared: Arc<Stock>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
-struct Shared {
+/// The segments that are not in use: the next one, and purged ones.
+pub(super) struct Stock {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
     salt_seed: u64,
     recycled_max: usize,
+    with_thread: bool,
     state: Mutex<State>,
     changed: Condvar,
+    /// Held while segments are deleted, so that their space is not missed by an allocation.
+    deleting: Mutex<()>,
+}
+
+/// Where the file of a new segment comes from.
+enum Source {
+    Recycled(Segment),
+    /// A new file of this length.
+    New(u64),
 }
 
 #[derive(Default)]
@@ -46,6 +63,12 @@ struct State {
     made: Option<Result<Segment, Error>>,
     /// Purged segments, oldest first, still under their names.
     retired: VecDeque<Segment>,
+    /// Bytes of the segment that is being made or deleted, which are neither free nor in the fields above.
+    transit_bytes: u64,
+    /// Free space that segments for entries must leave.
+    reserved_bytes: u64,
+    /// The free space is below the reserve: keep no purged segment.
+    is_short: bool,
     stop: bool,
 }
 
@@ -58,8 +81,16 @@ impl Maker {
         with_thread: bool,
     ) -> Result<Self, Error> {
         let state = Mutex::new(State::default());
-        let shared =
-            Arc::new(Shared { disk, segment_bytes, salt_seed, recycled_max, state, changed: Condvar::new() });
+        let shared = Arc::new(Stock {
+            disk,
+            segment_bytes,
+            salt_seed,
+            recycled_max,
+            with_thread,
+            state,
+            changed: Condvar::new(),
+            deleting: Mutex::new(()),
+        });
         let thread = if with_thread {
             let shared = Arc::clone(&shared);
             let thread = thread::Builder::new().name("quorate-segments".into()).spawn(move || shared.run());
@@ -81,17 +112,30 @@ impl Maker {
         self.shared.changed.notify_all();
     }
 
-    /// Segment `number`, with room for at least `file_bytes_min`; then the one after it is begun.
-    pub(super) fn take(&self, number: u64, file_bytes_min: u64) -> Result<Segment, Error> {
-        let ready = self.take_made();
-        let segment = match ready {
+    /// Segment `number`, with room for at least `file_bytes_min`; then the one after it is begun. A segment that is not
+    /// `for_entries` may come out of the reserve.
+    pub(super) fn take(&self, number: u64, file_bytes_min: u64, for_entries: bool) -> Result<Segment, Error> {
+        let segment = match self.take_made() {
             Some(Ok(segment)) if segment.number == number && segment.file_bytes >= file_bytes_min => segment,
             // Nothing ready, or what is ready is too small: a new file replaces it under the same name. The cause of a
             // failure may be long past, and nothing of the log is in what it left; if it is not, this attempt says so.
-            Some(_) | None => self.shared.make(number, file_bytes_min)?,
+            ready => match self.shared.source(file_bytes_min) {
+                Ok(source) => self.shared.make(number, source)?,
+                Err(Error::DiskFull { .. }) if !for_entries => {
+                    self.shared.make(number, Source::New(file_bytes_min.next_multiple_of(4096)))?
+                }
+                Err(error) => {
+                    self.shared.state.lock().made = ready;
+                    return Err(error);
+                }
+            },
         };
         self.prepare(number.saturating_add(1), None);
         Ok(segment)
+    }
+
+    pub(super) fn stock(&self) -> Arc<Stock> {
+        Arc::clone(&self.shared)
     }
 
     fn take_made(&self) -> Option<Result<Segment, Error>> {
@@ -109,7 +153,7 @@ impl Maker {
             self.shared.changed.notify_all();
             return Ok(());
         }
-        self.shared.remove_surplus()
+        self.shared.remove_surplus(false)
     }
 }
 
@@ -124,21 +168,57 @@ impl Drop for Maker {
     }
 }
 
-impl Shared {
+impl State {
+    fn retired_max(&self, recycled_max: usize) -> usize {
+        if self.is_short { 0 } else { recycled_max }
+    }
+}
+
+impl Stock {
+    /// Sets the reserve. The result does not count the segment that is being written.
+    pub(super) fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
+        let free = self.disk.free_bytes()?;
+        let mut state = self.state.lock();
+        (state.reserved_bytes, state.is_short) = (bytes, free < bytes);
+        let spare = state.made.iter().flatten().map(|segment| segment.file_bytes).sum::<u64>();
+        let retired =
+            state.retired.iter().map(|segment| segment.file_bytes).sum::<u64>() + state.transit_bytes;
+        let allocatable = if state.is_short {
+            self.allocatable(free.saturating_add(retired), bytes)
+        } else {
+            self.allocatable(free, bytes).saturating_add(retired)
+        };
+        let has_surplus = !state.stop && state.retired.len() > state.retired_max(self.recycled_max);
+        drop(state);
+        if has_surplus && self.with_thread {
+            self.changed.notify_all();
+        } else if has_surplus {
+            self.remove_surplus(false).map_err(io::Error::other)?;
+        }
+        Ok(LogSpace::new(free, allocatable.saturating_add(spare), self.segment_bytes))
+    }
+
+    /// The part of `free_bytes` that segments may take: nothing if that is less than the smallest one.
+    fn allocatable(&self, free_bytes: u64, reserved_bytes: u64) -> u64 {
+        let slack = FREE_BYTES_MIN.min(self.segment_bytes / 4);
+        let bytes = free_bytes.saturating_sub(reserved_bytes).saturating_sub(slack);
+        if bytes < self.segment_bytes.min(SMALL_SEGMENT_BYTES) { 0 } else { bytes }
+    }
+
     fn run(&self) {
         let mut state = self.state.lock();
         while !state.stop {
             if let Some(number) = state.wanted {
                 parking_lot::MutexGuard::unlocked(&mut state, || {
-                    let made = caught("what makes segments", || self.make(number, self.segment_bytes));
+                    let made = caught("what makes segments", || self.make(number, self.source(0)?));
                     let mut state = self.state.lock();
                     state.made = Some(made);
                     state.wanted = None;
                     self.changed.notify_all();
                 });
-            } else if state.retired.len() > self.recycled_max {
+            } else if state.retired.len() > state.retired_max(self.recycled_max) {
                 let result = parking_lot::MutexGuard::unlocked(&mut state, || {
-                    caught("what removes segments", || self.remove_surplus())
+                    caught("what removes segments", || self.remove_surplus(false))
                 });
                 if let Err(error) = result {
                     // Nothing is lost: the next start finds the files again and retires them.
@@ -151,16 +231,24 @@ impl Shared {
         }
     }
 
-    fn remove_surplus(&self) -> Result<(), Error> {
+    /// Deletes the purged segments that are not kept for reuse, or `all`.
+    fn remove_surplus(&self, all: bool) -> Result<(), Error> {
+        let _deleting = self.deleting.lock();
         let mut removed = false;
         loop {
             let mut state = self.state.lock();
-            if state.retired.len() <= self.recycled_max {
+            if !all && state.retired.len() <= state.retired_max(self.recycled_max) {
                 break;
             }
             let Some(segment) = state.retired.pop_front() else { break };
+            state.transit_bytes = segment.file_bytes;
             drop(state);
-            self.disk.remove(&segment.path).map_err(|error| Error::io("remove", segment.path, error))?;
+            let result =
+                self.disk.remove(&segment.path).map_err(|error| Error::io("remove", &segment.path, error));
+            // The space is free once the file is closed.
+            drop(segment);
+            self.state.lock().transit_bytes = 0;
+            result?;
             removed = true;
         }
         if removed {
@@ -169,17 +257,46 @@ impl Shared {
         Ok(())
     }
 
-    /// Makes a durable segment with a header and nothing else that its salt would recognise.
-    fn make(&self, number: u64, file_bytes_min: u64) -> Result<Segment, Error> {
-        let file_bytes = self.segment_bytes.max(file_bytes_min.next_multiple_of(4096));
-        let recycled = {
+    /// Finds the space for a segment of at least `file_bytes_min`. Changes no file but purged segments.
+    fn source(&self, file_bytes_min: u64) -> Result<Source, Error> {
+        let needed_bytes = file_bytes_min.next_multiple_of(4096);
+        let mut may_delete = true;
+        loop {
+            let free = self.disk.free_bytes().map_err(|error| Error::io("measure", FOLDER, error))?;
             let mut state = self.state.lock();
-            let fits = state.retired.iter().position(|segment| segment.file_bytes == file_bytes);
-            fits.and_then(|position| state.retired.remove(position))
+            let allocatable = self.allocatable(free, state.reserved_bytes);
+            let share = (allocatable / SEGMENTS_MIN).max(SMALL_SEGMENT_BYTES);
+            let size = if share >= self.segment_bytes { self.segment_bytes } else { 1 << share.ilog2() };
+            let file_bytes = size.max(needed_bytes);
+            // On a short volume the size changes with the free space; a segment of a similar size will do.
+            let spread = if size == self.segment_bytes { 1 } else { 2 };
+            let sizes = needed_bytes.max(file_bytes / spread)..=file_bytes * spread;
+            let fits = state.retired.iter().position(|segment| sizes.contains(&segment.file_bytes));
+            let fits = fits.filter(|_| free >= state.reserved_bytes);
+            if let Some(segment) = fits.and_then(|position| state.retired.remove(position)) {
+                return Ok(Source::Recycled(segment));
+            }
+            drop(state);
+            if file_bytes <= allocatable {
+                return Ok(Source::New(file_bytes));
+            }
+            if !std::mem::take(&mut may_delete) {
+                return Err(Error::DiskFull { what: "a log segment", needed_bytes: file_bytes });
+            }
+            self.remove_surplus(true)?;
+        }
+    }
+
+    /// Makes a durable segment with a header and nothing else that its salt would recognise.
+    fn make(&self, number: u64, source: Source) -> Result<Segment, Error> {
+        let file_bytes = match &source {
+            Source::Recycled(segment) => segment.file_bytes,
+            Source::New(file_bytes) => *file_bytes,
         };
-        let result = match recycled {
-            Some(segment) => self.recycle(&segment),
-            None => self.fill(file_bytes),
+        self.state.lock().transit_bytes = file_bytes;
+        let result = match source {
+            Source::Recycled(segment) => self.recycle(&segment),
+            Source::New(_) => self.fill(file_bytes),
         };
         let path = segment_path(number);
         let salt = salt_of(self.salt_seed, number);
@@ -191,14 +308,15 @@ impl Shared {
             self.disk.sync_dir(FOLDER)?;
             Ok(file)
         });
-        match finished {
+        self.state.lock().transit_bytes = 0;
+        match finished.map_err(|error| Error::io("make", path.as_str(), error)) {
             Ok(file) => Ok(Segment::new(number, path, file, salt, file_bytes)),
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+            Err(Error::DiskFull { .. }) => {
                 // Gives the room back that a partial fill took; if that fails, the next attempt replaces the file.
                 let _ = self.disk.remove(TEMPORARY);
                 Err(Error::DiskFull { what: "a log segment", needed_bytes: file_bytes })
             }
-            Err(error) => Err(Error::io("make", path, error)),
+            Err(error) => Err(error),
         }
     }
 
@@ -206,14 +324,13 @@ impl Shared {
         self.disk.rename(&segment.path, TEMPORARY)?;
         // The old name must be gone for good before its content becomes another segment's.
         self.disk.sync_dir(FOLDER)?;
-        self.disk.open(TEMPORARY)
+        let file = self.disk.open(TEMPORARY)?;
+        // A file that does not end in zeros tells recovery that it holds stale records.
+        file.write_at(segment.file_bytes.saturating_sub(8), &[IoSlice::new(&[0xff; 8])])?;
+        Ok(file)
     }
 
     fn fill(&self, file_bytes: u64) -> io::Result<Arc<dyn crate::disk::File>> {
-        let reserve = FREE_BYTES_MIN.min(self.segment_bytes / 4);
-        if self.disk.free_bytes()? < file_bytes.saturating_add(reserve) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
         let file = self.disk.create(TEMPORARY)?;
         file.zero_fill(0, file_bytes)?;
         Ok(file)

@@ -1,0 +1,93 @@
+//! Free-space accounting of the sled engine.
+//!
+//! sled cannot preallocate, and a write that fails for lack of space forces a reopen. So every write is checked against
+//! the free space first. A ballast file stands in for preallocated space: it is deleted when a vote, a purge or a reopen
+//! finds the volume full.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use crate::{
+    disk::Disk,
+    error::Error,
+    log::{LogSpace, space::Allocator},
+    sled_store::OPEN_BYTES,
+};
+
+/// Bytes that sled's file is assumed to grow by for each byte of entries: it rewrites pages when it splits them.
+pub(super) const AMPLIFICATION: u64 = 4;
+/// Free space above the reserve that entries leave, so that the database can be rewritten.
+const SLACK_BYTES: u64 = 12 << 20;
+/// Free space below which sled is not given any write: it writes in segments of 512 KiB.
+const WRITE_BYTES_MIN: u64 = 1 << 20;
+const BALLAST: &str = "log-sled.ballast";
+const BALLAST_BYTES: u64 = 2 * OPEN_BYTES;
+/// The low-water mark is that of a log with segments of this size.
+const NOMINAL_SEGMENT_BYTES: u64 = 2 << 20;
+
+pub(super) struct SledSpace {
+    disk: Arc<dyn Disk>,
+    reserved_bytes: AtomicU64,
+}
+
+/// The free space at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Free {
+    pub(super) total: u64,
+    /// Without the reserve.
+    pub(super) unreserved: u64,
+}
+
+impl Free {
+    /// Bytes of entries that fit.
+    pub(super) fn writable(self) -> u64 {
+        self.unreserved.saturating_sub(SLACK_BYTES) / AMPLIFICATION
+    }
+}
+
+impl SledSpace {
+    pub(super) fn new(disk: Arc<dyn Disk>) -> Self {
+        Self { disk, reserved_bytes: AtomicU64::new(0) }
+    }
+
+    pub(super) fn free(&self) -> Result<Free, Error> {
+        self.measure().map_err(|error| Error::io("measure", super::FOLDER, error))
+    }
+
+    fn measure(&self) -> io::Result<Free> {
+        let total = self.disk.free_bytes()?;
+        Ok(Free { total, unreserved: total.saturating_sub(self.reserved_bytes.load(Relaxed)) })
+    }
+
+    /// Creates the ballast file. Whether it exists now.
+    pub(super) fn create_ballast(&self) -> bool {
+        self.disk.create(BALLAST).and_then(|file| file.zero_fill(0, BALLAST_BYTES)).is_ok()
+    }
+
+    /// Deletes the ballast file, if there is one.
+    pub(super) fn release_ballast(&self) {
+        // Without it the caller finds the disk full, and says so.
+        let _ = self.disk.remove(BALLAST);
+    }
+
+    /// Checks that a small write fits, out of the reserve if need be.
+    pub(super) fn check_small_write(&self) -> Result<(), Error> {
+        if self.free()?.total < WRITE_BYTES_MIN {
+            return Err(Error::DiskFull { what: "the sled log", needed_bytes: WRITE_BYTES_MIN });
+        }
+        Ok(())
+    }
+}
+
+impl Allocator for SledSpace {
+    fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
+        self.reserved_bytes.store(bytes, Relaxed);
+        let free = self.measure()?;
+        Ok(LogSpace::new(free.total, free.writable(), NOMINAL_SEGMENT_BYTES))
+    }
+}

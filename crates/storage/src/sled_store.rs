@@ -1,0 +1,255 @@
+//! A sled database that recovers from I/O errors and can return its space to the file system.
+//!
+//! After one failed write, sled fails every later call until it is reopened. [`SledStore::repair`] reopens it. A failed
+//! fsync is never retried: the kernel may have marked the lost pages clean, so the file is first copied to a new one, and
+//! the copy is fsynced.
+//!
+//! sled's file does not shrink. [`SledStore::rewrite`] replaces the database by a new one that holds only live data:
+//!
+//! ```text
+//! fill NAME.new, fsync ─► rename NAME to NAME.old ─► rename NAME.new to NAME ─► fsync the parent ─► delete NAME.old
+//! ```
+//!
+//! A crash between the two renames is completed at the next open. Callers: the ledger and the sled log engine.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use parking_lot::{Mutex, RwLock};
+
+use crate::{
+    durable_sled::{Changes, DurableSled, Found},
+    error::Error,
+};
+
+/// Free space that sled needs to open or create a database.
+pub(crate) const OPEN_BYTES: u64 = 2 << 20;
+
+/// A sled database in a directory. Any thread may read while another one commits.
+#[derive(Debug)]
+pub(crate) struct SledStore {
+    folder: PathBuf,
+    /// `None` after a repair that closed the database and could not open it again.
+    db: RwLock<Option<DurableSled>>,
+    /// Held during every change.
+    health: Mutex<Health>,
+}
+
+#[derive(Debug)]
+enum Health {
+    Sound,
+    /// A write failed. An fsync of this handle of the data file reports whether writeback has lost pages.
+    WriteFailed(fs::File),
+    /// The page cache may hold data that is not on the disk and will never be written.
+    SyncFailed,
+}
+
+impl SledStore {
+    /// Opens the database in `folder`, or creates one.
+    pub(crate) fn open(folder: &Path) -> Result<(Self, Found), Error> {
+        finish_rewrite(folder).map_err(|error| io_error("rename", folder, error))?;
+        let (db, found) = DurableSled::open(folder)?;
+        Ok((
+            Self { folder: folder.to_owned(), db: RwLock::new(Some(db)), health: Mutex::new(Health::Sound) },
+            found,
+        ))
+    }
+
+    /// Reads from the database.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&DurableSled) -> Result<T, Error>) -> Result<T, Error> {
+        let closed = || io::Error::other("the database could not be reopened after an I/O error");
+        read(self.db.read().as_ref().ok_or_else(|| io_error("read", &self.folder, closed()))?)
+    }
+
+    /// Makes the changes durable, after a repair if one is due. After an error, all or none of them may be stored.
+    pub(crate) fn commit(&self, changes: Changes) -> Result<(), Error> {
+        let mut health = self.health.lock();
+        self.restore(&mut health)?;
+        self.read(|db| {
+            db.commit(changes)
+                .inspect_err(|_| *health = db.trusted_file().map_or(Health::SyncFailed, Health::WriteFailed))
+        })
+    }
+
+    /// Reopens the database if a write has failed.
+    ///
+    /// # Errors
+    /// [`Error::DiskFull`] if that needs more free space; the call can be repeated.
+    pub(crate) fn repair(&self) -> Result<(), Error> {
+        self.restore(&mut self.health.lock())
+    }
+
+    fn restore(&self, health: &mut Health) -> Result<(), Error> {
+        match health {
+            Health::Sound => return Ok(()),
+            Health::WriteFailed(_) => self.check_free(OPEN_BYTES)?,
+            Health::SyncFailed => {
+                self.check_free(self.read(DurableSled::file_bytes).unwrap_or(0) + OPEN_BYTES)?
+            }
+        }
+        let mut db = self.db.write();
+        if let Some(failed) = db.take() {
+            failed.close();
+        }
+        let is_durable = matches!(health, Health::WriteFailed(file) if file.sync_data().is_ok());
+        let reopened = match is_durable.then(|| DurableSled::open(&self.folder)) {
+            Some(result @ (Ok(_) | Err(Error::DiskFull { .. }))) => result,
+            // A copy also escapes a file lock that sled's threads still hold.
+            Some(Err(_)) | None => {
+                *health = Health::SyncFailed;
+                finish_rewrite(&self.folder)
+                    .and_then(|()| replace_by_copy(&self.folder))
+                    .map_err(|error| io_error("copy", &self.folder, error))?;
+                DurableSled::open(&self.folder)
+            }
+        };
+        *db = Some(reopened?.0);
+        *health = Health::Sound;
+        tracing::info!(database = %self.folder.display(), "database reopened after an I/O error");
+        Ok(())
+    }
+
+    /// Replaces the database by a new one, atomically. `fill` gets the old and the new database.
+    pub(crate) fn rewrite(
+        &self,
+        fill: impl FnOnce(&DurableSled, &DurableSled) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut health = self.health.lock();
+        self.restore(&mut health)?;
+        let (new, old) = (self.folder.with_extension("new"), self.folder.with_extension("old"));
+        let io = |error| io_error("rewrite", &self.folder, error);
+        finish_rewrite(&self.folder).map_err(io)?;
+        let filled = DurableSled::open(&new).and_then(|(copy, _)| {
+            let filled = self.read(|db| fill(db, &copy));
+            copy.close();
+            filled
+        });
+        if let Err(error) = filled {
+            // If this fails as well, the next attempt deletes it.
+            let _ = remove_folder(&new);
+            return Err(error);
+        }
+        // From here until the new database is open, the open one is not the one on disk.
+        *health = Health::SyncFailed;
+        fs::rename(&self.folder, &old).and_then(|()| finish_rewrite(&self.folder)).map_err(io)?;
+        let (copy, _) = DurableSled::open(&self.folder)?;
+        let replaced = self.db.write().replace(copy);
+        *health = Health::Sound;
+        if let Some(replaced) = replaced {
+            replaced.discard();
+        }
+        Ok(())
+    }
+
+    fn check_free(&self, needed_bytes: u64) -> Result<(), Error> {
+        let parent = self.folder.parent().unwrap_or(&self.folder);
+        let free = crate::disk::free_bytes_at(parent).map_err(|error| io_error("measure", parent, error))?;
+        if free < needed_bytes {
+            return Err(Error::DiskFull { what: "reopening a database", needed_bytes });
+        }
+        Ok(())
+    }
+}
+
+/// Completes a rewrite that stopped between its renames, and deletes what any rewrite left behind.
+fn finish_rewrite(folder: &Path) -> io::Result<()> {
+    let (new, old) = (folder.with_extension("new"), folder.with_extension("old"));
+    if old.exists() {
+        if new.exists() && !folder.exists() {
+            fs::rename(&new, folder)?;
+        }
+        if let Some(parent) = folder.parent() {
+            fs::File::open(parent)?.sync_all()?;
+        }
+        remove_folder(&old)?;
+    }
+    remove_folder(&new)
+}
+
+/// Replaces sled's data file by an fsynced copy of what the page cache shows of it.
+fn replace_by_copy(folder: &Path) -> io::Result<()> {
+    let (path, temporary) = (folder.join("db"), folder.join("db.copy"));
+    let copied = fs::File::create(&temporary).and_then(|copy| {
+        // Not `fs::copy`: the kernel may share the disk's blocks with the copy instead of writing the cached pages.
+        let (mut source, mut buffer) = (fs::File::open(&path)?, vec![0; 1 << 20]);
+        loop {
+            match io::Read::read(&mut source, &mut buffer)? {
+                0 => return copy.sync_all(),
+                read => io::Write::write_all(&mut &copy, buffer.get(..read).unwrap_or_default())?,
+            }
+        }
+    });
+    if let Err(error) = copied {
+        // If this fails as well, the next attempt replaces the file.
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
+    fs::rename(&temporary, &path)?;
+    fs::File::open(folder)?.sync_all()
+}
+
+pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn io_error(action: &'static str, folder: &Path, error: io::Error) -> Error {
+    Error::io(action, folder.file_name().unwrap_or_default().to_string_lossy(), error)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    fn set(key: &[u8]) -> Changes {
+        let mut changes = Changes::new();
+        changes.set(key, b"value");
+        changes
+    }
+
+    fn has(store: &SledStore, key: &[u8]) -> bool {
+        store.read(|db| db.get(key)).unwrap().is_some()
+    }
+
+    #[test]
+    fn after_a_failed_fsync_the_data_moves_to_a_new_file() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("store");
+        let (store, _) = SledStore::open(&folder).unwrap();
+        store.commit(set(b"before")).unwrap();
+        // Kept open, so that its inode number is not used again.
+        let failed = fs::File::open(folder.join("db")).unwrap();
+        store.db.write().as_mut().unwrap().fail_syncs();
+        assert!(store.commit(set(b"failed")).is_err());
+        store.commit(set(b"after")).unwrap();
+        assert_ne!(fs::metadata(folder.join("db")).unwrap().ino(), failed.metadata().unwrap().ino());
+        drop(store);
+        let (store, found) = SledStore::open(&folder).unwrap();
+        assert_eq!((found, has(&store, b"before"), has(&store, b"after")), (Found::Existing, true, true));
+    }
+
+    #[test]
+    fn a_crash_during_a_rewrite_leaves_the_old_or_the_new_database() {
+        // Directories with the old and the new content after each step, and the content that is found.
+        let steps = [
+            ("store", "store.new", b"old"),
+            ("store.old", "store.new", b"new"),
+            ("store.old", "store", b"new"),
+        ];
+        for (old, new, expected) in steps {
+            let parent = tempfile::tempdir().unwrap();
+            for (name, key) in [(old, b"old"), (new, b"new")] {
+                DurableSled::open(&parent.path().join(name)).unwrap().0.commit(set(key)).unwrap();
+            }
+            let (store, _) = SledStore::open(&parent.path().join("store")).unwrap();
+            assert!(has(&store, expected), "{old} and {new}");
+            assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1);
+        }
+    }
+}
