@@ -14,14 +14,14 @@ use crate::load::{Load, check_counter, increments, ok};
 use crate::{QUORATE, calm};
 
 /// File systems of a few megabytes, unmounted at the end.
-struct SmallDisks {
+pub(crate) struct SmallDisks {
     folder: TempDir,
     mounted: Vec<PathBuf>,
 }
 
 impl SmallDisks {
     /// `None` where the test may not mount.
-    fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
+    pub(crate) fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
         let folder = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
         let mut disks = SmallDisks { folder, mounted: Vec::new() };
         for i in 0..count {
@@ -39,15 +39,29 @@ impl SmallDisks {
     }
 
     /// Takes all room of a disk.
-    fn fill(&self, i: usize) {
-        let mut ballast = File::create(self.mounted[i].join("ballast")).expect("a file");
+    pub(crate) fn fill(&self, i: usize) {
+        let mut ballast =
+            File::options().create(true).append(true).open(self.mounted[i].join("ballast")).expect("a file");
         for len in [1 << 20, 4096, 1] {
             let zeros = vec![0; len];
             while ballast.write_all(&zeros).is_ok() {}
         }
     }
 
-    fn make_room(&self, i: usize) {
+    /// A cluster with a node on each disk; the disks must outlive it.
+    pub(crate) fn cluster(&self, settings: &[&str]) -> Cluster {
+        let mut cluster = Cluster::prepare(QUORATE, 3, settings);
+        for (node, disk) in cluster.nodes.iter().zip(&self.mounted) {
+            link(&disk.join("data"), &node.data);
+        }
+        for i in 0..3 {
+            cluster.spawn(i);
+        }
+        cluster.wait_ready();
+        cluster
+    }
+
+    pub(crate) fn make_room(&self, i: usize) {
         fs::remove_file(self.mounted[i].join("ballast")).expect("the ballast is there");
     }
 }
@@ -63,15 +77,7 @@ impl Drop for SmallDisks {
 /// A cluster on small disks; the disks outlive it.
 fn cluster_on(disks: &SmallDisks) -> Cluster {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
-    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&small));
-    for (node, disk) in cluster.nodes.iter().zip(&disks.mounted) {
-        link(&disk.join("data"), &node.data);
-    }
-    for i in 0..3 {
-        cluster.spawn(i);
-    }
-    cluster.wait_ready();
-    cluster
+    disks.cluster(&calm(&small))
 }
 
 fn link(target: &Path, link: &Path) {

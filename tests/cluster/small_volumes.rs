@@ -1,1 +1,123 @@
-//! The log never fills a volume.
+//! The log never fills a volume. All size settings have their defaults.
+//!
+//! Only root can mount small volumes; `crates/raft/tests/cluster/space.rs` has the same scenarios on simulated disks.
+
+use quorate_resp::Value;
+use quorate_testkit::process::COMES_UP;
+use quorate_testkit::{Cluster, until};
+
+use crate::disk::SmallDisks;
+use crate::load::{Line, Load, Worker, ok};
+use crate::{calm, count};
+
+const PAGE_BYTES: u64 = 250_000;
+
+fn volume_bytes() -> u64 {
+    count(48 << 20, 256 << 20)
+}
+
+/// A cluster with this log engine on small volumes, which must outlive it. `None` without the right to mount.
+fn start(engine: &'static str) -> Option<(SmallDisks, Cluster)> {
+    let Some(disks) = SmallDisks::mount(3, volume_bytes()) else {
+        println!("skipped: small disks can be mounted by root only");
+        return None;
+    };
+    let cluster = disks.cluster(&calm(&["--log-engine", engine]));
+    Some((disks, cluster))
+}
+
+/// Overwrites a few pages through these nodes, `times` the size of a volume in all. No client may see an error.
+fn overwrite(cluster: &Cluster, nodes: &[usize], times: u64) {
+    let worker = |node: &usize| -> Worker {
+        let (mut line, key) = (Line::new(cluster, *node), format!("page:{node}"));
+        let page = "x".repeat(PAGE_BYTES as usize);
+        Box::new(move || line.step(&["SET", &key, &page], |reply| *reply == ok()))
+    };
+    let load = Load::start(nodes.iter().chain(nodes).map(worker));
+    load.wait(times * volume_bytes() / PAGE_BYTES);
+    load.stop().untroubled();
+}
+
+fn wait_writable(cluster: &Cluster, node: usize) {
+    until(&format!("node {node} accepts writes"), COMES_UP, || {
+        cluster.client(node).call(&["SET", "writable", "1"]).is_ok_and(|reply| reply == ok()).then_some(())
+    });
+}
+
+#[test]
+fn writes_of_many_times_the_volume_succeed_with_all_nodes_and_with_a_follower_down() {
+    let Some((_disks, mut cluster)) = start("wal") else { return };
+    overwrite(&cluster, &[0, 1, 2], count(3, 20));
+    let down = cluster.follower();
+    cluster.kill(down);
+    let others: Vec<_> = (0..3).filter(|node| *node != down).collect();
+    overwrite(&cluster, &others, count(3, 20));
+    cluster.spawn(down);
+    cluster.wait_ready();
+    wait_writable(&cluster, down);
+}
+
+#[test]
+fn the_sled_log_stays_within_its_volume_and_recovers_from_a_full_one() {
+    let Some((disks, mut cluster)) = start("sled") else { return };
+    overwrite(&cluster, &[0, 1, 2], count(1, 20));
+    (0..3).for_each(|node| disks.fill(node));
+    let (mut client, page) = (cluster.client(cluster.leader()), "x".repeat(1000));
+    let mut acknowledged = 0;
+    while client.call(&["RPUSH", "list", &page]).is_ok_and(|reply| matches!(reply, Value::Integer(_))) {
+        acknowledged += 1;
+    }
+    (0..3).for_each(|node| disks.make_room(node));
+    (0..3).for_each(|node| wait_writable(&cluster, node));
+    cluster.kill_all();
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.wait_ready();
+    assert!(cluster.client(0).integer(&["LLEN", "list"]) >= acknowledged);
+    assert_eq!(cluster.client(0).integer(&["STRLEN", "page:0"]), PAGE_BYTES as i64);
+}
+
+#[test]
+fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_serves_reads() {
+    let Some((disks, mut cluster)) = start("wal") else { return };
+    assert_eq!(cluster.client(0).integer(&["INCR", "kept"]), 1);
+    let page = "x".repeat(PAGE_BYTES as usize);
+    let leader = cluster.leader();
+    let mut pages = 0;
+    let refusal = until("a rejected write", COMES_UP, || {
+        (0..3).for_each(|node| disks.fill(node));
+        pages += 1;
+        match cluster.client(leader).call(&["SET", &format!("page:{pages}"), &page]) {
+            Ok(Value::Error(text)) => Some(text),
+            _ => None,
+        }
+    });
+    assert!(refusal.starts_with(b"MISCONF "), "{refusal:?}");
+
+    let leader = cluster.leader();
+    cluster.kill(leader);
+    let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
+    for node in &others {
+        until(&format!("node {node} serves reads"), COMES_UP, || {
+            let reply = cluster.client(*node).call(&["GET", "kept"]);
+            reply.is_ok_and(|reply| reply == Value::Bulk("1".into())).then_some(())
+        });
+    }
+    // The new term could not be recorded in the ledger.
+    cluster.wait_logged(others[0], "the ledger cannot be written");
+    (0..3).for_each(|node| disks.make_room(node));
+    others.iter().for_each(|node| wait_writable(&cluster, *node));
+    cluster.wait_logged(others[0], "database reopened after an I/O error");
+}
+
+#[test]
+fn a_value_that_the_volume_cannot_hold_is_rejected_and_stops_nothing() {
+    let Some((_disks, cluster)) = start("wal") else { return };
+    let mut client = cluster.client(cluster.follower());
+    let reply =
+        client.call(&["SET", "large", &"x".repeat(volume_bytes() as usize * 2 / 3)]).expect("a reply");
+    assert!(
+        matches!(&reply, Value::Error(text) if text.starts_with(b"MISCONF The request is too large")),
+        "{reply:?}"
+    );
+    assert_eq!(client.integer(&["INCR", "small"]), 1);
+}

@@ -75,8 +75,10 @@ pub struct Metrics {
     pub since_quorum_ack: Option<Duration>,
     /// Bytes of the entries in the log.
     pub log_bytes: u64,
-    /// There is no room for new entries on this node's disk: refuse proposals until it clears.
+    /// This node's log is out of space and no more can be freed: reject proposals until it clears.
     pub disk_full: bool,
+    /// The largest entry that this node's volume can hold, once the volume has been measured.
+    pub entry_bytes_max: Option<u64>,
     /// On the leader: nodes that said the same of themselves when they last answered.
     pub full_peers: BTreeSet<NodeId>,
     /// Why Raft has stopped on this node, if it has.

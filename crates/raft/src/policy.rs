@@ -1,106 +1,270 @@
-//! When to take a snapshot, how much log to keep, and when a leader should not lead: looked at now and then by one task.
+//! The task that decides when to take a snapshot, how much log to keep, and when a leader should not lead.
 //!
 //! A snapshot is due when the log since the last one is longer than a fixed part and longer than a share of that
 //! snapshot, so that writing snapshots never costs more than a bounded multiple of writing the log; or when applying it
-//! has taken so long that a start would be slow. Entries that a snapshot
-//! covers are kept up to a bound for followers that lag; one that lags further gets the snapshot. With a full disk
-//! nothing is kept. A leader that no longer votes, or whose disk is full, hands leadership to a node that can do better.
+//! has taken so long that a start would be slow. Entries that a snapshot covers are kept up to a bound for followers that
+//! lag; one that lags further gets the snapshot.
+//!
+//! Free space overrides both rules ([`reclaim`], [`followers`]). The task keeps a reserve for the next snapshot out of the
+//! log's reach. It runs on a timer, and whenever a share of the remaining space has been appended.
+//!
+//! A leader that no longer votes, or whose disk is full, transfers leadership to a node that can do better.
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
-use openraft::async_runtime::WatchReceiver as _;
-use quorate_storage::LogState;
+use openraft::{async_runtime::WatchReceiver as _, errors::Fatal};
+use quorate_mutations::Mutation;
+use quorate_storage::{LogState, SnapshotInfo};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use self::{
+    followers::Followers,
+    reclaim::{Reclaimer, Usage},
+};
 use crate::{
     Rounds,
-    glue::{ORaft, Shared},
+    glue::{ORaft, Shared, blocking},
     raft::membership::hand_over,
+    types::TypeConfig,
+    watching,
 };
+
+mod followers;
+mod reclaim;
+
+/// Between two measurements while space is being freed.
+const RECLAIM_INTERVAL: Duration = Duration::from_millis(20);
+/// Between two measurements while the disk is full.
+const FULL_INTERVAL: Duration = Duration::from_millis(200);
+/// The volume is measured again when this fraction of the writable bytes has been appended.
+const MEASUREMENTS_MIN: u64 = 16;
+/// The same in bytes, at most: other processes may take the space.
+const UNMEASURED_BYTES_MAX: u64 = 4 << 20;
+/// Proposals wait when this many bytes of entries wait in memory for disk space.
+const WAITING_BYTES_MAX: u64 = 32 << 20;
 
 pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: Rounds, stopped: CancellationToken) {
     let mut ticks = rounds.every(shared.options.policy_interval);
-    // The end of the log when it was first seen to wait for room: past what this node could write.
-    let mut stuck_at = None;
-    loop {
-        tokio::select! {
-            () = stopped.cancelled() => return,
-            _ = ticks.tick() => {}
+    let mut policy = Policy {
+        raft,
+        shared: Arc::clone(&shared),
+        reclaimer: Reclaimer::default(),
+        followers: Followers::default(),
+        full: None,
+        purge_requested: None,
+    };
+    let running = async {
+        let mut recheck = None;
+        loop {
+            let is_tick = tokio::select! {
+                biased;
+                _ = ticks.tick() => true,
+                () = shared.space.wake.notified() => false,
+                () = sleep(recheck.unwrap_or_default()), if recheck.is_some() => false,
+            };
+            let Ok(next) = policy.step(is_tick).await else { return };
+            recheck = next;
         }
-        let (applied, snapshot, purged, votes) = {
-            let metrics = raft.metrics();
+    };
+    stopped.run_until_cancelled(running).await;
+    shared.space.set_paused(false);
+}
+
+struct Policy {
+    raft: ORaft,
+    shared: Arc<Shared>,
+    reclaimer: Reclaimer,
+    followers: Followers,
+    /// Since when the disk is full, and the end of the log then.
+    full: Option<(Instant, u64)>,
+    /// The last purge that was requested, and when.
+    purge_requested: Option<(u64, Instant)>,
+}
+
+impl Policy {
+    /// Measures and acts once. Returns how soon to do so again, if before the next tick.
+    async fn step(&mut self, is_tick: bool) -> Result<Option<Duration>, Fatal<TypeConfig>> {
+        let (shared, now) = (Arc::clone(&self.shared), Instant::now());
+        let (applied, covered, votes) = {
+            let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let mut voters = metrics.committed_membership_config.voter_ids().peekable();
             // Before the first membership is committed nobody is known to vote.
             let votes = voters.peek().is_none() || voters.any(|id| id == shared.node.0);
-            (metrics.last_applied, metrics.snapshot, metrics.purged, votes)
+            // openraft may hear later of what the machine has applied.
+            let applied =
+                metrics.last_applied.map(|id| id.index).max(shared.applied.lock().map(|id| id.index));
+            (applied, metrics.snapshot.map(|id| id.index), votes)
         };
         let log = shared.log.state();
-        if log.disk_full {
-            // Only to a node that has written what this one could not. One that is full too, and has not said so yet,
-            // could not take over, and a leader that has begun to hand over leads no more, not even for readers.
-            let stuck_at = *stuck_at.get_or_insert(log.last.map_or(0, |last| last.index));
-            hand_over(&raft, &shared, stuck_at).await;
-        } else {
-            stuck_at = None;
-            if !votes {
-                hand_over(&raft, &shared, 0).await;
+        let usage = measure(&shared, &log, applied);
+        let is_due = is_tick && (is_snapshot_due(&shared, &usage) || self.is_purge_stranded(&log, now));
+        let snapshots = self.reclaimer.update(&usage, is_due, now);
+        let is_full = self.reclaimer.is_full() || Mutation::FreeSpaceIgnored.is_on() && log.disk_full;
+        let unmeasured_max = self.publish(&usage, &log, is_full, now);
+
+        if usage.is_short() {
+            delete_unneeded_snapshots(&shared, &usage, applied).await;
+        }
+        if snapshots {
+            self.raft.trigger().snapshot().await?;
+        }
+        if let Some(covered) = covered.filter(|_| is_tick || usage.is_short()) {
+            self.purge(&usage, &log, covered, now).await?;
+        }
+        match self.full {
+            // Only to a node that has written what this one could not, and after peers have had time to report a full
+            // disk: a leader that has begun a transfer leads no more, not even for readers.
+            Some((since, last)) if now - since >= shared.options.election_max => {
+                hand_over(&self.raft, &shared, last).await;
             }
+            None if is_tick && !votes => {
+                hand_over(&self.raft, &shared, 0).await;
+            }
+            _ => {}
         }
-        let covered = snapshot.map(|id| id.index);
-        if applied > snapshot
-            && !shared.figures.lock().is_running
-            && is_snapshot_due(&shared, &log, covered)
-            && raft.trigger().snapshot().await.is_err()
-        {
-            return;
+        let is_reclaiming = snapshots || usage.is_snapshot_running || usage.is_freeing;
+        let is_busy =
+            usage.is_exhausted() || usage.is_short() && is_reclaiming || log.unsynced_bytes > unmeasured_max;
+        Ok(if is_full { Some(FULL_INTERVAL) } else { is_busy.then_some(RECLAIM_INTERVAL) })
+    }
+
+    /// Whether a purge that openraft postponed while this node led is still open. Only a new snapshot resumes it.
+    fn is_purge_stranded(&self, log: &LogState, now: Instant) -> bool {
+        let is_open = |(upto, requested): (u64, Instant)| {
+            log.purged.is_none_or(|purged| purged.index < upto)
+                && now - requested >= self.shared.options.election_max
+        };
+        self.purge_requested.is_some_and(is_open) && !self.raft.metrics().borrow_watched().state.is_leader()
+    }
+
+    /// Publishes the state of the disk. Returns the bytes that may be appended before the next measurement.
+    fn publish(&mut self, usage: &Usage, log: &LogState, is_full: bool, now: Instant) -> u64 {
+        let unmeasured_max =
+            (usage.writable_bytes.max(usage.low_water_bytes) / MEASUREMENTS_MIN).min(UNMEASURED_BYTES_MAX);
+        // What an empty log could store. An entry needs its size twice: in the log, and in the snapshot that purges it.
+        let capacity = usage.writable_bytes.saturating_add(2 * usage.log_bytes + usage.older_snapshot_bytes);
+        self.shared.space.measured(is_full, unmeasured_max, capacity / 2);
+        self.shared.space.set_paused(usage.is_waiting && !is_full && log.unsynced_bytes > WAITING_BYTES_MAX);
+        let Usage { free_bytes, reserved_bytes, log_bytes, .. } = *usage;
+        if is_full && self.full.is_none() {
+            tracing::warn!(
+                free_bytes,
+                reserved_bytes,
+                log_bytes,
+                "no room for the log; writes are rejected until you free space in data-dir or grow its volume"
+            );
+            self.full = Some((now, log.last.map_or(0, |last| last.index)));
+        } else if !is_full && self.full.take().is_some() {
+            tracing::info!(free_bytes, "the log has free space again; writes resume");
         }
-        let keep = if log.disk_full { 0 } else { shared.options.keep_log_bytes };
-        if let Some(upto) = purge_upto(&shared, &log, covered, keep)
-            && purged.is_none_or(|purged| purged.index < upto)
-            && raft.trigger().purge_log(upto).await.is_err()
-        {
-            return;
+        unmeasured_max
+    }
+
+    /// Purges the part of the entries up to `covered` that is not to be kept.
+    async fn purge(
+        &mut self,
+        usage: &Usage,
+        log: &LogState,
+        covered: u64,
+        now: Instant,
+    ) -> Result<(), Fatal<TypeConfig>> {
+        let shared = &self.shared;
+        let mut upto = shared.log.index_before(shared.options.keep_log_bytes).map(|index| index.min(covered));
+        let mut abandoned = Vec::new();
+        if usage.is_short() {
+            let waited = usage.is_exhausted().then(|| self.reclaimer.waited(now));
+            let plan = self.followers.plan(&watching::gather(&self.raft, shared), covered, waited, now);
+            (upto, abandoned) = (upto.max(Some(plan.upto)), plan.abandoned);
         }
+        let Some(upto) = upto.filter(|upto| log.purged.is_none_or(|purged| purged.index < *upto)) else {
+            return Ok(());
+        };
+        if self.purge_requested.is_none_or(|(requested, _)| requested < upto) {
+            self.purge_requested = Some((upto, now));
+            return self.raft.trigger().purge_log(upto).await;
+        }
+        // openraft has postponed the purge.
+        for follower in abandoned {
+            shared.space.close_stream(follower);
+        }
+        Ok(())
     }
 }
 
-fn is_snapshot_due(shared: &Shared, log: &LogState, covered: Option<u64>) -> bool {
-    if shared.replay.lock().is_long(shared.options.snapshot_replay_max) {
-        return true;
-    }
-    let size = shared.snapshots.list().first().map_or(0, |info| info.file_bytes);
-    let share = size.saturating_mul(shared.options.snapshot_log_percent) / 100;
-    bytes_since(shared, log, covered) > shared.options.snapshot_log_bytes.max(share)
-}
-
-/// Bytes of the entries after `index`. Of those that were in the log before the start only the average is known.
-fn bytes_since(shared: &Shared, log: &LogState, index: Option<u64>) -> u64 {
-    let Some(index) = index else { return log.bytes };
-    if let Some(bytes) = shared.sizes.lock().bytes_after(index) {
-        return bytes;
-    }
-    let last = log.last.map_or(0, |id| id.index);
-    let per_entry = average(log);
-    last.saturating_sub(index).saturating_mul(per_entry).min(log.bytes)
-}
-
-fn average(log: &LogState) -> u64 {
-    let last = log.last.map_or(0, |id| id.index + 1);
-    let first = log.purged.map_or(0, |id| id.index + 1);
-    log.bytes / last.saturating_sub(first).max(1)
-}
-
-/// The last entry to give up so that about `keep` bytes stay, none that the snapshot does not cover.
-fn purge_upto(shared: &Shared, log: &LogState, covered: Option<u64>, keep: u64) -> Option<u64> {
-    let covered = covered?;
-    if log.bytes <= keep {
-        return None;
-    }
-    let known = shared.sizes.lock().index_before(keep.max(1));
-    let upto = match known {
-        Some(index) => index,
-        None => log.last?.index.saturating_sub(keep / average(log).max(1)),
+/// Sets the log's reserve, and measures.
+fn measure(shared: &Shared, log: &LogState, applied: Option<u64>) -> Usage {
+    // Before the list: a snapshot that finishes in between must not be missed by both.
+    let figures = *shared.figures.lock();
+    let snapshots = shared.snapshots.list();
+    let newest = snapshots.first().and_then(|info| info.manifest.last_log_id).map(|id| id.index);
+    let mut usage = Usage {
+        free_bytes: u64::MAX,
+        writable_bytes: u64::MAX,
+        log_bytes: log.bytes,
+        uncovered_bytes: shared.log.bytes_after(newest).saturating_sub(log.unsynced_bytes),
+        older_snapshot_bytes: snapshots.iter().skip(1).map(|info| info.file_bytes).sum(),
+        failed_writes: shared.log.metrics().disk_full.load(Relaxed),
+        has_new_state: applied > newest,
+        is_snapshot_running: figures.is_running,
+        snapshots_written: figures.written,
+        snapshots_failed: shared.snapshot_failed.borrow().0,
+        ..Usage::default()
     };
-    Some(if keep == 0 { covered } else { upto.min(covered) })
+    if Mutation::FreeSpaceIgnored.is_on() {
+        return usage;
+    }
+    usage.is_waiting = log.disk_full;
+    // A purge beyond the durable entries stays pending while the log waits, though its space is free already.
+    let is_purging = shared.space.pending_purges.load(Relaxed) > 0 && !log.disk_full;
+    usage.is_freeing = is_purging || newest > log.purged.map(|id| id.index) || snapshots.len() > 1;
+    // The data has grown by at most the log since the last snapshot, commands such as `SETBIT` aside.
+    let next_snapshot = newest_bytes(&snapshots) + usage.uncovered_bytes;
+    usage.reserved_bytes = next_snapshot
+        .saturating_sub(shared.snapshots.unfinished_bytes())
+        .max(shared.space.inbound.missing_bytes(applied));
+    match shared.log.reserve(usage.reserved_bytes) {
+        Ok(space) => {
+            (usage.free_bytes, usage.writable_bytes) = (space.free_bytes, space.writable_bytes);
+            usage.low_water_bytes = space.low_water_bytes;
+        }
+        // A log that finds no space still reports it.
+        Err(error) => tracing::debug!(%error, "the free space is unknown"),
+    }
+    usage
+}
+
+fn newest_bytes(snapshots: &[SnapshotInfo]) -> u64 {
+    snapshots.first().map_or(0, |info| info.file_bytes)
+}
+
+fn is_snapshot_due(shared: &Shared, usage: &Usage) -> bool {
+    let options = &shared.options;
+    let share = newest_bytes(&shared.snapshots.list()).saturating_mul(options.snapshot_log_percent) / 100;
+    shared.replay.lock().is_long(options.snapshot_replay_max)
+        || usage.uncovered_bytes > options.snapshot_log_bytes.max(share)
+}
+
+/// Deletes all snapshots but the newest, and what an abandoned transfer left behind.
+async fn delete_unneeded_snapshots(shared: &Shared, usage: &Usage, applied: Option<u64>) {
+    // A running one opens its file after it has published it, and may be older than a received one.
+    let has_older = usage.older_snapshot_bytes > 0 && !usage.is_snapshot_running;
+    let has_partial = shared.space.inbound.abandon(applied);
+    if !has_older && !has_partial {
+        return;
+    }
+    let store = shared.snapshots.clone();
+    let delete = move || {
+        if has_partial {
+            store.delete_partial(None)?;
+        }
+        if has_older { store.delete_older(1).map(drop) } else { Ok(()) }
+    };
+    if let Err(error) = blocking(shared.executor, delete).await {
+        tracing::warn!(%error, "old snapshots cannot be removed");
+    }
 }

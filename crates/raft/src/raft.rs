@@ -207,6 +207,7 @@ impl Raft {
         refused: impl FnOnce(Refused) + Send + 'static,
     ) -> Result<(), Error> {
         self.confirmation().await;
+        self.shared.space.unpaused().await;
         let (leadership, node) = (self.leadership.clone(), self.shared.node);
         let responder = RefusalResponder::new(move |why| refused(with_hint(why, &leadership, node)));
         self.raft.client_write_ff(Data(data), Some(responder)).await.map_err(|fatal| self.stopped(&fatal))

@@ -137,7 +137,8 @@ pub(crate) fn gather(raft: &ORaft, shared: &Shared) -> Metrics {
         last_answer: answers.map(|(node, at)| (NodeId(*node), at.as_ref().map(|at| elapsed(at)))).collect(),
         since_quorum_ack: report.last_quorum_acked.as_ref().map(|at| elapsed(at)),
         log_bytes: log.bytes,
-        disk_full: log.disk_full,
+        disk_full: shared.space.is_full(),
+        entry_bytes_max: shared.space.entry_bytes_max(),
         // Only a leader is told, and what it was told before may be long past.
         full_peers: if role == Role::Leader { shared.full_peers.lock().clone() } else { BTreeSet::new() },
         error,

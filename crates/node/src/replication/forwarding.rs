@@ -102,7 +102,9 @@ impl Driver {
 
     /// While the disk is full writers get an error and readers are served; it heals by itself.
     fn watch_room(&self, full: &mut bool) {
-        let now = self.raft.metrics().is_full(&self.raft.members());
+        let metrics = self.raft.metrics();
+        self.pipeline.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
+        let now = metrics.is_full(&self.raft.members());
         if now != *full {
             *full = now;
             self.pipeline.refuse(now.then_some(DISK_FULL));

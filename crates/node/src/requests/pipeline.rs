@@ -93,6 +93,9 @@ pub(crate) const OVERLOADED: &str = "CLUSTERDOWN Too many requests wait; the com
 /// The reply to a request that no other node could be sent.
 pub(crate) const TOO_LARGE: &str =
     "ERR The request is larger than what nodes can send each other; the command was not executed";
+/// The reply to a request that would fill the disk for good.
+const TOO_LARGE_FOR_DISK: &str =
+    "MISCONF The request is too large for the free disk space of this node; the command was not executed";
 /// The reply while the node stops.
 pub(crate) const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command was not executed";
 
@@ -161,6 +164,8 @@ struct Inner {
     carrier: Option<Box<dyn Carrier>>,
     /// Set when the node stops or can take no more writes: new groups are refused with this text.
     refusal: Option<&'static str>,
+    /// A larger group does not fit on this node's disk.
+    storable_bytes: u64,
 }
 
 /// Counters for metrics.
@@ -202,6 +207,7 @@ impl Pipeline {
             sequence: 0,
             carrier: None,
             refusal: None,
+            storable_bytes: u64::MAX,
         };
         Arc::new(Pipeline {
             origin,
@@ -248,6 +254,9 @@ impl Pipeline {
                 let mut inner = self.lock();
                 if let Some(refusal) = inner.refusal {
                     return Err(Failure::Refused(refusal.into()));
+                }
+                if bytes as u64 > inner.storable_bytes {
+                    return Err(Failure::Refused(TOO_LARGE_FOR_DISK.into()));
                 }
                 // A lone group larger than the bound still passes when nothing else waits.
                 if inner.waiting.is_empty() || inner.waiting_bytes + bytes <= self.limits.waiting_bytes_max {
@@ -396,6 +405,11 @@ impl Pipeline {
             }
             self.room.notify_waiters();
         }
+    }
+
+    /// Rejects groups above this size from now on, if they are larger than an ordinary batch.
+    pub(crate) fn set_storable_bytes(&self, bytes: u64) {
+        self.lock().storable_bytes = bytes.max(self.limits.batch_bytes_max as u64);
     }
 
     /// Ends what has waited too long.

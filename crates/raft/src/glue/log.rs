@@ -6,16 +6,17 @@
 //! `append` returns. The committed position is written lazily.
 //!
 //! A full disk: the log (opened with `WhenFull::Wait`) holds an append until there is room and keeps its entries readable,
-//! so openraft sees a slow disk, not a failed one. Meanwhile `LogState::disk_full` makes the node refuse proposals, which
-//! bounds what is held on the leader; on a follower the replication window does.
+//! so openraft sees a slow disk, not a failed one. The policy task frees space meanwhile, or has writes rejected; on a
+//! follower the replication window bounds what is held. A vote does not wait behind such appends: openraft's core waits
+//! for the vote, and only the core can start the snapshot and the purge that free space. openraft then takes those appends
+//! for durable, so its replies to a leader pass through [`may_acknowledge`].
 //! Any other failure poisons the log: the callback carries it to openraft, whose core stops, once, with that reason.
 
 use std::{
-    collections::VecDeque,
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use futures_util::{Stream, StreamExt, stream};
@@ -156,6 +157,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         match saved.await {
             Ok(Ok(())) => {
                 self.0.votes.lock().durable = Some(vote);
+                self.0.written.notify_waiters();
                 Ok(())
             }
             Ok(Err(error)) => Err(faulted(&self.0, &error)),
@@ -184,7 +186,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             // Until it is known whose help the next entries need.
             self.0.completions.set_needs_others(false);
         }
-        self.0.sizes.lock().appended(&entries);
+        self.0.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
         let last = entries.last().map(|entry| entry.id);
         if let Some(last) = last {
             // Before the leader can hear that they are here: reads of this node wait for what it has received.
@@ -212,7 +214,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         }
         let last = last.as_ref().map(types::log_id);
-        self.0.sizes.lock().truncated(last.map(|id| id.index));
         self.0.commit_notices.appended(last.map_or(0, |id| id.index));
         let shared = Arc::clone(&self.0);
         self.0.log.truncate_after(last, move |result| {
@@ -225,111 +226,32 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, upto: OLogId) -> Result<(), io::Error> {
         let shared = Arc::clone(&self.0);
+        self.0.space.pending_purges.fetch_add(1, Relaxed);
         self.0.log.purge(types::log_id(&upto), move |result| {
+            shared.space.pending_purges.fetch_sub(1, Relaxed);
             if let Err(error) = result {
                 shared.fault(Fault::new(error));
             }
         });
+        // Entries that wait for space are durable in the snapshot.
+        self.0.written.notify_waiters();
         Ok(())
     }
 }
 
-/// Where in the log how many bytes lie, to within the distance of two marks: what the policy of snapshots and purges goes by.
-///
-/// Only entries appended since the start are known; for older ones the caller's average has to do.
-#[derive(Debug)]
-pub(crate) struct Sizes {
-    /// Distance of two marks.
-    mark_bytes: u64,
-    appended_bytes: u64,
-    /// Index of an entry and the bytes appended up to and including it, ascending.
-    marks: VecDeque<(u64, u64)>,
-    unmarked_bytes: u64,
-}
-
-/// Bounds of the distance of two marks.
-const MARK_BYTES_MIN: u64 = 4 << 10;
-const MARK_BYTES_MAX: u64 = 1 << 20;
-/// Marks within the shortest length that is asked about.
-const MARKS_MIN: u64 = 8;
-/// Marks that are kept.
-const MARKS_MAX: usize = 1 << 16;
-
-impl Sizes {
-    /// For questions about `bytes_min` of the log, or more.
-    pub(crate) fn new(bytes_min: u64) -> Self {
-        let mark_bytes = (bytes_min / MARKS_MIN).clamp(MARK_BYTES_MIN, MARK_BYTES_MAX);
-        Self { mark_bytes, appended_bytes: 0, marks: VecDeque::new(), unmarked_bytes: 0 }
-    }
-
-    fn appended(&mut self, entries: &[Entry]) {
-        for entry in entries {
-            let bytes = entry.bytes() as u64;
-            self.appended_bytes += bytes;
-            self.unmarked_bytes += bytes;
-            if self.unmarked_bytes >= self.mark_bytes || self.marks.is_empty() {
-                self.unmarked_bytes = 0;
-                self.marks.push_back((entry.id.index, self.appended_bytes));
-                if self.marks.len() > MARKS_MAX {
-                    self.marks.pop_front();
-                }
-            }
+/// Waits until an entry that openraft has acknowledged to a leader is durable. `overtaking_votes` is the log's count from
+/// when the leader's stream began. False if a vote has overtaken appends since: they may be replaced before they are
+/// written, so the stream must end without a reply.
+pub(crate) async fn may_acknowledge(shared: &Shared, entry: Option<OLogId>, overtaking_votes: u64) -> bool {
+    loop {
+        let written = shared.written.notified();
+        let log = shared.log.state();
+        if log.overtaking_votes != overtaking_votes {
+            return false;
         }
-    }
-
-    fn truncated(&mut self, last: Option<u64>) {
-        while self.marks.back().is_some_and(|(index, _)| last.is_none_or(|last| *index > last)) {
-            self.marks.pop_back();
+        if overtaking_votes == 0 || log.durable.map(|id| id.index) >= entry.map(|id| id.index) {
+            return true;
         }
-    }
-
-    /// Bytes appended after the entry at `index`, if that is known.
-    pub(crate) fn bytes_after(&self, index: u64) -> Option<u64> {
-        let at = self.marks.partition_point(|(mark, _)| *mark <= index);
-        let (_, bytes) = self.marks.get(at.checked_sub(1)?)?;
-        Some(self.appended_bytes - bytes)
-    }
-
-    /// The highest known entry after which at least `bytes` were appended.
-    pub(crate) fn index_before(&self, bytes: u64) -> Option<u64> {
-        let at = self.marks.partition_point(|(_, mark)| self.appended_bytes - mark >= bytes);
-        self.marks.get(at.checked_sub(1)?).map(|(index, _)| *index)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_storage::LogId;
-
-    use super::*;
-
-    fn entry(index: u64, bytes: usize) -> Entry {
-        Entry { id: LogId::new(1, 1, index), kind: 1, payload: vec![0; bytes].into() }
-    }
-
-    #[test]
-    fn a_short_log_is_measured_finely() {
-        let mut sizes = Sizes::new(32 << 10);
-        sizes.appended(&(1..=100).map(|index| entry(index, 1 << 10)).collect::<Vec<_>>());
-        assert!(matches!(sizes.index_before(32 << 10), Some(64..=69)));
-        assert!(sizes.bytes_after(100) < Some(4 << 10));
-    }
-
-    #[test]
-    fn sizes_know_where_the_bytes_are() {
-        let mut sizes = Sizes::new(64 << 20);
-        assert_eq!((sizes.bytes_after(5), sizes.index_before(1)), (None, None));
-        let entries: Vec<_> = (1..=100).map(|index| entry(index, 1 << 20)).collect();
-        sizes.appended(&entries);
-        let each = entries[0].bytes() as u64;
-        assert_eq!(sizes.bytes_after(90), Some(10 * each));
-        assert_eq!(sizes.bytes_after(0), None);
-        assert_eq!(sizes.index_before(10 * each), Some(90));
-        assert_eq!(sizes.index_before(10 * each + 1), Some(89));
-        assert_eq!(sizes.index_before(1000 * each), None);
-        sizes.truncated(Some(50));
-        assert_eq!(sizes.marks.back().map(|(index, _)| *index), Some(50));
-        sizes.truncated(None);
-        assert_eq!(sizes.index_before(1), None);
+        written.await;
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod network;
 pub(crate) mod readers;
 pub(crate) mod replay;
 pub(crate) mod service;
+pub(crate) mod space;
 pub(crate) mod transfer;
 
 use std::{
@@ -36,7 +37,7 @@ pub(crate) struct Shared {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) executor: Executor,
     pub(crate) votes: Mutex<Votes>,
-    pub(crate) sizes: Mutex<log::Sizes>,
+    pub(crate) space: space::Space,
     /// The last vote that each peer has given this node, since this one has started.
     pub(crate) granted: Mutex<BTreeMap<NodeId, LeaderId>>,
     /// Peers whose last answer said that their disk is full.
@@ -88,7 +89,6 @@ impl Shared {
     ) -> Self {
         let state = log.state();
         let (vote, last) = (state.vote, state.last.map_or(0, |last| last.index));
-        let sizes = Mutex::new(log::Sizes::new(options.snapshot_log_bytes.min(options.keep_log_bytes)));
         Self {
             node,
             options,
@@ -101,7 +101,7 @@ impl Shared {
                 durable: vote,
                 promised_until: vote.map(|_| Instant::now() + PROMISE),
             }),
-            sizes,
+            space: space::Space::default(),
             granted: Mutex::default(),
             full_peers: Mutex::default(),
             fault: Mutex::default(),

@@ -120,6 +120,7 @@ impl Client {
         if self.appending.as_ref().is_none_or(|(link, _)| link.is_broken()) {
             self.appending = None;
             let made = self.transport.stream(self.target, Channel::Append).await.map_err(rpc_error)?;
+            self.shared.space.stream_opened(self.target, made.0.closer());
             self.appending = Some(made);
         }
         self.streams = self.streams.wrapping_add(1);
@@ -372,7 +373,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                     Some(id) => self.unreleased = Some(id.index),
                     None => self.client.shared.completions.confirmed(0),
                 }
-                self.client.shared.note_peer_disk(self.client.target, disk_full);
+                // Only heartbeats clear it: the log's thread replies without knowing.
+                if disk_full {
+                    self.client.shared.note_peer_disk(self.client.target, true);
+                }
                 self.is_over = result.is_err();
                 let is_known =
                     confirmed.is_some() && std::mem::replace(&mut self.confirmed, confirmed) == confirmed;

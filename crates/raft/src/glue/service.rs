@@ -20,7 +20,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{ORaft, Shared, transfer::Receiving};
+use super::{ORaft, Shared, log::may_acknowledge, transfer::Receiving};
 use crate::{
     raft::succession,
     transport::{AppendAnswers, RaftService},
@@ -73,7 +73,7 @@ impl RaftService for Service {
                 message::APPEND => {
                     let request = message::decode_append(body).map_err(text)?;
                     let result = heartbeat(&raft, &shared, &early, request).await?;
-                    Ok(message::encode_append_answer(&result, shared.log.state().disk_full))
+                    Ok(message::encode_append_answer(&result, shared.space.is_full()))
                 }
                 message::VOTE | message::PRE_VOTE if Mutation::VoteNotNoted.is_on() => {
                     let request = message::decode_vote(body).map_err(text)?;
@@ -150,11 +150,17 @@ impl RaftService for Service {
                 }
                 std::future::ready(request.ok())
             });
+            let overtaking_votes = shared.log.state().overtaking_votes;
             let mut results = std::pin::pin!(raft.stream_append(requests));
             let mut is_refused = false;
             while let Some(Ok(result)) = results.next().await {
                 is_refused = result.is_err();
-                unanswered.answered(&result, shared.log.state().disk_full);
+                if let Ok(entry) = result
+                    && !may_acknowledge(&shared, entry, overtaking_votes).await
+                {
+                    break;
+                }
+                unanswered.answered(&result, shared.space.is_full());
                 if is_refused {
                     break;
                 }

@@ -12,7 +12,7 @@ use openraft::{
 };
 use quorate_storage::{Executor, NodeId, SnapshotId, SnapshotReader, SnapshotReceiver};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, RwLock},
     time::{Instant, sleep_until},
 };
 
@@ -123,10 +123,16 @@ fn due(bytes: u64, bytes_per_second: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)
 }
 
-/// The receiving side. One snapshot at a time: a new begin replaces an older transfer, whose part stays on the disk.
-pub(super) struct Receiving {
-    shared: Arc<Shared>,
+/// A transfer is abandoned when its sender has been silent for this long.
+const SENDER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The snapshot that is being received. One at a time: a new begin replaces an older transfer.
+#[derive(Default)]
+pub(crate) struct Inbound {
     current: Mutex<Option<Current>>,
+    /// Held for reading during each step of a transfer.
+    steps: RwLock<()>,
+    progress: parking_lot::Mutex<Progress>,
 }
 
 struct Current {
@@ -134,9 +140,67 @@ struct Current {
     receiver: SnapshotReceiver,
 }
 
+struct Progress {
+    /// Index of the last entry in the snapshot.
+    last: u64,
+    total_bytes: u64,
+    received_bytes: u64,
+    /// When the sender was last heard of; `None` if no part of a snapshot is on the disk or expected.
+    active: Option<Instant>,
+}
+
+impl Default for Progress {
+    /// An earlier process may have left a part.
+    fn default() -> Self {
+        Self { last: u64::MAX, total_bytes: 0, received_bytes: 0, active: Some(Instant::now()) }
+    }
+}
+
+impl Progress {
+    fn is_obsolete(&self, applied: Option<u64>) -> bool {
+        self.active.is_some_and(|active| applied >= Some(self.last) || active.elapsed() >= SENDER_TIMEOUT)
+    }
+}
+
+impl Inbound {
+    /// Disk space that the rest of the snapshot needs.
+    pub(crate) fn missing_bytes(&self, applied: Option<u64>) -> u64 {
+        let progress = self.progress.lock();
+        let is_expected = progress.active.is_some() && !progress.is_obsolete(applied);
+        if is_expected { progress.total_bytes.saturating_sub(progress.received_bytes) } else { 0 }
+    }
+
+    /// Ends a transfer that is no longer needed or has lost its sender. True if its part is to be deleted.
+    pub(crate) fn abandon(&self, applied: Option<u64>) -> bool {
+        let (Ok(_idle), Ok(mut current)) = (self.steps.try_write(), self.current.try_lock()) else {
+            return false;
+        };
+        let mut progress = self.progress.lock();
+        let is_obsolete = progress.is_obsolete(applied);
+        if is_obsolete {
+            (*current, progress.active) = (None, None);
+        }
+        is_obsolete
+    }
+
+    fn received(&self, bytes: u64) {
+        let mut progress = self.progress.lock();
+        (progress.received_bytes, progress.active) = (bytes, Some(Instant::now()));
+    }
+}
+
+/// The receiving side.
+pub(super) struct Receiving {
+    shared: Arc<Shared>,
+}
+
 impl Receiving {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, current: Mutex::default() }
+        Self { shared }
+    }
+
+    fn inbound(&self) -> &Inbound {
+        &self.shared.space.inbound
     }
 
     pub(super) async fn step(
@@ -146,6 +210,7 @@ impl Receiving {
         kind: u8,
         body: Bytes,
     ) -> Result<Bytes, String> {
+        let _step = self.inbound().steps.read().await;
         match kind {
             message::SNAPSHOT_BEGIN => self.begin(raft, from, body).await,
             message::SNAPSHOT_CHUNK => self.chunk(from, body).await,
@@ -157,7 +222,7 @@ impl Receiving {
     async fn begin(&self, raft: &ORaft, from: NodeId, body: Bytes) -> Result<Bytes, String> {
         use openraft::async_runtime::WatchReceiver as _;
         let begin = message::decode_begin(body).map_err(text)?;
-        let mut current = self.current.lock().await;
+        let mut current = self.inbound().current.lock().await;
         *current = None;
         let mine = raft.metrics().borrow_watched().snapshot;
         let vote = types::o_vote(self.shared.log.state().vote.unwrap_or_default());
@@ -165,17 +230,23 @@ impl Receiving {
             return Ok(message::encode_begin_answer(&BeginAnswer { vote, offset: None }));
         }
         let id = SnapshotId::parse(&begin.name).map_err(text)?;
+        // The policy task frees the space for it. If that takes a moment, the leader's next attempt succeeds.
+        let (last, active) = (begin.last.map_or(0, |id| id.index), Some(Instant::now()));
+        *self.inbound().progress.lock() =
+            Progress { last, total_bytes: begin.total_bytes, received_bytes: 0, active };
+        self.shared.space.wake.notify_one();
         let store = self.shared.snapshots.clone();
         let open = move || store.receive(&id, begin.total_bytes);
         let receiver = blocking(self.shared.executor, open).await.map_err(text)?;
         let offset = receiver.offset();
+        self.inbound().received(offset);
         tracing::info!(%from, snapshot = begin.name, offset, total_bytes = begin.total_bytes, "receiving a snapshot");
         *current = Some(Current { from, receiver });
         Ok(message::encode_begin_answer(&BeginAnswer { vote, offset: Some(offset) }))
     }
 
     async fn take(&self, from: NodeId) -> Result<SnapshotReceiver, String> {
-        let mut current = self.current.lock().await;
+        let mut current = self.inbound().current.lock().await;
         match current.take() {
             Some(taken) if taken.from == from => Ok(taken.receiver),
             other => {
@@ -193,7 +264,8 @@ impl Receiving {
             (receiver, next)
         };
         let (receiver, next) = blocking(self.shared.executor, write).await;
-        let mut current = self.current.lock().await;
+        self.inbound().received(receiver.offset());
+        let mut current = self.inbound().current.lock().await;
         if current.is_none() {
             *current = Some(Current { from, receiver });
         }

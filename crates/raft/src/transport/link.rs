@@ -190,6 +190,11 @@ impl Link {
         &self.shared.place
     }
 
+    /// A token that closes the connection when it is cancelled, and does not keep it open.
+    pub(crate) fn closer(&self) -> CancellationToken {
+        self.shared.broken.clone()
+    }
+
     pub(crate) fn is_broken(&self) -> bool {
         self.shared.broken.is_cancelled()
     }

@@ -5,3 +5,4 @@ mod harness;
 mod members;
 mod replication;
 mod snapshots;
+mod space;
