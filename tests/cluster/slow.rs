@@ -1,1 +1,74 @@
-//! Slow networks, disks and large requests cost latency, not availability.
+//! Slow or lossy networks cost latency, not availability.
+
+mod relay;
+
+use std::time::Duration;
+
+use quorate_resp::Value;
+use quorate_testkit::process::COMES_UP;
+use quorate_testkit::{Cluster, until};
+
+use self::relay::Network;
+use crate::{QUORATE, calm};
+
+fn start(flags: &[&str]) -> (Cluster, Network) {
+    let mut cluster = Cluster::prepare(QUORATE, 3, flags);
+    let network = Network::between(&mut cluster);
+    (0..3).for_each(|i| cluster.spawn(i));
+    cluster.wait_ready();
+    (cluster, network)
+}
+
+/// With the default `heartbeat` and `election`.
+#[test]
+fn writes_and_failover_work_with_round_trips_of_200_ms_and_longer_ones_are_logged() {
+    let (mut cluster, network) = start(&["--hold-max", "25s"]);
+    network.set_round_trip(Duration::from_millis(200));
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut client = cluster.client(follower);
+    for round in 1..=2 {
+        assert_eq!(client.integer(&["INCR", "n"]), round);
+        // An idle moment, in which only heartbeats confirm the leader.
+        assert_eq!(client.call(&["BLPOP", "nothing", "1.5"]).ok(), Some(Value::Null));
+    }
+    cluster.kill(leader);
+    assert_eq!(client.integer(&["INCR", "n"]), 3);
+    assert_eq!(client.text(&["GET", "n"]).as_deref(), Some("3"));
+
+    network.set_round_trip(Duration::from_millis(260));
+    until("a warning about the round trip", COMES_UP, || {
+        (0..3).any(|i| cluster.has_logged(i, "the round trip to a peer is too long")).then_some(())
+    });
+}
+
+/// Sends one large write to the leader or to a follower, after the leader's large packets have begun to vanish.
+fn lose_large_packets(through_leader: bool) -> (Cluster, usize) {
+    let (cluster, network) = start(&calm(&["--hold-max", "50s"]));
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut client = cluster.client(follower);
+    assert_eq!(client.integer(&["INCR", "n"]), 1);
+    network.drop_large_packets_of(leader);
+    let large = "x".repeat(4000);
+    let mut stalled = cluster.client(leader);
+    if through_leader {
+        stalled.send(&[&["SET", "k", &large]]).expect("the request is sent");
+    } else {
+        assert_eq!(client.integer(&["APPEND", "k", &large]), 4000);
+    }
+    let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+    cluster.leader_among(&others);
+    assert_eq!(client.integer(&["APPEND", "other", &large]), 4000);
+    (cluster, leader)
+}
+
+#[test]
+fn a_leader_whose_large_entries_are_lost_is_replaced() {
+    let (cluster, leader) = lose_large_packets(true);
+    cluster.wait_logged(leader, "check the MTU");
+}
+
+#[test]
+fn a_leader_that_large_batches_do_not_reach_is_replaced() {
+    let (cluster, leader) = lose_large_packets(false);
+    cluster.wait_logged(leader, "check the MTU");
+}

@@ -9,10 +9,9 @@ use crate::Error;
 /// Plain values; times of all members of a cluster should be the same.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// Between two heartbeats of a leader that is not idle. A heartbeat's answer counts only if it comes within the same time, so it must
-    /// be longer than a round trip to the peers.
+    /// Between two heartbeats of a leader that is not idle.
     pub heartbeat: Duration,
-    /// Shortest wait of a follower before it stands for election, on top of the lease. Also how long a vote may take.
+    /// Shortest wait of a follower before it stands for election, on top of the lease.
     pub election_min: Duration,
     /// Longest such wait, and the length of the lease that followers grant to a leader. One that a majority has not heard
     /// of for so long is replaced; a node that finds no majority to agree stands after between their sum and twice this.

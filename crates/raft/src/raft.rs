@@ -44,6 +44,7 @@ pub(crate) mod membership;
 mod pulse;
 pub(crate) mod reading;
 pub(crate) mod succession;
+mod watchdog;
 
 /// What Raft works with on this node.
 pub struct Components<M> {
@@ -140,6 +141,16 @@ impl Raft {
             async move {
                 stop.run_until_cancelled(pulse).await;
             }
+        });
+        let watchdog = watchdog::Watchdog {
+            raft: raft.clone(),
+            shared: Arc::clone(&shared),
+            transport: transport.clone(),
+            members: members_watch.clone(),
+        };
+        let watching = stop.clone().run_until_cancelled_owned(watchdog.run(leadership_watch.clone()));
+        essential.spawn("watchdog", async move {
+            watching.await;
         });
         let metrics = watching::follow_metrics(
             raft.clone(),

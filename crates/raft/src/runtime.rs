@@ -49,10 +49,18 @@ pub(crate) fn draw_seed() -> u64 {
     }
 }
 
+/// The shortest timeout that openraft can put on an RPC.
+///
+/// openraft drops the reply to a heartbeat after one heartbeat interval, and the reply to a vote request after the shortest
+/// election timeout. Neither has a setting of its own, so a longer round trip or fsync would stop the cluster. The network
+/// adapter has its own timeout for each RPC (`glue/network.rs`), and this one only backs it up. The pinned version of
+/// openraft calls `timeout` for one other purpose: to wait for its core after a reply was dropped.
+pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(10);
+
 type Inner = openraft_rt_tokio::TokioRuntime;
 
 /// Tokio with replayable randomness and one order of waiting, where tasks that end by a panic are told of
-/// ([`Essential`]), and with queues and watched values of our own. Everything else is passed on.
+/// ([`Essential`]), with queues and watched values of our own, and with [`RPC_TIMEOUT`]. Everything else is passed on.
 #[derive(Debug)]
 pub(crate) struct Runtime(Inner);
 
@@ -95,7 +103,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Inner::timeout(duration, future)
+        Inner::timeout(duration.max(RPC_TIMEOUT), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -26,7 +26,7 @@ use openraft::{
 };
 use quorate_mutations::Mutation;
 use quorate_storage::Entry;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::Shared;
 use crate::{
@@ -147,16 +147,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.0.votes.lock().durable = Some(vote);
             return Ok(());
         }
+        self.0.election_backoff.saving();
         if !vote.committed {
             self.0.promises_over().await;
         }
         let (sender, saved) = oneshot::channel();
+        let began = Instant::now();
         self.0.log.save_vote(vote, move |result| {
             let _ = sender.send(result);
         });
         match saved.await {
             Ok(Ok(())) => {
                 self.0.votes.lock().durable = Some(vote);
+                self.0.election_backoff.saved(vote, began.elapsed(), &self.0.options);
                 self.0.written.notify_waiters();
                 Ok(())
             }

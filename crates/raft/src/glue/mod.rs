@@ -2,14 +2,18 @@
 
 pub(crate) mod commit_notices;
 pub(crate) mod completions;
+pub(crate) mod election_backoff;
 pub(crate) mod hearing;
+mod heartbeat;
 pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod network;
+pub(crate) mod outflow;
 pub(crate) mod readers;
 pub(crate) mod replay;
 pub(crate) mod service;
 pub(crate) mod space;
+pub(crate) mod standby;
 pub(crate) mod transfer;
 
 use std::{
@@ -53,6 +57,9 @@ pub(crate) struct Shared {
     pub(crate) commit_notices: commit_notices::CommitNotices,
     pub(crate) completions: completions::Completions,
     pub(crate) hearing: hearing::Hearing,
+    pub(crate) election_backoff: election_backoff::ElectionBackoff,
+    pub(crate) outflow: outflow::Outflow,
+    pub(crate) standby: standby::Standby,
     /// Entries have become durable.
     pub(crate) written: Notify,
     /// The last committed entry that a peer was told of, or that was applied here.
@@ -111,6 +118,9 @@ impl Shared {
             commit_notices: commit_notices::CommitNotices::new(last),
             completions: completions::Completions::new(node),
             hearing: hearing::Hearing::default(),
+            election_backoff: election_backoff::ElectionBackoff::default(),
+            outflow: outflow::Outflow::default(),
+            standby: standby::Standby::default(),
             written: Notify::new(),
             committed: Mutex::default(),
             applied: Mutex::default(),
@@ -165,6 +175,7 @@ impl Shared {
     /// A heartbeat of this leader has arrived. It is not gone, whatever it seemed to be.
     pub(crate) fn heard(&self, leader: Vote) {
         self.hearing.beat(leader, &self.options);
+        self.election_backoff.reset();
         self.gone.send_if_modified(|gone| gone.take().is_some());
     }
 

@@ -25,8 +25,9 @@ use quorate_storage::{LogId, NodeId, Vote};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    Shared, commit_notices,
+    Shared, commit_notices, heartbeat,
     machine::{OSnapshot, SnapshotFile},
+    outflow::{Activity, InFlight},
     transfer,
 };
 use crate::{
@@ -42,8 +43,8 @@ use crate::{
 /// First pause after a peer could not be reached, and the longest.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A vote that takes longer is worthless.
-const VOTE_TIMEOUT_FACTOR: u32 = 2;
+/// A pre-vote times out after this many election timeouts. A vote needs an fsync, and gets [`runtime::RPC_TIMEOUT`].
+const PRE_VOTE_TIMEOUT_FACTOR: u32 = 2;
 
 /// What openraft makes of an answer for its core: how far the follower is, and when it was heard of.
 const MESSAGES_OF_AN_ANSWER: u8 = 2;
@@ -67,6 +68,8 @@ impl Network {
             transport: self.transport.clone(),
             target,
             is_heartbeat,
+            activity: self.shared.outflow.to(target),
+            round_trips: heartbeat::RoundTrips::default(),
             appending: None,
             streams: 0,
         }
@@ -91,6 +94,8 @@ pub(crate) struct Client {
     pub(crate) transport: Transport,
     pub(crate) target: NodeId,
     is_heartbeat: bool,
+    activity: Arc<Activity>,
+    round_trips: heartbeat::RoundTrips,
     /// The append connection, kept between streams.
     appending: Option<(Link, mpsc::Receiver<Received>)>,
     streams: u32,
@@ -140,7 +145,12 @@ impl Client {
             let own = self.shared.log.state().vote.unwrap_or_default();
             return Ok(VoteResponse::new(types::o_vote(own), None, false));
         }
-        let timeout = self.shared.options.election_max * VOTE_TIMEOUT_FACTOR;
+        let options = &self.shared.options;
+        let timeout = match kind {
+            _ if Mutation::NoElectionBackoff.is_on() => options.election_min,
+            message::PRE_VOTE => options.election_max * PRE_VOTE_TIMEOUT_FACTOR,
+            _ => runtime::RPC_TIMEOUT.max(options.election_max),
+        };
         let answer = self.control(kind, message::encode_vote(&request), timeout).await?;
         message::decode_vote_answer(answer).map_err(format_error)
     }
@@ -152,11 +162,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         self.shared.note_committed(request.leader_commit.as_ref().map(types::log_id));
-        let body = message::encode_append(request).concat();
-        let answer = self.control(message::APPEND, body.into(), option.hard_ttl()).await?;
+        let (body, sent) = (message::encode_append(request).concat().into(), Instant::now());
+        let answer =
+            heartbeat::send(&self.shared, &self.transport, self.target, body).await.map_err(rpc_error)?;
+        self.round_trips.note(self.target, sent, &self.shared.options);
         let (result, disk_full) = message::decode_append_answer(answer).map_err(format_error)?;
         self.shared.completions.confirmed(0);
         self.shared.note_peer_disk(self.target, disk_full);
@@ -179,6 +191,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             // would be to connect to a dead peer again and again without a pause.
             let mut input = input;
             let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };
+            self.shared.outflow.open(&self.activity).await;
             let stream = self.append_stream().await?;
             let notices = self.shared.commit_notices.follow(self.target);
             let pipeline = Pipeline {
@@ -192,6 +205,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 asked: Instant::now(),
                 inflight: VecDeque::new(),
                 inflight_bytes: 0,
+                in_flight: None,
                 vote: None,
                 confirmed: None,
                 unreleased: None,
@@ -234,9 +248,14 @@ impl RaftNetworkV2<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let in_flight = self.activity.in_flight();
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = transfer::send(self, vote, snapshot) => sent,
+            sent = transfer::send(self, vote, snapshot) => sent.inspect_err(|error| {
+                if matches!(error, StreamingError::Network(_)) {
+                    in_flight.broke();
+                }
+            }),
         }
     }
 
@@ -282,6 +301,8 @@ struct Pipeline<'s, S> {
     /// Ids and sizes of the messages without an answer.
     inflight: VecDeque<(u64, usize)>,
     inflight_bytes: usize,
+    /// Set while any message has no reply.
+    in_flight: Option<InFlight>,
     /// The leadership that the messages are of.
     vote: Option<Vote>,
     /// The last entry that the follower has confirmed on this stream.
@@ -312,6 +333,11 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                 && self.inflight_bytes < options.append_inflight_bytes_max;
             let countable = self.held.front().map(|first| shared.readers.countable(first.index));
             let due = self.notices.due(&shared.commit_notices, self.asked, self.sent_index);
+            let activity = &self.client.activity;
+            let due = async {
+                due.await;
+                shared.outflow.open(activity).await;
+            };
             let (link, answers) = self.client.appending.as_mut()?;
             tokio::select! {
                 biased;
@@ -342,6 +368,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
                         let bytes = frame.body_bytes();
                         self.inflight.push_back((id, bytes));
                         self.inflight_bytes += bytes;
+                        self.in_flight.get_or_insert_with(|| activity.in_flight());
                         // Never waits for long: the queue holds more frames than the window.
                         if let Err(error) = link.send(frame).await {
                             return Some(self.broken(error));
@@ -365,6 +392,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
         }
         if let Some((_, bytes)) = self.inflight.pop_front() {
             self.inflight_bytes -= bytes;
+        }
+        if self.inflight.is_empty() {
+            self.in_flight = None;
         }
         match message::decode_append_answer(received.body.freeze()) {
             Ok((result, disk_full)) => {
@@ -408,6 +438,9 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S>
     }
 
     fn broken(&mut self, error: CallError) -> StreamItem {
+        if let Some(in_flight) = self.in_flight.take() {
+            in_flight.broke();
+        }
         self.client.appending = None;
         self.is_over = true;
         Err(rpc_error(error))

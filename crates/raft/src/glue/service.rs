@@ -79,12 +79,9 @@ impl RaftService for Service {
                     let request = message::decode_vote(body).map_err(text)?;
                     Ok(message::encode_vote_answer(&VoteResponse::new(request.vote, None, true)))
                 }
-                message::VOTE | message::PRE_VOTE if !may_lead(&shared, &body)? => {
-                    let state = shared.log.state();
-                    let vote = types::o_vote(state.vote.unwrap_or_default());
-                    let last = state.last.map(types::o_log_id);
-                    Ok(message::encode_vote_answer(&VoteResponse::new(vote, last, false)))
-                }
+                message::VOTE | message::PRE_VOTE if !may_lead(&shared, &body)? => Ok(rejection(&shared)),
+                // Its successor must be elected without this node, whose disk is the reason.
+                message::PRE_VOTE if is_suspended_by_own_disk(&shared) => Ok(rejection(&shared)),
                 message::VOTE => {
                     // Saving the vote would wait as well, and Raft with it.
                     shared.promises_over().await;
@@ -123,6 +120,7 @@ impl RaftService for Service {
                     };
                     Ok(Bytes::copy_from_slice(&[tag]))
                 }
+                message::ECHO => Ok(body),
                 _ => Err(format!("message {kind} is unknown to Raft")),
             }
         })
@@ -180,6 +178,19 @@ impl RaftService for Service {
 fn may_lead(shared: &Shared, request: &Bytes) -> Result<bool, String> {
     let request = message::decode_vote(request.clone()).map_err(text)?;
     Ok(shared.may_lead(request.last_log_id.as_ref().map(types::log_id)))
+}
+
+/// Whether this node is a leader that has suspended its heartbeats while its own disk has writes outstanding.
+fn is_suspended_by_own_disk(shared: &Shared) -> bool {
+    let log = shared.log.state();
+    log.durable < log.last && shared.outflow.is_any_suspended()
+}
+
+/// The reply that rejects a vote or pre-vote request.
+fn rejection(shared: &Shared) -> Bytes {
+    let state = shared.log.state();
+    let vote = types::o_vote(state.vote.unwrap_or_default());
+    message::encode_vote_answer(&VoteResponse::new(vote, state.last.map(types::o_log_id), false))
 }
 
 /// A stream of append messages ends, in whatever way. An election may follow, for which the log has to be known.

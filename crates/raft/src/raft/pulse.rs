@@ -5,7 +5,7 @@
 //! heartbeats are set off one by one, and further apart while nothing is written and a quorum answers them.
 //!
 //! Invariant: openraft's timer runs when a follower's lease is over. Its election timeout begins only then, so elections
-//! begin when they would with that timer alone.
+//! begin when they would with that timer alone, unless they are backing off (`glue/election_backoff.rs`).
 //!
 //! Called by: its own task.
 
@@ -36,11 +36,16 @@ pub(crate) async fn run(
     let mut next = Instant::now();
     // The last entry, and since when it is that.
     let mut last = (shared.commit_notices.last_entry(), next);
+    let _standby = shared.executor.has_threads().then(|| shared.standby.start(options));
+    let (mut wake, mut is_timer_running) = (next, false);
     loop {
         let now = Instant::now();
         let leads = leadership.borrow_and_update().leader_is_me;
-        let wake = if leads {
+        wake = if leads {
+            is_timer_running = false;
             raft.runtime_config().tick(false);
+            shared.election_backoff.reset();
+            shared.standby.alive();
             if next <= now {
                 let entry = shared.commit_notices.last_entry();
                 last = if entry == last.0 { last } else { (entry, now) };
@@ -54,7 +59,12 @@ pub(crate) async fn run(
         } else {
             let late = shared.hearing.last_beat().map(|heard| heard + options.election_max);
             let late = late.filter(|late| *late > now);
-            raft.runtime_config().tick(late.is_none());
+            // After a pause of this thread, the leader's heartbeats may be waiting in the socket: read them first.
+            let was_paused = !is_timer_running && now > wake + options.heartbeat;
+            is_timer_running = late.is_none();
+            raft.runtime_config().elect(!was_paused && !shared.election_backoff.is_waiting());
+            raft.runtime_config().tick(is_timer_running);
+            shared.standby.retire();
             late.unwrap_or(now + options.heartbeat)
         };
         tokio::select! {

@@ -317,7 +317,7 @@ impl Reading {
         others.sort_by_key(|voter| *voter != quickest);
         let mut unasked = others
             .into_iter()
-            .map(|voter| ask(transport, voter, question, vote, shared.options.election_min));
+            .map(|voter| ask(transport, voter, question, vote, shared.options.election_max));
         let mut asked: FuturesUnordered<_> = unasked.by_ref().take(missing).collect();
         let mut hedge = std::pin::pin!(sleep(HEDGE));
         loop {

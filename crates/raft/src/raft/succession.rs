@@ -137,6 +137,10 @@ async fn succeed(raft: &ORaft, shared: &Shared, transport: &Transport, leader: F
             return;
         }
         let Some(agreeing) = ask(shared, transport, &members, leader).await else { return };
+        // After a pause of this node, heartbeats may have been waiting in its socket.
+        if !is_gone(shared, leader.0).await {
+            return;
+        }
         let better = agreeing.iter().filter(|other| is_better(**other, me)).count();
         if better <= round {
             tracing::info!(leader = %leader.node(), "the leader is gone, this node stands for election");
@@ -173,7 +177,7 @@ async fn ask(
         members.voter_ids().into_iter().filter(|voter| *voter != shared.node && *voter != leader.node());
     let mut asked: FuturesUnordered<_> = others
         .map(|voter| {
-            let (question, within) = (question.clone(), shared.options.election_min);
+            let (question, within) = (question.clone(), shared.options.election_max);
             async move {
                 let answer = transport.call(voter, Channel::Control, message::GONE, question, within).await;
                 let (is_gone, last) = message::decode_gone_answer(answer.ok()?).ok()?;

@@ -5,13 +5,13 @@
 //!
 //! What it leaves to others: what follows from that. Invariant: a node without a name or a cluster counts as nobody.
 
-use std::{collections::BTreeMap, io::ErrorKind, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_storage::NodeId;
-use tokio::{sync::watch, time::timeout};
+use tokio::sync::watch;
 
-use super::{Channel, Inner, PeerIdentity, Transport};
+use super::{Channel, PeerIdentity, Transport};
 
 /// Nodes that have connected, by id.
 #[derive(Clone, Debug, Default)]
@@ -29,11 +29,13 @@ struct Heard {
     /// The highest number of starts that it told.
     incarnation: u64,
     connections: usize,
+    /// The source address of its last connection.
+    source: Option<IpAddr>,
 }
 
 impl Incarnations {
     /// Notes a connection for as long as what it returns lives.
-    pub(super) fn connected(&self, peer: PeerIdentity) -> Option<Connected> {
+    pub(super) fn connected(&self, peer: PeerIdentity, source: IpAddr) -> Option<Connected> {
         if peer.cluster == 0 || peer.node.0 == 0 {
             return None;
         }
@@ -41,7 +43,13 @@ impl Incarnations {
         let heard = nodes.entry(peer.node).or_default();
         heard.incarnation = heard.incarnation.max(peer.incarnation);
         heard.connections += 1;
+        heard.source = Some(source);
         Some(Connected { incarnations: self.clone(), node: peer.node })
+    }
+
+    /// The address from which a node last connected.
+    pub(super) fn source(&self, node: NodeId) -> Option<IpAddr> {
+        self.of(node).source
     }
 
     fn of(&self, node: NodeId) -> Heard {
@@ -88,12 +96,8 @@ impl Transport {
     /// Whether nobody listens any more where the node did: each of its addresses refuses at once.
     pub(crate) async fn is_refused(&self, node: NodeId, within: Duration) -> bool {
         let Ok(target) = self.target(node, Channel::Control) else { return false };
-        let Inner { net, options, .. } = &*self.inner;
         for place in target.places {
-            let connected = timeout(within, net.connect(options.connect_from, place)).await;
-            let is_refused =
-                matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused);
-            if !is_refused {
+            if !self.inner.dialer.is_refused(&place, within).await {
                 return false;
             }
         }
@@ -109,18 +113,16 @@ mod tests {
     fn the_latest_incarnation_is_remembered_and_presence_is_not() {
         let incarnations = Incarnations::default();
         let peer = |node, incarnation| PeerIdentity { cluster: 7, node: NodeId(node), incarnation };
+        let connected = |peer| incarnations.connected(peer, IpAddr::from([127, 0, 0, 1]));
         let told =
             |node| (incarnations.of(NodeId(node)).incarnation, incarnations.of(NodeId(node)).connections);
-        let (old, new) = (incarnations.connected(peer(1, 4)), incarnations.connected(peer(1, 5)));
+        let (old, new) = (connected(peer(1, 4)), connected(peer(1, 5)));
         assert_eq!((told(1), told(2)), ((5, 2), (0, 0)));
         drop(new);
         assert_eq!(told(1), (5, 1));
         drop(old);
         assert_eq!(told(1), (5, 0));
-        assert!(incarnations.connected(peer(0, 1)).is_none(), "it has no name");
-        assert!(
-            incarnations.connected(PeerIdentity { cluster: 0, ..peer(3, 1) }).is_none(),
-            "it has no cluster"
-        );
+        assert!(connected(peer(0, 1)).is_none(), "it has no name");
+        assert!(connected(PeerIdentity { cluster: 0, ..peer(3, 1) }).is_none(), "it has no cluster");
     }
 }

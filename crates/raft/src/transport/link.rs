@@ -24,7 +24,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{CallError, Channel, Inner, Net, PeerIdentity, TransportOptions, outlet::Outlet, secure};
+use super::{CallError, Channel, Inner, PeerIdentity, outlet::Outlet, secure};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
     handshake::{self, Failure},
@@ -90,17 +90,15 @@ impl Target {
 type Halves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>);
 
 /// Connects to the target at one of its places, and shakes hands.
-async fn shake(
-    net: &dyn Net,
-    target: &Target,
-    place: &str,
-    options: &TransportOptions,
-) -> Result<Halves, CallError> {
+async fn shake(port: &Inner, target: &Target, place: &str) -> Result<Halves, CallError> {
+    let options = &port.options;
     let peer = || target.name(place);
     let unreachable = |reason: String| CallError::Unreachable { peer: peer(), reason };
+    let resolved = port.dialer.resolve(place, options.connect_timeout).await;
+    let resolved = resolved.map_err(|error| unreachable(error.to_string()))?;
     let mut is_connected = false;
     let connecting = async {
-        let connection = secure::connect(net, options, place).await?;
+        let connection = secure::connect(port, place, &resolved).await?;
         is_connected = true;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let secrets = options.secrets.now();
@@ -148,11 +146,14 @@ impl Link {
     async fn open(port: &Inner, target: Target, sink: Sink, pending: Pending) -> Result<Self, CallError> {
         let mut failure = None;
         for place in &target.places {
-            match shake(&*port.net, &target, place, &port.options).await {
+            match shake(port, &target, place).await {
                 Ok(halves) => return Ok(Self::run(halves, &target, place, port, sink, pending)),
                 // What went wrong at the best place says most.
                 Err(error) => failure = failure.or(Some(error)),
             }
+        }
+        if let Some(host) = port.incarnations.source(target.node) {
+            target.places.iter().for_each(|place| port.dialer.assume(place, host));
         }
         Err(failure.unwrap_or(CallError::NoAddress(target.node)))
     }

@@ -142,7 +142,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         Err(_) => return Err(io::ErrorKind::TimedOut.into()),
     };
     let peer = Peer { identity: hello.from, addr, version };
-    let _connected = inner.incarnations.connected(hello.from);
+    let _connected = inner.incarnations.connected(hello.from, addr.ip());
     let (reader, writer) = stream.into_inner();
     // Room for an answer to each request in progress, so that giving one never waits.
     let answers = Outlet::new(writer, 2 * options.inflight_max, broken.clone());
@@ -156,10 +156,15 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         append: None,
     };
     let reader = FrameReader::new(reader, options.frame_bytes_max, options.dead_after);
-    tokio::select! {
+    let ended = tokio::select! {
         () = broken.cancelled() => Ok(()),
         ended = requests.run(reader, channel) => ended,
+    };
+    if channel == Channel::Forward && matches!(&ended, Err(error) if error.kind() == io::ErrorKind::TimedOut)
+    {
+        inner.forward_timeouts.send_replace(());
     }
+    ended
 }
 
 /// Whether a peer may open this channel.

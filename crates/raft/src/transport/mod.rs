@@ -24,7 +24,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_storage::NodeId;
 use quorate_tls::Peers;
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::{Semaphore, mpsc, watch},
     time::{Instant, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -33,6 +33,7 @@ use self::link::Target;
 use crate::{Essential, Rounds, wire::frame::Received};
 
 mod addresses;
+mod dialer;
 mod forward;
 mod incarnations;
 mod link;
@@ -40,6 +41,7 @@ mod listener;
 mod logged_reasons;
 mod net;
 mod outlet;
+mod probe;
 mod secrets;
 mod secure;
 
@@ -52,6 +54,7 @@ pub use self::{
 pub(crate) use self::{
     link::Link,
     listener::{AppendAnswers, RaftService},
+    probe::Path,
 };
 
 /// What a connection is for.
@@ -82,7 +85,7 @@ pub struct TransportOptions {
     pub tls: Option<Arc<Peers>>,
     /// Local address of outgoing connections.
     pub connect_from: Option<std::net::IpAddr>,
-    /// How long connecting and the handshake may take.
+    /// How long connecting and the handshake may take. The first lookup of a name may take as long again.
     pub connect_timeout: Duration,
     /// Longest pause between two attempts to connect.
     pub backoff_max: Duration,
@@ -214,7 +217,7 @@ pub struct Transport {
 }
 
 struct Inner {
-    net: Arc<dyn Net>,
+    dialer: dialer::Dialer,
     options: TransportOptions,
     local_addr: SocketAddr,
     rounds: Rounds,
@@ -222,6 +225,8 @@ struct Inner {
     /// Ordered, so that a simulation closes connections in the same order each time.
     links: Mutex<BTreeMap<(NodeId, Channel), Arc<Slot>>>,
     incarnations: incarnations::Incarnations,
+    /// Notified when an incoming [`Channel::Forward`] connection times out.
+    forward_timeouts: watch::Sender<()>,
     /// Room for incoming connections.
     connections: Arc<Semaphore>,
     closed: CancellationToken,
@@ -331,7 +336,7 @@ impl Transport {
         let closed = CancellationToken::new();
         let state = State { epoch: closed.child_token(), ..State::default() };
         let inner = Arc::new(Inner {
-            net,
+            dialer: dialer::Dialer::new(net, options.connect_from),
             rounds: Rounds::begin(),
             connections: Arc::new(Semaphore::new(options.connections_max)),
             options,
@@ -339,6 +344,7 @@ impl Transport {
             state: RwLock::new(state),
             links: Mutex::default(),
             incarnations: incarnations::Incarnations::default(),
+            forward_timeouts: watch::Sender::default(),
             closed,
             deaf: CancellationToken::new(),
             refusals: logged_reasons::LoggedReasons::default(),

@@ -16,6 +16,11 @@ use tokio::{
 
 /// Makes and takes connections.
 pub trait Net: Send + Sync + 'static {
+    /// Looks up `name` (`host:port`), and returns its addresses in the form that [`Self::connect`] takes. The transport
+    /// caches them. The default leaves the lookup to `connect`.
+    fn resolve(&self, name: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        Box::pin(std::future::ready(Ok(vec![name])))
+    }
     /// Connects to `addr` (`host:port`), from the given local address if there is one.
     fn connect(&self, from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>>;
     /// Listens on `addr`; `only_v6` says that `[::]` leaves the addresses of IPv4 to others.
@@ -102,6 +107,12 @@ impl TcpNet {
 }
 
 impl Net for TcpNet {
+    fn resolve(&self, name: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        Box::pin(
+            async move { Ok(tokio::net::lookup_host(name).await?.map(|addr| addr.to_string()).collect()) },
+        )
+    }
+
     fn connect(&self, from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>> {
         Box::pin(async move {
             let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");

@@ -14,7 +14,7 @@ use quorate_storage::NodeId;
 use quorate_tls::{FIRST_BYTE, PeerCertificate, PeerFailure, Peers};
 use tokio::io::{AsyncReadExt, Join};
 
-use super::{Connection, Inner, Net, TransportOptions, net::Peeked};
+use super::{Connection, Inner, net::Peeked};
 use crate::wire::handshake::Failure;
 
 /// How reasons begin that have to do with TLS.
@@ -24,19 +24,13 @@ pub(super) const TLS: &str = "TLS:";
 pub(super) type Duplex = Join<Peeked, Box<dyn tokio::io::AsyncWrite + Send + Unpin>>;
 
 /// Connects to a peer, with TLS or plainly as the options have it.
-pub(super) async fn connect(
-    net: &dyn Net,
-    options: &TransportOptions,
-    addr: &str,
-) -> Result<Connection, Failure> {
-    let connection = net.connect(options.connect_from, addr.to_owned()).await?;
-    let Some(tls) = &options.tls else { return Ok(connection) };
+pub(super) async fn connect(inner: &Inner, addr: &str, resolved: &[String]) -> Result<Connection, Failure> {
+    let connection = inner.dialer.connect(addr, resolved).await?;
+    let Some(tls) = &inner.options.tls else { return Ok(connection) };
     let peer = connection.peer;
     match tls.connect(addr, duplex(connection, None)).await {
         Ok(stream) => Ok(whole(stream, peer)),
-        Err(PeerFailure::Plain(_)) if tls.takes_plain() => {
-            Ok(net.connect(options.connect_from, addr.to_owned()).await?)
-        }
+        Err(PeerFailure::Plain(_)) if tls.takes_plain() => Ok(inner.dialer.connect(addr, resolved).await?),
         Err(PeerFailure::Plain(error)) => Err(Failure::Rejected(format!(
             "TLS: it ends the connection where TLS begins, as if it did not speak it ({error})"
         ))),

@@ -35,6 +35,8 @@
 //! gone (kind 9)                                      answer
 //! 0  17  vote of the leader                          0   1  1 if the answering node finds it gone as well
 //!                                                    1  25  last entry of the answering node
+//!
+//! echo (kind 11): any bytes                          answer: the same bytes
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -61,6 +63,8 @@ pub(crate) const SUPPORT: u8 = 8;
 pub(crate) const GONE: u8 = 9;
 /// [`SUPPORT`], and no vote for another for some time.
 pub(crate) const PROMISE: u8 = 10;
+/// Returns its body; see `transport/probe.rs`.
+pub(crate) const ECHO: u8 = 11;
 
 /// A payload smaller than this is copied beside its header: a system call's overhead for a piece costs more.
 const SHARED_BYTES_MIN: usize = 4096;
@@ -408,8 +412,9 @@ mod tests {
             SUPPORT,
             GONE,
             PROMISE,
+            ECHO,
         ];
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10], "{}", kept::PROMISE);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11], "{}", kept::PROMISE);
     }
 
     #[test]

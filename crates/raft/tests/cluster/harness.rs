@@ -173,6 +173,8 @@ pub(crate) struct Cluster {
     pub(crate) ballast_bytes: u64,
     /// What nodes that start are told of committed entries.
     pub(crate) remembered: Option<LogId>,
+    /// Who writes the logs of nodes that start.
+    pub(crate) log_executor: Executor,
 }
 
 pub(crate) fn quick() -> RaftOptions {
@@ -190,7 +192,15 @@ impl Cluster {
     /// So many nodes, started, not formed.
     pub(crate) async fn start(count: usize, options: RaftOptions) -> Self {
         let (disks, addrs, nodes) = (Vec::new(), Vec::new(), Vec::new());
-        let mut cluster = Self { options, disks, addrs, nodes, ballast_bytes: 0, remembered: None };
+        let mut cluster = Self {
+            options,
+            disks,
+            addrs,
+            nodes,
+            ballast_bytes: 0,
+            remembered: None,
+            log_executor: Executor::Thread,
+        };
         for _ in 0..count {
             cluster.add().await;
         }
@@ -243,7 +253,7 @@ impl Cluster {
         let disk: Arc<SimDisk> = Arc::new(self.disks[at].clone());
         let options =
             LogOptions { segment_bytes: 1 << 20, when_full: WhenFull::Wait, ..LogOptions::default() };
-        let (log, _) = Log::open(disk.clone(), options, LogEngineKind::Segments, Executor::Thread)
+        let (log, _) = Log::open(disk.clone(), options, LogEngineKind::Segments, self.log_executor)
             .expect("the log opens");
         let snapshots = SnapshotStore::open(disk).expect("the snapshots open");
         let listen = self.addrs[at].unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)));

@@ -4,5 +4,6 @@ mod disks;
 mod harness;
 mod members;
 mod replication;
+mod slow;
 mod snapshots;
 mod space;

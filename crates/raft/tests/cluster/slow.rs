@@ -1,0 +1,93 @@
+//! Slow disks and a busy consensus thread cost latency, not availability.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    thread,
+    time::Duration,
+};
+
+use quorate_raft::{Executor, NodeId, RaftOptions};
+use quorate_storage::Later;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::harness::{Cluster, propose_surely, quick, retry};
+
+/// Delays each write of a log by this many milliseconds.
+#[derive(Debug)]
+struct SlowDisk(AtomicU64);
+
+impl Later for SlowDisk {
+    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+        let latency = Duration::from_millis(self.0.load(Ordering::Relaxed));
+        thread::spawn(move || {
+            thread::sleep(latency);
+            work();
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_although_an_fsync_takes_longer_than_the_election_timeout() {
+    static DISK: SlowDisk = SlowDisk(AtomicU64::new(0));
+    let mut cluster = Cluster::start(0, RaftOptions::default()).await;
+    cluster.log_executor = Executor::Later(&DISK);
+    for _ in 0..3 {
+        cluster.add().await;
+    }
+    cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+    propose_surely(&cluster, 0).await;
+    cluster.agree(1).await;
+
+    let leader = cluster.leader().await.id.0;
+    cluster.stop(leader).await;
+    DISK.0.store(1000, Ordering::Relaxed);
+    // After a restart of all nodes only the election timers start an election.
+    let others = || (1..=3).filter(|id| *id != leader);
+    for id in others() {
+        cluster.stop(id).await;
+    }
+    for id in others() {
+        cluster.boot(id).await;
+    }
+    retry("a read index of a new leader", || async {
+        let index = cluster.leader().await.raft.read_index().await;
+        index.map_err(|refused| quorate_raft::Error::Unavailable(refused.to_string()))
+    })
+    .await;
+    cluster.agree(1).await;
+    DISK.0.store(0, Ordering::Relaxed);
+    cluster.shutdown().await;
+}
+
+#[test]
+fn a_leader_whose_consensus_thread_is_busy_keeps_its_leadership_but_not_for_ever() {
+    let runtime =
+        || -> Runtime { Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap() };
+    let (own, others) = (runtime(), runtime());
+    let election = Duration::from_secs(1);
+    let options = RaftOptions { election_min: election / 2, election_max: election, ..quick() };
+    let mut cluster = own.block_on(Cluster::start(1, options));
+    let term = others.block_on(async {
+        cluster.add().await;
+        cluster.add().await;
+        cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
+        propose_surely(&cluster, 0).await;
+        retry("node 1 leads", || async { cluster.leader().await.raft.transfer_leader(NodeId(1)).await })
+            .await;
+        propose_surely(&cluster, 1).await;
+        cluster.agree(2).await;
+        let has_heartbeats = |now: &quorate_raft::Metrics| now.last_answer.values().flatten().count() >= 2;
+        cluster.node(1).until("both followers reply", has_heartbeats).await.term
+    });
+
+    // The followers would wait for two election timeouts at most.
+    own.block_on(own.spawn(async move { thread::sleep(election * 5 / 2) })).unwrap();
+    others.block_on(propose_surely(&cluster, 2));
+    assert_eq!(cluster.metrics().iter().map(|node| node.term).collect::<Vec<_>>(), [term; 3]);
+
+    let (release, hung) = std::sync::mpsc::channel::<()>();
+    own.spawn(async move { hung.recv() });
+    others.block_on(cluster.leader_but(Some(1)));
+    drop(release);
+    others.block_on(cluster.shutdown());
+}
