@@ -26,11 +26,13 @@ pub(super) fn check_memory(number: u32, report: &NodeReport, quotas: Quotas) -> 
 
 pub(super) fn check(look: &Look, quotas: Quotas) -> Result<(), String> {
     let limits = &OPTIONS.limits;
-    let log_max = OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max + LOG_BYTES_MORE;
+    // The log's size includes entries that wait in memory for free space.
+    let kept = quotas.disk_bytes.unwrap_or(OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max);
+    let log_max = kept + LOG_BYTES_MORE;
     let figures = [
         ("bytes that wait", look.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
         ("batches in flight", look.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),
-        ("bytes of log", look.report.log_bytes, quotas.disk_bytes.unwrap_or(log_max)),
+        ("bytes of log", look.report.log_bytes, log_max),
     ];
     match figures.into_iter().find(|(_, count, max)| count > max) {
         Some((what, count, max)) => {

@@ -88,8 +88,7 @@ impl Readiness {
 
 /// What `/readyz` says.
 fn is_ready(node: &Node) -> bool {
-    let report = node.report();
-    report.ready && !report.draining
+    node.readiness().is_ok()
 }
 
 /// Repeats a read and a write until both are served, and returns when that attempt began. `DEL` needs no free memory.
