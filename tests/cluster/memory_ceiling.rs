@@ -1,1 +1,252 @@
 //! No command exhausts the memory of the nodes, or costs an election.
+
+mod extremes;
+
+use std::fs;
+
+use quorate_resp::Value;
+use quorate_testkit::{COMES_UP, Client, Cluster, until};
+
+use crate::{QUORATE, calm};
+
+const MIB: u64 = 1 << 20;
+/// The memory of a capped node. Its ceiling is 168 MiB, and 152 MiB for large allocations.
+const CAP: (&str, u64) = ("256mb", 256 * MIB);
+
+fn capped(nodes: u32) -> Cluster {
+    Cluster::start(QUORATE, nodes, &calm(&["--process-memory-max", CAP.0]))
+}
+
+/// The most memory that a node's process has ever had resident.
+fn peak_bytes(cluster: &Cluster, node: usize) -> u64 {
+    let report = cluster.nodes[node].get("/v1/node").expect("the node is alive");
+    let status = fs::read_to_string(format!("/proc/{}/status", report["pid"])).expect("its process exists");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux reports the peak");
+    line.trim().trim_end_matches("kB").trim().parse::<u64>().expect("a number") << 10
+}
+
+fn assert_within_cap(cluster: &Cluster, after: &str) {
+    for node in 0..cluster.nodes.len() {
+        let peak = peak_bytes(cluster, node);
+        assert!(peak <= CAP.1, "node {node} had {} MiB resident after {after}", peak / MIB);
+    }
+}
+
+fn term(cluster: &Cluster) -> u64 {
+    let terms = cluster.nodes.iter().map(|node| node.get("/v1/node").expect("a report")["term"].as_u64());
+    terms.max().flatten().expect("a term")
+}
+
+/// Sends a command whose arguments are separated by spaces.
+fn call(client: &mut Client, line: &str) -> Value {
+    client.call(&line.split(' ').collect::<Vec<_>>()).expect("the node replies")
+}
+
+fn is_oom(reply: &Value) -> bool {
+    reply.as_error().is_some_and(|text| text.starts_with(b"OOM "))
+}
+
+/// Whether a node accepts a string of this size, which is removed again.
+fn takes_string(client: &mut Client, mebibytes: u64) -> bool {
+    let reply = call(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1));
+    assert!(is_oom(&reply) || reply.as_integer().is_some(), "{reply:?}");
+    client.integer(&["DEL", "probe"]) == 1
+}
+
+/// Stores 90 MiB that are resident, of which 70 MiB are the string `large`.
+fn fill(client: &mut Client) {
+    call(client, &format!("SETRANGE zeros {} x", 70 * MIB - 1));
+    assert_eq!(client.integer(&["BITOP", "NOT", "large", "zeros"]), 70 << 20);
+    call(client, "DEL zeros");
+    (0..20).for_each(|key| drop(call(client, &format!("SETRANGE filler{key} {} x", MIB - 1))));
+}
+
+/// A payload for `RESTORE` of a few megabytes that unpacks to a string of 264 MB.
+fn compressed_payload() -> Vec<u8> {
+    const REFERENCES: u32 = 1_000_000;
+    let packed = [&b"\x00x"[..], &b"\xe0\xff\x00".repeat(REFERENCES as usize)].concat();
+    let lengths = [(packed.len() as u32).to_be_bytes(), (1 + 264 * REFERENCES).to_be_bytes()];
+    let payload = [&b"\x00\xc3\x80"[..], &lengths[0], b"\x80", &lengths[1], &packed, b"\x0a\x00"].concat();
+    [&payload[..], &quorate_commands::rdb::crc64(&payload).to_le_bytes()].concat()
+}
+
+#[test]
+fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
+    let cluster = capped(3);
+    let mut client = cluster.client(cluster.follower());
+    fill(&mut client);
+    call(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
+    call(&mut client, "SETRANGE short 9999 x");
+    for (key, before) in [("SADD set", ""), ("HSET hash", "f "), ("ZADD zset", "1 ")] {
+        call(&mut client, &format!("{key} {before}{}", "m".repeat(MIB as usize)));
+    }
+    call(&mut client, &format!("RPUSH names{}", " medium".repeat(400)));
+    let keys = client.integer(&["DBSIZE"]);
+    for line in [
+        "SETBIT new 4000000000 1",
+        "SETRANGE new 400000000 x",
+        "BITFIELD new SET u8 #400000000 1",
+        "BITOP NOT new large",
+        "COPY large new",
+        // A snapshot may share the string, which is copied then.
+        "APPEND large x",
+        "SETBIT large 0 1",
+        "GETDEL large",
+        "DUMP large",
+        "LCS short short",
+        "SORT names BY nosort GET * STORE new",
+        "SORT_RO names BY * ALPHA",
+        "SRANDMEMBER set -400",
+        "HRANDFIELD hash -400 WITHVALUES",
+        "ZRANDMEMBER zset -400",
+        &format!("MGET{}", " medium".repeat(400)),
+    ] {
+        let reply = call(&mut client, line);
+        assert!(is_oom(&reply), "{line:.60}");
+        assert_within_cap(&cluster, line);
+    }
+    let restored = client.call_bytes(&[&b"RESTORE"[..], b"new", b"0", &compressed_payload()]);
+    assert!(is_oom(&restored.expect("a reply")));
+    let large_request = client.call(&["SET", "new", &"x".repeat(40 * MIB as usize)]);
+    assert!(is_oom(&large_request.expect("a reply")));
+    assert_within_cap(&cluster, "large requests");
+    for node in 0..3 {
+        let mut client = cluster.client(node);
+        assert_eq!((client.integer(&["DBSIZE"]), client.integer(&["STRLEN", "large"])), (keys, 70 << 20));
+    }
+}
+
+#[test]
+fn what_a_script_occupies_counts() {
+    let cluster = capped(3);
+    let mut client = cluster.client(0);
+    fill(&mut client);
+    let keys = client.integer(&["DBSIZE"]);
+    call(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
+    let many = "local s, t = string.rep('x', 2^20), {} for i = 1, 300 do t[i] = s end";
+    for script in [
+        "local t = {} for i = 1, 240 do t[i] = string.rep('x', 2^20) .. i end",
+        "return #string.rep('x', 120 * 2^20)",
+        "for i = 1, 300 do redis.call('GET', 'medium') end",
+        "for i = 1, 300 do redis.call('PUBLISH', 'channel', string.rep('x', 2^20)) end",
+        "return redis.call('SETBIT', 'new', 4000000000, 1)",
+        "local t = {} for i = 1, 20 do t[i] = string.rep(i % 10, 2^20) .. i end redis.call('SETRANGE', 'new', 60e6, 'x')",
+        &format!("{many} return t"),
+        &format!("{many} return #cjson.encode(t)"),
+        &format!("{many} return #cmsgpack.pack(t)"),
+        &format!("{many} table.sort(t)"),
+        &format!("{many} redis.call('EXISTS', unpack(t))"),
+        &format!("{many} return #string.gsub(s, '.+', string.rep('%0', 300))"),
+    ] {
+        let reply = client.call(&["EVAL", script, "0"]).expect("a reply");
+        assert!(is_oom(&reply), "{script}");
+        assert_within_cap(&cluster, script);
+    }
+    let ordinary =
+        "local t = {} for i = 1, 100000 do t[i] = 'key:' .. i end return redis.call('INCRBY', 'n', #t)";
+    assert_eq!(client.integer(&["EVAL", ordinary, "0"]), 100_000);
+    for node in 0..3 {
+        assert_eq!(cluster.client(node).integer(&["DBSIZE"]), keys + 2);
+    }
+    assert_within_cap(&cluster, "all scripts");
+}
+
+#[test]
+fn commands_add_up_in_a_transaction_and_memory_can_be_freed_at_the_ceiling() {
+    let cluster = capped(3);
+    let mut client = cluster.client(0);
+    let mut transaction = |lines: &[String]| {
+        call(&mut client, "MULTI");
+        lines.iter().for_each(|line| drop(call(&mut client, line)));
+        let Value::Array(replies) = call(&mut client, "EXEC") else { panic!("the transaction runs") };
+        replies.iter().filter(|reply| is_oom(reply)).count()
+    };
+    let replace = ["BITOP NOT large zeros", "DEL large"].repeat(4).into_iter().map(str::to_owned);
+    let zeros = format!("SETRANGE zeros {} x", 70 * MIB - 1);
+    let lines: Vec<String> = [zeros].into_iter().chain(replace).chain(["DEL zeros".to_owned()]).collect();
+    assert_eq!(transaction(&lines), 0, "what was deleted is free at once");
+    let fill: Vec<String> = (0..400).map(|key| format!("SETRANGE k{key} {} x", MIB - 1)).collect();
+    let rejected = transaction(&fill);
+    assert!((215..245).contains(&rejected), "{rejected} of 400");
+    assert!(transaction(&vec!["GET k0".to_owned(); 300]) > 280);
+    assert_within_cap(&cluster, "the transactions");
+
+    assert!(is_oom(&call(&mut client, "SET small value")));
+    assert_eq!(call(&mut client, "GETDEL k0").as_bytes().map(<[u8]>::len), Some(MIB as usize));
+    assert_eq!(client.integer(&["EXPIRE", "k1", "100"]), 1);
+    let script = "for i = 2, 99 do redis.call('DEL', 'k' .. i) end return 1";
+    assert_eq!(client.integer(&["EVAL", script, "0"]), 1);
+    until("room for data", COMES_UP, || (!is_oom(&call(&mut client, "SET small value"))).then_some(()));
+}
+
+#[test]
+fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    cluster.give(2, &["--process-memory-max", "128mb"]);
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.wait_ready();
+    assert!(takes_string(&mut cluster.client(0), 24) && !takes_string(&mut cluster.client(0), 80));
+
+    // The limit of a voter that is down still counts, also for nodes that start from a snapshot.
+    cluster.kill(2);
+    for node in 0..2 {
+        let mut client = cluster.client(node);
+        until("a snapshot", COMES_UP, || call(&mut client, "SAVE").as_error().is_none().then_some(()));
+    }
+    let file = cluster.folder().join("backup");
+    let mut backup = cluster.program();
+    backup.arg("backup").arg(&file).args(["--url", &format!("http://{}", cluster.nodes[0].admin)]);
+    let output = backup.output().expect("the binary runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    cluster.kill_all();
+    (0..2).for_each(|node| cluster.spawn(node));
+    until("two ready nodes", COMES_UP, || {
+        cluster.nodes[..2]
+            .iter()
+            .all(|node| node.get("/v1/node").is_ok_and(|report| report["ready"] == true))
+            .then_some(())
+    });
+    assert!(!takes_string(&mut cluster.client(0), 80));
+
+    cluster.give(2, &["--process-memory-max", CAP.0]);
+    cluster.spawn(2);
+    cluster.wait_ready();
+    assert!(takes_string(&mut cluster.client(2), 80) && !takes_string(&mut cluster.client(2), 200));
+
+    // The limits in the backup are those of other hosts.
+    let mut restored = Cluster::prepare(QUORATE, 1, &calm(&["--process-memory-max", CAP.0]));
+    let mut restore = restored.program();
+    let output = restore.arg("restore").arg(&file).args(restored.flags(0)).output().expect("the binary runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    restored.spawn(0);
+    restored.wait_ready();
+    assert!(takes_string(&mut restored.client(0), 80) && !takes_string(&mut restored.client(0), 200));
+}
+
+#[test]
+fn bits_at_high_offsets_cost_no_election() {
+    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut client = cluster.client(cluster.leader());
+    let before = term(&cluster);
+    call(&mut client, "MULTI");
+    for line in [
+        "SETBIT bits 4000000000 1",
+        "BITFIELD fields SET u8 4000000000 1",
+        "DEL bits fields",
+        // The change of a copy copies the string.
+        "SETBIT bits 1000000000 1",
+        "COPY bits copy",
+        "SETBIT copy 0 1",
+    ] {
+        call(&mut client, line);
+    }
+    let replies = call(&mut client, "EXEC");
+    assert!(
+        replies.as_array().is_some_and(|all| all.iter().all(|one| one.as_error().is_none())),
+        "{replies:?}"
+    );
+    for node in 0..3 {
+        cluster.client(node).integer(&["INCR", "applied"]);
+    }
+    assert_eq!(term(&cluster), before);
+}

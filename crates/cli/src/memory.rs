@@ -1,24 +1,40 @@
 //! The allocator: its figures, for the node's `INFO memory` and metrics, and that it gives back what it does not need.
 
 use quorate_server::ProcessMemory;
-use tikv_jemalloc_ctl::{Access, AsName, arenas, background_thread, epoch, max_background_threads, stats};
+use tikv_jemalloc_ctl::{
+    Access, AsName, arenas, background_thread, epoch, max_background_threads, opt, stats,
+};
 
 /// Has freed memory given back to the system by a thread of the allocator. Else that happens as memory is asked for, and a
 /// node that has become idle would keep it, and count as full.
 pub(crate) fn give_back() {
+    if let Err(error) = release_large_at_once() {
+        tracing::warn!(%error, "cannot configure the allocator; large freed values stay resident for some seconds");
+    }
     let started = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     if let Err(error) = started {
         tracing::warn!(%error, "freed memory goes back to the system only while more is asked for");
     }
 }
 
+/// Makes the allocator return allocations of 8 MiB and more to the system as soon as they are freed. The memory ceiling
+/// counts them as free from then on.
+fn release_large_at_once() -> tikv_jemalloc_ctl::Result<()> {
+    // They have an arena of their own, behind the ordinary ones, which is created by the first of them.
+    let threshold: usize = b"opt.oversize_threshold\0".name().read()?;
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(threshold)));
+    format!("arena.{}.dirty_decay_ms\0", opt::narenas::read()?).name().write(0_isize)
+}
+
 /// Returns all freed memory to the system now. Otherwise it stays resident for seconds, and only threads of the same arena
 /// can reuse it.
 pub(crate) fn release() {
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
-        // Setting the decay time purges the arena. This fails for an arena that was never used.
+        // Only a decay time of zero purges at once while the background thread runs. This fails for an arena that was never used.
         let name = format!("arena.{arena}.dirty_decay_ms\0");
-        let _unused = name.name().read().and_then(|decay_ms: isize| name.name().write(decay_ms));
+        let _unused = name.name().read().and_then(|decay_ms: isize| {
+            name.name().write(0_isize).and_then(|()| name.name().write(decay_ms))
+        });
     }
 }
 

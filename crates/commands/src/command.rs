@@ -12,7 +12,7 @@ mod session;
 use quorate_resp::Reply;
 
 pub use self::argument::{Argument, ArgumentKind};
-pub use self::cost::{Cost, Growth, Work};
+pub use self::cost::{Cost, Growth, IsShortFn, Work};
 pub use self::hidden::Hidden;
 pub use self::session::{InMulti, InPlace, InScriptFn, Waits};
 use crate::{Args, Error, KeyPosition, KeyPositions, Read, SubscriptionKind, Write};

@@ -95,8 +95,21 @@ pub struct WriteContext<'a> {
 ///
 /// A command of another route is refused with an error.
 pub fn read(context: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) {
+    read_within(context.state.buffer_bytes_max(), context, command, args, reply);
+}
+
+/// As [`read`]; a reply of more than `bytes_max` bytes becomes an error.
+pub fn read_within(
+    bytes_max: usize,
+    context: &Read<'_>,
+    command: &Command,
+    args: Args<'_>,
+    reply: &mut Reply,
+) {
     let result = known_everywhere(context.state, command).and_then(|()| match command.route {
-        Route::Read(run) => run(context, args, reply),
+        Route::Read(run) => {
+            reply.bounded(bytes_max, |reply| run(context, args, reply)).unwrap_or(Err(Error::MemoryCeiling))
+        }
         _ => Err(not_here(command)),
     });
     if let Err(error) = result {
@@ -131,13 +144,11 @@ pub fn write_or_wait(
     reply: &mut Reply,
 ) -> Option<Ticket> {
     let WriteContext { db, now, version, rng, bytes_max, events, node, user } = context;
-    if let Route::Read(run) = command.route {
+    if let Route::Read(_) = command.route {
         // The settings of one node are for replies alone: they do not reach what runs on every node.
         let shown = Shown::new(now, now);
         let read = Read { state, db, now, shown, seed: rng.next_u64(), node, lookups: None, user };
-        if let Err(error) = known_everywhere(state, command).and_then(|()| run(&read, args, reply)) {
-            reply.error(&error.to_string());
-        }
+        self::read(&read, command, args, reply);
         return None;
     }
     // A script is no command that waits, and so are the commands in it not.
@@ -221,10 +232,16 @@ impl Write<'_> {
     /// stays. A command that needs a connection is refused, and one that adds data once the request, transaction or
     /// script that it is a part of has added too much.
     pub fn run(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-        if command.flags.has(Flag::DenyOom) && self.state.used_bytes() > self.bytes_max {
-            return Err(Error::OutOfMemory);
+        if command.flags.has(Flag::DenyOom) {
+            if self.bytes_max != usize::MAX && self.state.used_bytes() > self.bytes_max {
+                return Err(Error::OutOfMemory);
+            }
+            self.state.check_overdraft(0)?;
         }
         known_everywhere(self.state, command)?;
+        if !command.is_bounded() {
+            self.free_garbage_before(command, args);
+        }
         match command.route {
             Route::Write(run) => run(self, args, reply),
             Route::Read(run) => {
@@ -234,6 +251,16 @@ impl Write<'_> {
                 run(&Read { state, db, now, shown, seed, node: None, lookups: None, user }, args, reply)
             }
             _ => Err(not_here(command)),
+        }
+    }
+
+    /// The memory ceiling counts a removed value as free, although it is only freed after the entry. So a command that
+    /// may allocate much frees it first. Such a command does not run on the consensus thread.
+    fn free_garbage_before(&mut self, command: &Command, args: Args<'_>) {
+        if self.state.keyspace.garbage_bytes() > self.state.memory.reserve()
+            && crate::work_bytes(self.state, self.db, command, args) > crate::SHORT_WORK_BYTES_MAX
+        {
+            drop(self.state.keyspace.take_garbage());
         }
     }
 

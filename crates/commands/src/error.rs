@@ -58,6 +58,12 @@ pub enum Error {
     InvalidCursor,
     #[error("OOM command not allowed when used memory > 'maxmemory'.")]
     OutOfMemory,
+    /// The command needs more memory than the voters have left.
+    #[error(
+        "OOM command not allowed when it would exceed the cluster's memory ceiling: request less at a time, delete data, \
+         or give the voters more memory"
+    )]
+    MemoryCeiling,
     /// Any other text, with its code in front.
     #[error("{0}")]
     Text(Cow<'static, str>),
@@ -73,7 +79,7 @@ impl Error {
     pub fn code(&self) -> Cow<'_, str> {
         match self {
             Error::WrongType => Cow::Borrowed("WRONGTYPE"),
-            Error::OutOfMemory => Cow::Borrowed("OOM"),
+            Error::OutOfMemory | Error::MemoryCeiling => Cow::Borrowed("OOM"),
             Error::Text(text) => Cow::Borrowed(text.split(' ').next().unwrap_or_default()),
             _ => Cow::Borrowed("ERR"),
         }

@@ -22,9 +22,11 @@ mod answering;
 mod args;
 mod bitmaps;
 mod blocking;
+mod ceiling;
 mod command;
 mod config;
 mod context;
+mod duration;
 mod error;
 mod events;
 mod eviction;
@@ -64,12 +66,14 @@ pub use args::Args;
 pub use blocking::{
     Delivery, Ending, HandOver, HandOvers, MayWait, Service, Ticket, UNBLOCKED, Unblock, Waiter, Waiters,
 };
+pub use ceiling::MemoryCeiling;
 pub use command::{
     Argument, ArgumentKind, BeginSearch, Categories, Category, Command, Cost, FindKeys, Flag, Flags, Group,
-    Growth, Hidden, InMulti, InPlace, InScriptFn, KeyFlag, KeyFlags, KeySpec, ReadFn, Route, SessionCommand,
-    Waits, Work, WriteFn,
+    Growth, Hidden, InMulti, InPlace, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec, ReadFn, Route,
+    SessionCommand, Waits, Work, WriteFn,
 };
-pub use context::{Lookups, Read, Write, WriteContext, read, write, write_or_wait};
+pub use context::{Lookups, Read, Write, WriteContext, read, read_within, write, write_or_wait};
+pub use duration::{SHORT_WORK_BYTES_MAX, work_bytes};
 pub use error::Error;
 pub use events::{Event, EventClass, EventClasses, Events, Message, Notice};
 pub use eviction::{Evicted, reads_count};

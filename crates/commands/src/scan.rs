@@ -126,7 +126,7 @@ pub(crate) struct Found {
 impl Found {
     /// Nothing yet, to go into `reply`.
     pub(crate) fn new(reply: &Reply) -> Found {
-        let elements = if reply.is_discarding() { Reply::discarding() } else { Reply::new(reply.protocol()) };
+        let elements = reply.nested();
         Found { place: elements.deferred(), elements, count: 0 }
     }
 
@@ -141,7 +141,7 @@ impl Found {
         self.elements.finish_array(self.place, self.count);
         reply.array(2);
         reply.bulk(itoa::Buffer::new().format(next).as_bytes());
-        reply.raw(self.elements.as_bytes());
+        reply.append(&self.elements);
     }
 }
 

@@ -42,6 +42,8 @@ pub struct Db {
     awaited_keys: AwaitedKeys,
     /// Sum of the entries' accounted bytes.
     accounted_bytes: usize,
+    /// See [`Db::largest_entry_bytes`].
+    largest_entry_bytes: usize,
     garbage: GarbageBin,
     access: AccessClock,
     pub(crate) changed_keys: ChangedKeys,
@@ -56,6 +58,7 @@ impl Db {
             removals: Removals::default(),
             awaited_keys: AwaitedKeys::default(),
             accounted_bytes: 0,
+            largest_entry_bytes: 0,
             garbage: GarbageBin::default(),
             access: AccessClock::default(),
             changed_keys: ChangedKeys::default(),
@@ -116,6 +119,7 @@ impl Db {
             fields_before,
             field_expiries: &mut self.field_expiries,
             accounted_bytes: &mut self.accounted_bytes,
+            largest_entry_bytes: &mut self.largest_entry_bytes,
             garbage: &mut self.garbage,
         })
     }
@@ -150,7 +154,9 @@ impl Db {
         self.awaited_keys.note(key);
         let expires = entry.expires();
         let fields = entry.first_field_expiry();
-        self.accounted_bytes += entry.accounted_bytes(key.len());
+        let bytes = entry.accounted_bytes(key.len());
+        self.accounted_bytes += bytes;
+        self.largest_entry_bytes = self.largest_entry_bytes.max(bytes);
         let old = self.map.insert_hashed(hash, key, entry);
         if let Some(old) = &old {
             self.accounted_bytes -= old.accounted_bytes(key.len());
@@ -332,6 +338,7 @@ impl Db {
         let empty = Keys::new(self.map.seed());
         let (keys, expiries) = (std::mem::replace(&mut self.map, empty), std::mem::take(&mut self.expiries));
         let field_expiries = std::mem::take(&mut self.field_expiries);
+        self.largest_entry_bytes = 0;
         self.garbage.keep(0, std::mem::take(&mut self.accounted_bytes), || Garbage::Keys(keys));
         self.garbage.keep(0, 0, || Garbage::Expiries(expiries));
         self.garbage.keep(0, 0, || Garbage::Expiries(field_expiries));
@@ -341,6 +348,15 @@ impl Db {
     /// The part of [`crate::Keyspace::memory_bytes`] of this database.
     pub fn memory_bytes(&self) -> usize {
         self.accounted_bytes
+    }
+
+    /// An upper bound of the size of any one key with its value. It depends on this node's history: no result may.
+    pub fn largest_entry_bytes(&self) -> usize {
+        self.largest_entry_bytes.min(self.accounted_bytes)
+    }
+
+    pub(crate) fn garbage_bytes(&self) -> usize {
+        self.garbage.bytes()
     }
 
     /// Exchanges all keys with another database. Keys that exist in either count as changed in both.

@@ -30,6 +30,10 @@ impl GarbageBin {
         }
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Empties it, with so many bytes stored now.
     pub(crate) fn take(&mut self, stored_bytes: usize, into: &mut Vec<Garbage>) {
         into.append(&mut self.items);

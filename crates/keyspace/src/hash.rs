@@ -332,7 +332,8 @@ impl HashValue {
         }
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
+    /// Bytes of heap behind the value: an estimate that depends on content and encoding alone.
+    pub fn heap_bytes(&self) -> usize {
         match &self.repr {
             Repr::Small(data) => slots::class_bytes(data.len()),
             Repr::Shared(shared) => {

@@ -114,6 +114,11 @@ impl Keyspace {
         self.dbs.iter().map(Db::memory_bytes).sum()
     }
 
+    /// The size of what [`Keyspace::take_garbage`] would return. It depends on this node's history: no result may.
+    pub fn garbage_bytes(&self) -> usize {
+        self.dbs.iter().map(Db::garbage_bytes).sum()
+    }
+
     /// What was removed and is slow to free; drop it on another thread.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         let mut garbage = Vec::new();

@@ -11,6 +11,8 @@ const EMBSTR_BYTES_MAX: usize = 44;
 const INTEGER_BYTES_MAX: usize = 20;
 /// Up to here a growing buffer doubles; beyond, it grows by a quarter.
 const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
+/// A larger gap in a shorter string is not filled, but allocated as zeros.
+const LAZY_ZEROS_BYTES_MIN: usize = 4 * 1024 * 1024;
 
 /// A string value. Which variant a value has is part of the replicated state, because
 /// `OBJECT ENCODING` shows it; snapshots keep it.
@@ -108,7 +110,7 @@ impl StringValue {
     /// Adds bytes at the end, in amortised time of their number; returns the new length.
     /// The caller has checked the length limit.
     pub fn append(&mut self, bytes: &[u8]) -> usize {
-        let buffer = self.make_raw();
+        let buffer = self.make_raw_for(self.len() + bytes.len());
         reserve(buffer, bytes.len());
         buffer.extend_from_slice(bytes);
         buffer.len()
@@ -118,7 +120,7 @@ impl StringValue {
     /// The caller has checked the length limit.
     pub fn set_range(&mut self, offset: usize, bytes: &[u8]) -> usize {
         let end = offset + bytes.len();
-        let buffer = self.make_raw();
+        let buffer = self.make_raw_for(end);
         grow_to(buffer, end);
         buffer[offset..end].copy_from_slice(bytes);
         buffer.len()
@@ -129,7 +131,7 @@ impl StringValue {
     pub fn set_bit(&mut self, offset: u64, on: bool) -> bool {
         let at = (offset / 8) as usize;
         let mask = 0x80u8 >> (offset % 8);
-        let buffer = self.make_raw();
+        let buffer = self.make_raw_for(at + 1);
         grow_to(buffer, at + 1);
         let old = buffer[at] & mask != 0;
         if on {
@@ -143,6 +145,11 @@ impl StringValue {
     /// The content for changes in place; the encoding is "raw" from here on. Copies the content
     /// once where a snapshot still shares it.
     pub fn make_raw(&mut self) -> &mut Vec<u8> {
+        self.make_raw_for(0)
+    }
+
+    /// As [`StringValue::make_raw`]. A copy gets room for `len` bytes at once, so that growing does not copy it again.
+    fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
         if !matches!(self, StringValue::Raw(_)) {
             let old = std::mem::replace(self, StringValue::Int(0));
             *self = StringValue::Raw(match old {
@@ -152,7 +159,14 @@ impl StringValue {
             });
         }
         match self {
-            StringValue::Raw(buffer) => Arc::make_mut(buffer),
+            StringValue::Raw(buffer) => {
+                if len > buffer.len() && Arc::strong_count(buffer) > 1 {
+                    let mut copy = Vec::with_capacity(len + len / 4);
+                    copy.extend_from_slice(buffer);
+                    *buffer = Arc::new(copy);
+                }
+                Arc::make_mut(buffer)
+            }
             StringValue::Int(_) | StringValue::Bytes(_) => unreachable!("made raw above"),
         }
     }
@@ -194,7 +208,12 @@ pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 }
 
 fn grow_to(buffer: &mut Vec<u8>, len: usize) {
-    if len > buffer.len() {
+    if len > buffer.capacity() && len.saturating_sub(buffer.len()) > buffer.len().max(LAZY_ZEROS_BYTES_MIN) {
+        // Zeroed memory comes from the system without being written, which is what takes the time.
+        let mut grown = vec![0; len];
+        grown[..buffer.len()].copy_from_slice(buffer);
+        *buffer = grown;
+    } else if len > buffer.len() {
         reserve(buffer, len - buffer.len());
         buffer.resize(len, 0);
     }
@@ -260,6 +279,13 @@ mod tests {
         assert_eq!(&*value.bytes(), b"ab\0\0xy\0\x40");
         assert!(value.set_bit(7 * 8 + 1, false));
         assert_eq!(value.len(), 8);
+    }
+
+    #[test]
+    fn a_large_gap_keeps_what_is_before_it() {
+        let mut value = StringValue::new(b"ab");
+        let len = value.set_range(2 * LAZY_ZEROS_BYTES_MIN, b"y");
+        assert!(*value.bytes() == [&b"ab"[..], &vec![0; len - 3], b"y"].concat());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::{HashEncoding, ListEncoding, SetEncoding, SortedSetEncoding};
 use crate::{HashValue, ListValue, Millis, SetValue, SortedSetValue, StreamValue, StringValue, Version};
 
 /// A value. Types that come later are variants here; every one clones in constant time:
@@ -195,6 +196,21 @@ impl Value {
         }
     }
 
+    /// An estimate of the bytes that a change of one element may copy or search: all of a string or a packed value; of
+    /// another value, what exceeds elements of ordinary size.
+    pub fn largest_part_bytes(&self) -> usize {
+        const ORDINARY_ELEMENT_BYTES: usize = 512;
+        let separate_elements = match self {
+            Value::Hash(hash) if hash.encoding() == HashEncoding::Hashtable => hash.len(),
+            Value::Set(set) if set.encoding() == SetEncoding::Hashtable => set.len(),
+            Value::List(list) if list.encoding() == ListEncoding::Quicklist => list.len(),
+            Value::SortedSet(set) if set.encoding() == SortedSetEncoding::Skiplist => set.len(),
+            Value::Stream(stream) => stream.entries().len() + stream.parts(),
+            _ => 0,
+        };
+        self.heap_bytes().saturating_sub(separate_elements.saturating_mul(ORDINARY_ELEMENT_BYTES))
+    }
+
     /// When the first field of a hash expires, if this is one and any does.
     pub(crate) fn first_field_expiry(&self) -> Option<Millis> {
         self.as_hash().and_then(HashValue::first_expiry)
@@ -208,7 +224,8 @@ impl Value {
     /// Whether freeing the value may take longer than apply should wait.
     pub(crate) fn is_heavy(&self) -> bool {
         match self {
-            Value::String(string) => string.heap_bytes() > HEAVY_BYTES_MIN,
+            _ if self.heap_bytes() > HEAVY_BYTES_MIN => true,
+            Value::String(_) => false,
             Value::Hash(hash) => hash.len() > HEAVY_ELEMENTS_MIN,
             Value::Set(set) => set.scattered_len() > HEAVY_ELEMENTS_MIN,
             Value::List(list) => list.scattered_len() > HEAVY_ELEMENTS_MIN,
@@ -220,7 +237,7 @@ impl Value {
 
 /// Values with more elements are freed on another thread.
 const HEAVY_ELEMENTS_MIN: usize = 64;
-/// Strings with more bytes are freed on another thread.
+/// Values with more bytes are freed on another thread.
 const HEAVY_BYTES_MIN: usize = 1024 * 1024;
 
 /// Stands for "never expires". No key is ever stored with this expiry: it is in the past.

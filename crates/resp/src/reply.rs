@@ -38,7 +38,15 @@ pub struct Reply {
     out: BytesMut,
     protocol: Protocol,
     discarding: bool,
+    /// The length that `out` may reach; see [`Reply::bounded`].
+    len_max: usize,
+    /// Whether something was dropped because of `len_max`.
+    has_overflowed: bool,
+    elements: usize,
 }
+
+/// An upper bound of the type byte, the number and the line ends of one element.
+const FRAMING_BYTES: usize = 24;
 
 /// Where a header goes whose count is known later.
 #[derive(Debug)]
@@ -50,12 +58,46 @@ pub struct Deferred {
 impl Reply {
     /// An empty reply.
     pub fn new(protocol: Protocol) -> Self {
-        Self { out: BytesMut::new(), protocol, discarding: false }
+        let out = BytesMut::new();
+        Self { out, protocol, discarding: false, len_max: usize::MAX, has_overflowed: false, elements: 0 }
     }
 
     /// A reply that nobody reads: every call is a no-op and its length stays 0.
     pub fn discarding() -> Self {
-        Self { out: BytesMut::new(), protocol: Protocol::Resp2, discarding: true }
+        Self { discarding: true, ..Self::new(Protocol::Resp2) }
+    }
+
+    /// Lets `write` add at most `bytes_max` bytes. If it tries to add more, the memory is never allocated, everything that
+    /// it wrote is removed, and the result is `None`. Calls may be nested: the tighter bound holds.
+    #[inline]
+    pub fn bounded<R>(&mut self, bytes_max: usize, write: impl FnOnce(&mut Self) -> R) -> Option<R> {
+        let (start, len_max, had_overflowed) = (self.out.len(), self.len_max, self.has_overflowed);
+        self.len_max = len_max.min(start.saturating_add(bytes_max));
+        let result = write(self);
+        self.len_max = len_max;
+        if !std::mem::replace(&mut self.has_overflowed, had_overflowed) {
+            return Some(result);
+        }
+        self.shrink(start);
+        None
+    }
+
+    /// An empty reply for elements that [`Reply::append`] adds later. It may hold half of what this one still may.
+    pub fn nested(&self) -> Self {
+        let len_max = self.len_max.saturating_sub(self.out.len()) / 2;
+        Self { discarding: self.discarding, len_max, ..Self::new(self.protocol) }
+    }
+
+    /// Adds the contents of a [nested](Reply::nested) reply.
+    pub fn append(&mut self, nested: &Self) {
+        self.has_overflowed |= nested.has_overflowed;
+        self.elements = self.elements.wrapping_add(nested.elements);
+        self.raw(&nested.out);
+    }
+
+    /// How many elements were ever written, on all levels. The count wraps: use the difference of two readings.
+    pub fn elements(&self) -> usize {
+        self.elements
     }
 
     /// True if nothing is written, so that costly work for a reply alone can be left out.
@@ -129,9 +171,9 @@ impl Reply {
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        if !self.discarding {
-            // One growth instead of three: 24 bytes hold the header and both line ends.
-            self.out.reserve(bytes.len().saturating_add(24));
+        if self.accepts(bytes.len()) {
+            // One growth instead of three.
+            self.out.reserve(bytes.len().saturating_add(FRAMING_BYTES));
             put_header(&mut self.out, b'$', bytes.len());
             self.out.put_slice(bytes);
             self.out.put_slice(b"\r\n");
@@ -247,7 +289,7 @@ impl Reply {
         if self.protocol == Protocol::Resp2 {
             return self.bulk(text);
         }
-        if !self.discarding {
+        if self.accepts(text.len()) {
             self.out.reserve(text.len().saturating_add(28));
             put_header(&mut self.out, b'=', text.len().saturating_add(4));
             self.out.put_slice(&format);
@@ -260,7 +302,7 @@ impl Reply {
     /// Bytes that are already whole elements.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        if !self.discarding {
+        if self.accepts(bytes.len()) {
             self.out.put_slice(bytes);
         }
     }
@@ -320,6 +362,27 @@ impl Reply {
         self.out.split().freeze()
     }
 
+    /// Whether an element with this many bytes of content is to be written.
+    #[inline]
+    fn accepts(&mut self, bytes: usize) -> bool {
+        if self.discarding {
+            return false;
+        }
+        self.elements = self.elements.wrapping_add(1);
+        self.has_overflowed |= self.out.len() + bytes + FRAMING_BYTES > self.len_max;
+        !self.has_overflowed
+    }
+
+    /// As [`Reply::truncate`], and frees the memory of what is dropped if that is the larger part.
+    #[cold]
+    fn shrink(&mut self, len: usize) {
+        let is_mostly_dropped = self.out.len() / 2 > len;
+        self.out.truncate(len);
+        if is_mostly_dropped {
+            self.out = BytesMut::from(&self.out[..]);
+        }
+    }
+
     fn finish(&mut self, place: Deferred, header: impl FnOnce(&mut Self)) {
         if self.discarding {
             return;
@@ -350,20 +413,20 @@ impl Reply {
 
     #[inline]
     fn header(&mut self, kind: u8, count: usize) {
-        if !self.discarding {
+        if self.accepts(0) {
             put_header(&mut self.out, kind, count);
         }
     }
 
     #[inline]
     fn number(&mut self, kind: u8, value: i64) {
-        if !self.discarding {
+        if self.accepts(0) {
             put_number(&mut self.out, kind, value < 0, value.unsigned_abs());
         }
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) {
-        if self.discarding {
+        if !self.accepts(text.len()) {
             return;
         }
         self.out.reserve(text.len().saturating_add(3));

@@ -96,6 +96,7 @@ pub(crate) fn to_reply(
     resp3: bool,
     reply: &mut Reply,
 ) -> mlua::Result<()> {
+    meter.begin_copies();
     let mut writer = Writer { meter, resp3, reply };
     // Tables that are open wait in a list and not on the stack, whose size is the thread's.
     let mut open = Vec::new();
@@ -231,6 +232,7 @@ fn truncated(number: f64) -> i64 {
 /// # Errors
 /// The run has ended.
 pub(crate) fn command_arguments(meter: &Meter, values: &[mlua::Value]) -> mlua::Result<Option<Vec<Vec<u8>>>> {
+    meter.begin_copies();
     let mut arguments = Vec::with_capacity(values.len());
     for value in values {
         arguments.push(match number_of(value) {
@@ -253,6 +255,7 @@ pub(crate) fn command_arguments(meter: &Meter, values: &[mlua::Value]) -> mlua::
 pub(crate) fn counted_bytes(meter: &Meter, value: &mlua::Value) -> mlua::Result<Option<Vec<u8>>> {
     if let mlua::Value::String(string) = value {
         raise::charge(meter, string.as_bytes().len() / 8)?;
+        raise::copy(meter, string.as_bytes().len())?;
     }
     Ok(coerced_bytes(value))
 }

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 
 use quorate_resp::Reply;
 
+use crate::heap::History;
 use crate::library::{self, Library};
 use crate::machine::{Kind, Machine};
 use crate::meter::{Ended, Limits};
@@ -58,10 +59,12 @@ pub fn call_function(call: Call<'_>, function: &str, host: &mut dyn Host, reply:
 
 fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) {
     let conversation = Conversation::new(host);
-    let first = with_machine(|machine| run::run(machine, job, limits.clear(), &conversation, reply));
+    let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &conversation, reply));
     if first.is_err() {
+        // Its heap is freed before the second run allocates the same again.
+        MACHINE.set(None);
         let mut fresh = Machine::new();
-        if let Err(ended) = run::run(&mut fresh, job, limits, &conversation, reply) {
+        if let Err(ended) = run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply) {
             reply.error(ended.text());
             fresh = Machine::new();
         }
@@ -76,13 +79,12 @@ fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply)
 pub fn load_library(code: &[u8]) -> Result<Library, String> {
     let name = library::name_of(code)?;
     let sha = sha1_hex(code);
-    let first = with_machine(|machine| register(machine, &sha, code, Limits::LOAD.clear()));
+    let first = with_machine(|machine| register(machine, &sha, code, History::Used));
     let functions = match first {
         Ok(functions) => functions?,
         Err(_) => {
-            let mut fresh = Machine::new();
-            let verdict = register(&mut fresh, &sha, code, Limits::LOAD);
             MACHINE.set(None);
+            let verdict = register(&mut Machine::new(), &sha, code, History::Fresh);
             verdict.map_err(|_| "Error registering functions: FUNCTION LOAD timeout".to_owned())??
         }
     };
@@ -96,13 +98,13 @@ fn register(
     machine: &mut Machine,
     sha: &str,
     code: &[u8],
-    limits: Limits,
+    history: History,
 ) -> Result<Result<Vec<library::Function>, String>, Ended> {
     let function = match machine.function(Kind::Library, sha, code) {
         Ok(function) => function,
         Err(why) => return Ok(Err(format!("Error compiling function: {why}"))),
     };
-    run::begin(machine, 0, limits);
+    run::begin(machine, 0, Limits::LOAD, history);
     let result = run::registered(machine, &function);
     let _ = machine.lua.set_memory_limit(0);
     if let Some(ended) = machine.shared.meter.ended() {

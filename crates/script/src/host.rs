@@ -17,6 +17,14 @@ pub trait Host {
     /// How many bytes the data takes. What a command adds without having been sent it has to be written all the same.
     fn stored_bytes(&self) -> usize;
 
+    /// Reports, before a command, what the Lua heap and the command's arguments count as. The same on every node.
+    fn set_heap_bytes(&mut self, _bytes: usize) {}
+
+    /// The memory that the commands so far keep allocated: replies, messages, and the growth of the data.
+    fn retained_bytes(&self) -> usize {
+        0
+    }
+
     /// Whether the script's user may run a command; nothing if there is no such command.
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool>;
 

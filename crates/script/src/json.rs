@@ -187,6 +187,7 @@ fn encode(lua: &Lua, meter: &Meter, switches: Switches, args: &Arguments) -> Res
     if args.len() != 1 {
         return Err(Arguments::bad(lua, "encode", 1, "expected 1 argument"));
     }
+    meter.begin_copies();
     let mut writer = Writer { lua, meter, switches, out: Vec::new() };
     writer.value(&args.values()[0])?;
     lua.create_string(writer.out)
@@ -257,6 +258,7 @@ impl Writer<'_> {
     /// Writes a plain value, or opens a table.
     fn begin(&mut self, value: &Value, open: &mut Vec<Open>) -> Result<()> {
         raise::charge(self.meter, 20)?;
+        raise::copy(self.meter, 8)?;
         match value {
             Value::String(string) => self.string(&string.as_bytes())?,
             Value::Boolean(true) => self.out.extend_from_slice(b"true"),
@@ -346,6 +348,12 @@ impl Writer<'_> {
 
     fn string(&mut self, bytes: &[u8]) -> Result<()> {
         raise::charge(self.meter, bytes.len() / 4)?;
+        let escaped = |byte: &u8| match byte {
+            0..=31 | 127 => 6,
+            b'"' | b'\\' | b'/' => 2,
+            _ => 1,
+        };
+        raise::copy(self.meter, bytes.iter().map(escaped).sum())?;
         self.out.push(b'"');
         for byte in bytes {
             match byte {

@@ -27,6 +27,7 @@ mod engine;
 mod format;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
+mod heap;
 mod host;
 mod json;
 mod library;

@@ -178,6 +178,7 @@ fn replace(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<(LuaString, usi
     raise::charge(meter, (subject.len() + pattern.len()) / 8)?;
     let anchored = pattern.first() == Some(&b'^');
     let mut matcher = Matcher::new(subject, pattern, meter);
+    meter.begin_copies();
     let mut out = Vec::with_capacity(subject.len());
     let (mut at, mut count) = (0, 0);
     while (count as i64) < most {
@@ -186,7 +187,7 @@ fn replace(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<(LuaString, usi
             count += 1;
             let captures = matcher.captures(at, end).map_err(|error| trouble(lua, error))?;
             let before = out.len();
-            add_replacement(lua, &mut out, replacement, subject, (at, end), &captures)?;
+            add_replacement(lua, meter, &mut out, replacement, subject, (at, end), &captures)?;
             raise::charge(meter, (replacement.len() + out.len() - before) / 8)?;
             if out.len() > crate::Limits::RUN.memory_bytes_max {
                 meter.end(crate::meter::Ended::Memory);
@@ -211,12 +212,16 @@ fn replace(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<(LuaString, usi
 
 fn add_replacement(
     lua: &Lua,
+    meter: &Meter,
     out: &mut Vec<u8>,
     replacement: &[u8],
     subject: &[u8],
     (start, end): (usize, usize),
     captures: &[Capture],
 ) -> Result<()> {
+    raise::copy(meter, replacement.len())?;
+    let add =
+        |out: &mut Vec<u8>, part: &[u8]| raise::copy(meter, part.len()).map(|()| out.extend_from_slice(part));
     let mut bytes = replacement.iter();
     while let Some(byte) = bytes.next() {
         if *byte != b'%' {
@@ -224,9 +229,9 @@ fn add_replacement(
             continue;
         }
         match bytes.next() {
-            Some(b'0') => out.extend_from_slice(&subject[start..end]),
+            Some(b'0') => add(out, &subject[start..end])?,
             Some(digit @ b'1'..=b'9') => match captures.get(usize::from(digit - b'1')) {
-                Some(Capture::Span(from, to)) => out.extend_from_slice(&subject[*from..*to]),
+                Some(Capture::Span(from, to)) => add(out, &subject[*from..*to])?,
                 Some(Capture::Position(at)) => out.extend_from_slice((at + 1).to_string().as_bytes()),
                 None => return Err(raise::text(lua, "invalid capture index")),
             },

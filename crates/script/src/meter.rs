@@ -16,13 +16,20 @@ pub struct Limits {
     pub memory_bytes_max: usize,
     /// What a command costs by itself, in steps. `os.clock` shows it.
     pub command_steps: usize,
+    /// The memory that the cluster's memory ceiling leaves for the run. What its commands retain is deducted. Half of the
+    /// rest is for the Lua heap, and a quarter for the copies of one library call, whose buffers double when they grow.
+    pub free_bytes: usize,
 }
 
 impl Limits {
     /// What scripts and functions get. A command takes longer than its steps say: honest scripts run one or two for
     /// each of very many keys, and one that does nothing else still ends after seconds.
-    pub const RUN: Limits =
-        Limits { steps_max: 100_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 50 };
+    pub const RUN: Limits = Limits {
+        steps_max: 100_000_000,
+        memory_bytes_max: 256 * 1024 * 1024,
+        command_steps: 50,
+        free_bytes: usize::MAX,
+    };
     /// What the code of a library gets while it registers its functions.
     pub const LOAD: Limits =
         Limits { steps_max: 5_000_000, memory_bytes_max: 32 * 1024 * 1024, ..Limits::RUN };
@@ -41,6 +48,8 @@ pub(crate) enum Ended {
     Steps,
     /// Too much memory.
     Memory,
+    /// More memory than the cluster's memory ceiling leaves.
+    Ceiling,
 }
 
 impl Ended {
@@ -48,6 +57,9 @@ impl Ended {
         match self {
             Ended::Steps => "ERR Script ended: it has used up its budget of instructions",
             Ended::Memory => "ERR Script ended: it has used up its memory",
+            Ended::Ceiling => {
+                "OOM Script ended: it needs more memory than the cluster's memory ceiling leaves; process less at a time"
+            }
         }
     }
 }
@@ -59,6 +71,9 @@ pub(crate) struct Meter {
     steps_max: Cell<u64>,
     command_steps: Cell<usize>,
     ended: Cell<Option<Ended>>,
+    /// Bytes that the current library call has copied out of Lua, and their limit.
+    copied_bytes: Cell<usize>,
+    copied_bytes_max: Cell<usize>,
 }
 
 pub(crate) type SharedMeter = Rc<Meter>;
@@ -69,6 +84,31 @@ impl Meter {
         self.steps_max.set(limits.steps_max);
         self.command_steps.set(limits.command_steps);
         self.ended.set(None);
+        self.limit_copies(limits.free_bytes);
+    }
+
+    /// Sets the limit of a library call's copies from the memory that is still free.
+    pub(crate) fn limit_copies(&self, free_bytes: usize) {
+        self.copied_bytes_max.set(free_bytes / 4);
+    }
+
+    /// Begins a library call that copies: the copies of the last one have been freed.
+    pub(crate) fn begin_copies(&self) {
+        self.copied_bytes.set(0);
+    }
+
+    /// Counts bytes that are about to be copied out of the reach of Lua's memory limit; false once there are too many.
+    pub(crate) fn copy(&self, bytes: usize) -> bool {
+        self.copied_bytes.set(self.copied_bytes.get().saturating_add(bytes));
+        if self.copied_bytes.get() > self.copied_bytes_max.get() {
+            self.end(Ended::Ceiling);
+            return false;
+        }
+        true
+    }
+
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.copied_bytes.get()
     }
 
     /// Counts steps; false once there are too many.

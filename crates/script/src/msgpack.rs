@@ -47,6 +47,7 @@ fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
         return Err(Arguments::bad(lua, "pack", 0, "MessagePack pack needs input."));
     }
     let mut out = Vec::new();
+    meter.begin_copies();
     for value in args.values() {
         encode(lua, meter, &mut out, value, 0)?;
     }
@@ -59,6 +60,7 @@ fn encode(lua: &Lua, meter: &Meter, out: &mut Vec<u8>, value: &Value, depth: usi
         Value::String(string) => {
             let bytes = &*string.as_bytes();
             raise::charge(meter, bytes.len() / 8)?;
+            raise::copy(meter, bytes.len())?;
             head(out, bytes.len(), (0xa0, 32), Some(0xd9), 0xda);
             out.extend_from_slice(bytes);
         }

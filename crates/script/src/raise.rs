@@ -90,6 +90,11 @@ pub(crate) fn charge(meter: &Meter, steps: usize) -> mlua::Result<()> {
     if meter.charge(steps) { Ok(()) } else { Err(ended()) }
 }
 
+/// Counts bytes that are about to be copied out of Lua, or ends the run.
+pub(crate) fn copy(meter: &Meter, bytes: usize) -> mlua::Result<()> {
+    if meter.copy(bytes) { Ok(()) } else { Err(ended()) }
+}
+
 /// `user_script:1: `, or nothing where the caller is no Lua function.
 fn place(lua: &Lua, level: usize) -> String {
     let found = lua.inspect_stack(level, |frame| {

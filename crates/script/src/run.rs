@@ -18,6 +18,7 @@ use quorate_resp::{Reply, Value as Answer};
 
 use crate::arguments::Arguments;
 use crate::convert::{command_arguments, counted_bytes, to_lua, to_reply};
+use crate::heap::{Heap, History};
 use crate::host::{Host, LogLevel};
 use crate::machine::{Kind, Machine, Shared};
 use crate::meter::{Ended, Limits};
@@ -40,9 +41,17 @@ pub(crate) struct Job<'a> {
 pub(crate) struct Conversation<'h> {
     host: RefCell<&'h mut dyn Host>,
     seed: u64,
-    /// With the steps that each has cost by itself.
-    answers: RefCell<Vec<(usize, Answer)>>,
+    answers: RefCell<Vec<Kept>>,
     lines: Cell<usize>,
+}
+
+/// A command that has run.
+struct Kept {
+    answer: Answer,
+    /// The steps that it has cost by itself.
+    steps: usize,
+    /// [`Host::retained_bytes`] after it.
+    retained_bytes: usize,
 }
 
 impl<'h> Conversation<'h> {
@@ -53,10 +62,12 @@ impl<'h> Conversation<'h> {
 }
 
 /// How far one machine got with the conversation.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Progress {
     answers: Cell<usize>,
     lines: Cell<usize>,
+    heap: Heap,
+    retained_bytes: Cell<usize>,
 }
 
 /// Runs a job and writes its reply.
@@ -67,6 +78,7 @@ pub(crate) fn run(
     machine: &mut Machine,
     job: &Job<'_>,
     limits: Limits,
+    history: History,
     conversation: &Conversation<'_>,
     reply: &mut Reply,
 ) -> Result<(), Ended> {
@@ -78,9 +90,14 @@ pub(crate) fn run(
             return Ok(());
         }
     };
+    if Heap::new(&machine.lua, limits, history).needs_fresh_machine() {
+        return Err(Ended::Ceiling);
+    }
     let shared = machine.shared.clone();
-    begin(machine, conversation.seed, limits);
-    let result = call(machine, job, &function, conversation, reply);
+    let heap = begin(machine, conversation.seed, limits, history);
+    let progress =
+        Progress { answers: Cell::new(0), lines: Cell::new(0), heap, retained_bytes: Cell::new(0) };
+    let result = call(machine, job, &function, conversation, &progress, reply);
     // The limit must not strike where nothing expects it.
     let _ = machine.lua.set_memory_limit(0);
     shared.registered.replace(None);
@@ -92,7 +109,11 @@ pub(crate) fn run(
     }
     if let Some(ended) = shared.meter.ended() {
         reply.truncate(start);
-        return Err(ended);
+        return Err(if ended == Ended::Memory {
+            heap.why_full(progress.retained_bytes.get())
+        } else {
+            ended
+        });
     }
     if let Err(error) = result {
         reply.truncate(start);
@@ -107,15 +128,17 @@ pub(crate) fn run(
 }
 
 /// Forgets the last run, and sets the bounds of this one.
-pub(crate) fn begin(machine: &Machine, seed: u64, limits: Limits) {
+pub(crate) fn begin(machine: &Machine, seed: u64, limits: Limits, history: History) -> Heap {
     let shared = &machine.shared;
-    shared.meter.begin(limits);
+    shared.meter.begin(if history == History::Used { limits.clear() } else { limits });
     machine.count_instructions();
     shared.chance.seed(seed as u32 ^ (seed >> 32) as u32);
     shared.switches.set(Default::default());
     shared.resp3.set(false);
     shared.passes_on.set(false);
-    let _ = machine.lua.set_memory_limit(machine.lua.used_memory() + limits.memory_bytes_max);
+    let heap = Heap::new(&machine.lua, limits, history);
+    heap.limit(&machine.lua, 0);
+    heap
 }
 
 fn call(
@@ -123,21 +146,20 @@ fn call(
     job: &Job<'_>,
     function: &Function,
     conversation: &Conversation<'_>,
+    progress: &Progress,
     reply: &mut Reply,
 ) -> mlua::Result<()> {
     let Machine { lua, shared, world, .. } = machine;
     world.reset.call::<()>(())?;
-    let progress = Progress::default();
     lua.scope(|scope| {
         let ask = |raises: bool| {
-            let progress = &progress;
             move |lua: &mlua::Lua, args: Arguments| {
                 command(lua, shared, conversation, progress, &args, raises)
             }
         };
         world.redis.raw_set("call", scope.create_function(ask(true))?)?;
         world.redis.raw_set("pcall", scope.create_function(ask(false))?)?;
-        let log = |_: &mlua::Lua, args: Arguments| log(shared, conversation, &progress, &args);
+        let log = |_: &mlua::Lua, args: Arguments| log(shared, conversation, progress, &args);
         world.redis.raw_set("log", scope.create_function(log)?)?;
         let check = |_: &mlua::Lua, args: Arguments| may_call(shared, conversation, &args);
         world.redis.raw_set("acl_check_cmd", scope.create_function(check)?)?;
@@ -275,20 +297,30 @@ fn command(
     };
     let place = progress.answers.replace(progress.answers.get() + 1);
     let mut answers = conversation.answers.borrow_mut();
-    if let Some((steps, _)) = answers.get(place) {
-        raise::charge(&shared.meter, *steps)?;
+    if let Some(kept) = answers.get(place) {
+        raise::charge(&shared.meter, kept.steps)?;
     } else {
         let mut host = conversation.host.borrow_mut();
         // What is too much is not begun.
         let steps = host.steps(&arguments);
         raise::charge(&shared.meter, steps)?;
         let before_bytes = host.stored_bytes();
+        // The command may store its arguments, which copies them once more.
+        host.set_heap_bytes(progress.heap.counted_bytes(lua) + 2 * shared.meter.copied_bytes());
         let answer = host.call(&arguments, shared.resp3.get());
         let added_steps = host.stored_bytes().saturating_sub(before_bytes) / ADDED_BYTES_PER_STEP;
-        answers.push((steps + added_steps, answer));
+        answers.push(Kept { answer, steps: steps + added_steps, retained_bytes: host.retained_bytes() });
         raise::charge(&shared.meter, added_steps)?;
     }
-    match &answers[place].1 {
+    drop(arguments);
+    let Kept { answer, retained_bytes, .. } = &answers[place];
+    progress.retained_bytes.set(*retained_bytes);
+    shared.meter.limit_copies(progress.heap.free_bytes(*retained_bytes));
+    if !progress.heap.limit(lua, *retained_bytes) {
+        shared.meter.end(Ended::Memory);
+        return Err(raise::ended());
+    }
+    match answer {
         Answer::Error(text) if raises => Err(raise::answer(text.to_vec())),
         answer => {
             let value = to_lua(lua, &shared.meter, answer, shared.resp3.get())?;
@@ -319,6 +351,7 @@ fn log(
         return Err(raise::reply("ERR Invalid debug level."));
     };
     let mut copies = Vec::new();
+    shared.meter.begin_copies();
     for word in words {
         copies.extend(counted_bytes(&shared.meter, word)?);
     }

@@ -127,6 +127,7 @@ fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<mlua::LuaString> {
     raise::charge(meter, format.len())?;
     let mut format = Format::new(lua, "pack", format);
     let mut out = Vec::new();
+    meter.begin_copies();
     let mut next = 2;
     let mut argument = || {
         next += 1;
@@ -134,6 +135,7 @@ fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<mlua::LuaString> {
     };
     while let Some((option, size)) = format.next()? {
         raise::charge(meter, 1 + size / 8)?;
+        let before = out.len();
         out.resize(out.len() + format.padding(out.len(), option, size), 0);
         match option {
             b'b' | b'B' | b'h' | b'H' | b'l' | b'L' | b'T' | b'i' | b'I' => {
@@ -169,6 +171,7 @@ fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<mlua::LuaString> {
             }
             other => format.control(other)?,
         }
+        raise::copy(meter, out.len() - before)?;
     }
     lua.create_string(out)
 }

@@ -32,6 +32,7 @@ pub(crate) fn install(
     string.raw_set("rep", lua.create_function(move |lua, args: Arguments| rep(lua, &shared, &args))?)?;
     let shared = meter.clone();
     let keys = move |lua: &Lua, table: Table| {
+        shared.begin_copies();
         let keys = sorted(&shared, &table).map_err(|error| told(lua, error))?;
         let list = lua.create_table_with_capacity(keys.len(), 0)?;
         for (i, key) in keys.iter().enumerate() {
@@ -108,6 +109,7 @@ pub(crate) fn sorted(meter: &Meter, table: &Table) -> Result<Vec<Key>> {
     let mut keys = Vec::new();
     let (mut bytes, mut unordered) = (0, 0);
     table.for_each(|key: Value, _: Value| {
+        raise::copy(meter, size_of::<Key>() + key.as_string().map_or(0, |name| name.as_bytes().len()))?;
         let key = Key::of(key);
         unordered += usize::from(key.rank() == UNORDERED);
         if unordered > 1 {
@@ -154,6 +156,7 @@ fn concat(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
     let first = args.integer_or(lua, "concat", 3, 1)?;
     let last = if args.is_none_or_nil(4) { table.raw_len() as i64 } else { args.integer(lua, "concat", 4)? };
     let mut out = Vec::new();
+    meter.begin_copies();
     for i in first..=last {
         let value: Value = table.raw_get(i)?;
         let Some(bytes) = coerced_bytes(&value) else {
@@ -163,6 +166,7 @@ fn concat(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
                 format!("invalid value ({type_name}) at index {i} in table for 'concat'"),
             ));
         };
+        raise::copy(meter, bytes.len() + separator.len())?;
         out.extend_from_slice(&bytes);
         if i != last {
             out.extend_from_slice(&separator);
@@ -227,11 +231,13 @@ fn sort(lua: &Lua, meter: &Meter, list: &Table) -> Result<bool> {
     let len = list.raw_len();
     raise::charge(meter, len * 16)?;
     let (mut numbers, mut strings) = (Vec::new(), Vec::new());
+    meter.begin_copies();
     for i in 1..=len {
         match list.raw_get::<Value>(i)? {
             Value::String(string) => {
                 // Before it is copied: the list may name one long string many times.
                 raise::charge(meter, string.as_bytes().len() / 8)?;
+                raise::copy(meter, size_of::<Vec<u8>>() + string.as_bytes().len())?;
                 strings.push(string.as_bytes().to_vec());
             }
             other => match number_of(&other) {
@@ -259,5 +265,7 @@ fn rep(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
     let times = usize::try_from(args.integer(lua, "rep", 2)?).unwrap_or(0);
     let bytes = &*string.as_bytes();
     check_length(meter, bytes.len().saturating_mul(times))?;
+    meter.begin_copies();
+    raise::copy(meter, bytes.len() * times)?;
     lua.create_string(bytes.repeat(times))
 }

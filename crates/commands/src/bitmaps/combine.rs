@@ -63,6 +63,8 @@ pub(crate) fn bitop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     for key in keys {
         sources.push(write.string(key)?);
     }
+    let buffers = if operation == Operation::One || operation.has_first() { 2 } else { 1 };
+    write.state.check_growth(buffers * len_max(&sources))?;
     let result = match operation {
         Operation::Diff | Operation::Diff1 | Operation::AndOr => combine_with_first(operation, &sources),
         Operation::One => combine_to_one(&sources),

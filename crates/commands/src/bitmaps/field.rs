@@ -46,6 +46,9 @@ pub(crate) fn bitfield(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
     let steps = steps(write.state, args)?;
     let key = &args[1];
     let string = write.string(key)?;
+    if let Some(end) = written_end(&steps) {
+        write.check_string_edit(end.max(string.map_or(0, StringValue::len)))?;
+    }
     let outcome = with_bytes(string, |bytes| run(&steps, bytes, reply));
     let grows = outcome.len > string.map_or(0, StringValue::len);
     if grows || outcome.changed {
@@ -143,11 +146,15 @@ struct Outcome {
     changed: bool,
 }
 
-fn run(steps: &[Step], bytes: &[u8], reply: &mut Reply) -> Outcome {
+/// The length that the steps which write need; `None` if all only read.
+fn written_end(steps: &[Step]) -> Option<usize> {
     let writes = steps.iter().filter(|step| !matches!(step.action, Action::Get));
-    let end = writes.map(|step| (step.offset + u64::from(step.kind.width)).div_ceil(8) as usize).max();
+    writes.map(|step| (step.offset + u64::from(step.kind.width)).div_ceil(8) as usize).max()
+}
+
+fn run(steps: &[Step], bytes: &[u8], reply: &mut Reply) -> Outcome {
     // Redis makes room for every write of the request before the first of them.
-    let len = end.unwrap_or(0).max(bytes.len());
+    let len = written_end(steps).unwrap_or(0).max(bytes.len());
     let mut overlay = Overlay { below: bytes, above: BTreeMap::new() };
     let mut changed = false;
     reply.array(steps.len());

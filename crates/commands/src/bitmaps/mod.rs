@@ -9,8 +9,19 @@ pub(crate) mod count;
 pub(crate) mod field;
 pub(crate) mod single;
 
+use quorate_keyspace::DbIndex;
+
 use crate::args::parse_integer;
-use crate::{Error, State};
+use crate::{Args, Error, SHORT_WORK_BYTES_MAX, State};
+
+/// Whether no argument, read as an offset, would make a string long enough to be slow to fill.
+pub(crate) fn has_low_offsets(_: &State, _: DbIndex, args: Args<'_>) -> bool {
+    const BITS_MAX: i64 = SHORT_WORK_BYTES_MAX as i64;
+    args.from(2).iter().all(|arg| match arg {
+        [b'#', units @ ..] => parse_integer(units).is_none_or(|units| units <= BITS_MAX / 64),
+        text => parse_integer(text).is_none_or(|offset| offset <= BITS_MAX),
+    })
+}
 
 /// Reads the place of a bit, which must be in a string that the setting allows.
 fn bit_offset(state: &State, text: &[u8]) -> Result<u64, Error> {

@@ -5,6 +5,13 @@
 //! same scripts and have to agree on their cost, so the [`Work`] of a command does not change for as long as there is the
 //! command.
 
+use quorate_keyspace::DbIndex;
+
+use crate::{Args, State};
+
+/// Whether one request is short.
+pub type IsShortFn = fn(&State, DbIndex, Args<'_>) -> bool;
+
 /// What a command costs.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
@@ -15,6 +22,8 @@ pub struct Cost {
     pub is_bounded: bool,
     /// What a script that calls it pays beyond its arguments and its reply.
     pub work: Work,
+    /// Decides in place of `is_bounded`, for a command of which only rare requests take long.
+    pub short_if: Option<IsShortFn>,
 }
 
 /// How the time that a command takes grows, and with what. Names are plurals, such as "members of the set".
@@ -62,12 +71,17 @@ pub enum Work {
 impl Cost {
     /// Of a command whose time grows so, and that passes over no more than it accounts for.
     pub const fn of(growth: Growth) -> Cost {
-        Cost { growth, is_bounded: growth.is_bounded(), work: Work::Accounted }
+        Cost { growth, is_bounded: growth.is_bounded(), work: Work::Accounted, short_if: None }
     }
 
     /// The same, with work that does not show.
     pub const fn with(self, work: Work) -> Cost {
         Cost { work, ..self }
+    }
+
+    /// The same, of a command whose requests are short exactly if this function says so.
+    pub const fn short_if(self, is_short: IsShortFn) -> Cost {
+        Cost { short_if: Some(is_short), ..self }
     }
 
     /// The same for people: big-O notation and a few words.

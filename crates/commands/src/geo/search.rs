@@ -10,7 +10,7 @@ use super::query::{Form, Order, Query};
 use super::units::{write_distance, write_point};
 use crate::context::newer_option;
 use crate::sorted_sets::bounds::ScoreRange;
-use crate::{Args, Error, Read, Write};
+use crate::{Args, Error, Read, State, Write};
 
 /// `GEORADIUS key longitude latitude radius unit [option ...] [STORE key | STOREDIST key]`
 pub(crate) fn georadius(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -62,7 +62,7 @@ fn search(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -> Res
     if query.by_polygon {
         newer_option(read.state, "geosearch", "BYPOLYGON")?;
     }
-    write_found(&find(set, &query), &query, reply);
+    write_found(&find(read.state, set, &query)?, &query, reply);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ fn search_or_store(
     if query.by_polygon {
         newer_option(write.state, "geosearchstore", "BYPOLYGON")?;
     }
-    let found = find(set, &query);
+    let found = find(write.state, set, &query)?;
     let Some(target) = query.store else {
         write_found(&found, &query, reply);
         return Ok(());
@@ -87,16 +87,21 @@ fn search_or_store(
         let score = if query.store_distance { found.distance / query.unit } else { found.score };
         (found.member, score)
     });
-    let result = write.new_sorted_set(scored);
+    let result = write.checked_sorted_set(scored, size_of_val(&found[..]))?;
     let event = if form == Form::Geosearchstore { "geosearchstore" } else { "georadiusstore" };
     let stored = write.store_sorted_set(target, result, event);
     reply.integer(stored);
     Ok(())
 }
 
-fn find<'a>(set: Option<&'a SortedSetValue>, query: &Query<'_>) -> Vec<Found<'a>> {
-    let (Some(set), Some(area)) = (set, &query.area) else { return Vec::new() };
-    let enough = if query.any { query.count } else { usize::MAX };
+fn find<'a>(
+    state: &State,
+    set: Option<&'a SortedSetValue>,
+    query: &Query<'_>,
+) -> Result<Vec<Found<'a>>, Error> {
+    let (Some(set), Some(area)) = (set, &query.area) else { return Ok(Vec::new()) };
+    let too_many = state.buffer_bytes_max() / size_of::<Found<'_>>() + 1;
+    let enough = if query.any { query.count.min(too_many) } else { too_many };
     let mut found = Vec::new();
     for cell in area.cells() {
         if found.len() >= enough {
@@ -104,6 +109,7 @@ fn find<'a>(set: Option<&'a SortedSetValue>, query: &Query<'_>) -> Vec<Found<'a>
         }
         find_in_cell(set, area, cell, enough, &mut found);
     }
+    state.check_buffer(size_of_val(&found[..]))?;
     match query.order {
         Order::None => {}
         Order::Nearest => found.sort_by(|a, b| a.distance.total_cmp(&b.distance)),
@@ -112,7 +118,7 @@ fn find<'a>(set: Option<&'a SortedSetValue>, query: &Query<'_>) -> Vec<Found<'a>
     if query.count > 0 {
         found.truncate(query.count);
     }
-    found
+    Ok(found)
 }
 
 /// Adds the places of a cell that are in the area, until there are enough.

@@ -10,7 +10,10 @@ use crate::{Args, Error, EventClass, Read, Write};
 /// `DUMP key`
 pub(crate) fn dump(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     match read.get(&args[1]) {
-        Some(entry) => reply.bulk(&rdb::dump(entry.value())),
+        Some(entry) => {
+            read.state.check_buffer(entry.value().heap_bytes())?;
+            reply.bulk(&rdb::dump(entry.value()));
+        }
         None => reply.null(),
     }
     Ok(())
@@ -74,7 +77,10 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     };
     let shape = Shape { seed: write.state.keyspace.seed(), settings: &write.state.settings };
     let version_max = rdb::version_max(write.state);
-    let value = rdb::restore_up_to(version_max, &args[3], shape).map_err(|error| match error {
+    // The value is built beside the strings that it is unpacked from.
+    let bytes_max = write.state.growth_bytes_max().min(write.state.buffer_bytes_max());
+    let value = rdb::restore_up_to(version_max, bytes_max, &args[3], shape).map_err(|error| match error {
+        rdb::Error::TooLarge => Error::MemoryCeiling,
         rdb::Error::Payload => Error::text("ERR DUMP payload version or checksum are wrong"),
         _ => Error::text("ERR Bad data format"),
     })?;

@@ -67,6 +67,7 @@ pub(crate) fn copy(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         reply.integer(0);
         return Ok(());
     }
+    write.check_copy(&value)?;
     put(write, target, to, value, expires);
     write.events.notify(EventClass::Generic, "copy_to", target, to);
     reply.integer(1);

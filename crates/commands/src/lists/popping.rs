@@ -86,7 +86,10 @@ fn pop(
     }
     let count = args.positive(2)?;
     match write.list(key)?.map(ListValue::len) {
-        Some(len) => write.pop_elements(key, end, count.min(len), reply),
+        Some(len) => {
+            write.check_pop(key, count, len)?;
+            write.pop_elements(key, end, count.min(len), reply);
+        }
         None => reply.null_array(),
     }
     Ok(())
@@ -103,6 +106,7 @@ impl Write<'_> {
     ) -> Result<bool, Error> {
         for key in keys {
             let Some(len) = self.list(key)?.map(ListValue::len) else { continue };
+            self.check_pop(key, count, len)?;
             reply.array(2);
             reply.bulk(key);
             self.pop_elements(key, end, count.min(len), reply);

@@ -35,11 +35,11 @@ pub fn load(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value
 
 fn list(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
     let limit = ListLimit::from_setting(shape.settings.list_max_listpack_size());
-    let mut list = ListValue::new();
+    let (mut list, budget) = (ListValue::new(), reader.budget());
     let mut push = |element: &[u8]| {
         list.expect(&[element], limit);
         list.push(End::Tail, element, limit);
-        Ok(())
+        budget.check(list.heap_bytes())
     };
     match kind {
         LIST => {
@@ -72,9 +72,9 @@ fn set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Err
         entries_max: shape.settings.set_max_listpack_entries(),
         value_bytes_max: shape.settings.set_max_listpack_value(),
     };
-    let mut set = SetValue::new();
+    let (mut set, budget) = (SetValue::new(), reader.budget());
     let mut insert = |member: &[u8]| match set.insert(member, limits, shape.seed) {
-        true => Ok(()),
+        true => budget.check(set.heap_bytes()),
         false => Err(Error::Damaged("a set with a member twice")),
     };
     match kind {
@@ -94,10 +94,10 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
         entries_max: shape.settings.hash_max_listpack_entries(),
         value_bytes_max: shape.settings.hash_max_listpack_value(),
     };
-    let mut hash = HashValue::new();
+    let (mut hash, budget) = (HashValue::new(), reader.budget());
     let mut expiring: Vec<(Vec<u8>, Millis)> = Vec::new();
     let mut insert = |field: &[u8], value: &[u8]| match hash.insert(field, value, limits, shape.seed) {
-        true => Ok(()),
+        true => budget.check(hash.heap_bytes()),
         false => Err(Error::Damaged("a hash with a field twice")),
     };
     if kind == HASH {
@@ -118,6 +118,7 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
     // Once the hash has the form that it stays in.
     for (field, at) in expiring {
         hash.set_expires(&field, Some(at));
+        budget.check(hash.heap_bytes())?;
     }
     if hash.is_empty() { Err(Error::Damaged("a hash")) } else { Ok(Value::hash(hash)) }
 }
@@ -127,12 +128,12 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Val
         entries_max: shape.settings.zset_max_listpack_entries(),
         value_bytes_max: shape.settings.zset_max_listpack_value(),
     };
-    let mut set = SortedSetValue::new();
+    let (mut set, budget) = (SortedSetValue::new(), reader.budget());
     let mut insert = |member: &[u8], score: f64| {
         if score.is_nan() || set.insert(member, score, limits, shape.seed).is_some() {
             return Err(Error::Damaged("a sorted set with a member twice, or without a score"));
         }
-        Ok(())
+        budget.check(set.heap_bytes())
     };
     if kind == SORTED_SET || kind == SORTED_SET_2 {
         for _ in 0..reader.length()? {

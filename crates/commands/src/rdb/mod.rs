@@ -82,6 +82,9 @@ pub enum Error {
     /// A type that is not read: a module's, or one that does not exist.
     #[error("values of type {0} are not read")]
     Type(u8),
+    /// The value needs more memory than the reader allows.
+    #[error("the value is too large for the memory that is left")]
+    TooLarge,
 }
 
 /// Whose types a payload or a file has, beyond those that Redis and Valkey share.
@@ -160,12 +163,17 @@ fn seal_as(version: u16, mut payload: Vec<u8>) -> Vec<u8> {
 
 /// The value of a payload, as `RESTORE` is given it.
 pub fn restore(payload: &[u8], shape: Shape<'_>) -> Result<Value, Error> {
-    restore_up_to(u16::MAX, payload, shape)
+    restore_up_to(u16::MAX, usize::MAX, payload, shape)
 }
 
-/// As [`restore`], with no newer version than this.
-pub(crate) fn restore_up_to(version_max: u16, payload: &[u8], shape: Shape<'_>) -> Result<Value, Error> {
-    let mut reader = checked(version_max, payload).ok_or(Error::Payload)?;
+/// As [`restore`], with no newer version than this, and for a value of at most `bytes_max` bytes.
+pub(crate) fn restore_up_to(
+    version_max: u16,
+    bytes_max: usize,
+    payload: &[u8],
+    shape: Shape<'_>,
+) -> Result<Value, Error> {
+    let mut reader = checked(version_max, payload).ok_or(Error::Payload)?.within(bytes_max);
     let kind = reader.byte()?;
     load(kind, &mut reader, shape)
 }

@@ -17,6 +17,19 @@ pub struct Reader<'a> {
     version: u16,
     /// How much more may come from compressed strings.
     unpacked_bytes_left: u64,
+    budget: Budget,
+    /// Whether a compressed string was rejected because of the budget.
+    is_over_budget: bool,
+}
+
+/// The memory that a value may take while it is read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Budget(usize);
+
+impl Budget {
+    pub(super) fn check(self, bytes: usize) -> Result<(), Error> {
+        if bytes <= self.0 { Ok(()) } else { Err(Error::TooLarge) }
+    }
 }
 
 impl<'a> Reader<'a> {
@@ -27,7 +40,17 @@ impl<'a> Reader<'a> {
 
     /// A reader of bytes from a payload or a file of this version.
     pub fn of_version(bytes: &'a [u8], version: u16) -> Reader<'a> {
-        Reader { rest: bytes, version, unpacked_bytes_left: UNPACKED_BYTES_MAX }
+        let (unpacked_bytes_left, budget) = (UNPACKED_BYTES_MAX, Budget(usize::MAX));
+        Reader { rest: bytes, version, unpacked_bytes_left, budget, is_over_budget: false }
+    }
+
+    /// The same reader, for a value of at most this many bytes.
+    pub(crate) fn within(self, bytes_max: usize) -> Reader<'a> {
+        Reader { budget: Budget(bytes_max), ..self }
+    }
+
+    pub(super) fn budget(&self) -> Budget {
+        self.budget
     }
 
     /// Whose types they are.
@@ -71,10 +94,15 @@ impl<'a> Source for Reader<'a> {
     fn unpacks(&mut self, len: u64) -> bool {
         let left = self.unpacked_bytes_left.checked_sub(len);
         self.unpacked_bytes_left = left.unwrap_or(self.unpacked_bytes_left);
-        left.is_some()
+        let unpacked = (UNPACKED_BYTES_MAX - self.unpacked_bytes_left) as usize;
+        self.is_over_budget = left.is_some() && self.budget.check(unpacked).is_err();
+        left.is_some() && !self.is_over_budget
     }
 
     fn wrong(&self, wrong: Wrong) -> Error {
+        if self.is_over_budget {
+            return Error::TooLarge;
+        }
         Error::Damaged(match wrong {
             Wrong::Length | Wrong::NotALength => "a length",
             Wrong::Encoding(_) => "a string",

@@ -68,10 +68,11 @@ fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Er
     let memory = ProducerMemory { seconds: reader.length()?, messages_max: reader.length()? };
     let mut known = Vec::new();
     for _ in 0..reader.length()? {
-        let producer = reader.string()?.into_owned();
+        let producer: std::rc::Rc<[u8]> = reader.string()?.into();
         for _ in 0..reader.length()? {
             let message = reader.string()?;
             known.push((producer.clone(), ProducerMessage { id: Blob::new(&message), entry: id(reader)? }));
+            reader.budget().check(2 * size_of_val(&known[..]))?;
         }
     }
     let (added, duplicates) = (reader.length()?, reader.length()?);

@@ -38,15 +38,16 @@ pub(super) fn load(
 }
 
 fn fields<'a>(reader: &mut Reader<'a>) -> Result<Vec<Cow<'a, [u8]>>, Error> {
-    let mut fields = Vec::new();
+    let (mut fields, budget) = (Vec::new(), reader.budget());
     match reader.length()? {
         0 => packed::listpack(&reader.string()?, &mut |field| {
             fields.push(Cow::Owned(field.to_vec()));
-            Ok(())
+            budget.check(2 * size_of_val(&fields[..]))
         })?,
         1 => {
             for _ in 0..reader.length()? {
                 fields.push(reader.string()?);
+                budget.check(2 * size_of_val(&fields[..]))?;
             }
         }
         _ => return Err(DAMAGED),

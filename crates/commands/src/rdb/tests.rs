@@ -243,7 +243,7 @@ fn what_is_wrong_is_told() {
         [(State::NEWER_PAYLOADS, None), (State::NEWER_PAYLOADS - 1, Some(Error::Payload))]
     {
         state.feature_level = level;
-        let restored = restore_up_to(version_max(&state), &newer, shape(&settings));
+        let restored = restore_up_to(version_max(&state), usize::MAX, &newer, shape(&settings));
         assert_eq!(restored.err(), expected, "level {level}");
     }
     assert_eq!(restore(b"short", shape(&settings)).err(), Some(Error::Payload));

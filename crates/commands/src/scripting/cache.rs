@@ -7,6 +7,9 @@ use quorate_resp::Reply;
 use crate::state::scripts::{SCRIPT_BYTES_MAX, Script};
 use crate::{Args, Error, Read, State, Write};
 
+/// Scripts up to this length are kept even beyond the memory ceiling.
+const SHORT_SCRIPT_BYTES_MAX: usize = 1024;
+
 /// A script's facts, once it is known to compile.
 pub(super) fn compiled(sha: &str, code: &[u8]) -> Result<Script, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
@@ -21,6 +24,10 @@ pub(super) fn compiled(sha: &str, code: &[u8]) -> Result<Script, Error> {
 /// Keeps a script for `EVALSHA`.
 pub(super) fn keep(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
     let script = Arc::new(compiled(sha, code)?);
+    // A short script may be the one that frees memory.
+    if code.len() > SHORT_SCRIPT_BYTES_MAX {
+        state.check_overdraft(code.len())?;
+    }
     state.scripts.keep(sha, script.clone());
     Ok(script)
 }

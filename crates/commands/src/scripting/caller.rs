@@ -5,12 +5,12 @@
 //! Invariants: no answer depends on the node. What a script has written depends on no text that a later version may
 //! change: after the answers that follow from the program's own table it may not write.
 
-use bytes::{Bytes, BytesMut};
 use quorate_keyspace::{Db, DbIndex, Millis, Rng};
-use quorate_resp::{Protocol, Reply, Value};
+use quorate_resp::{Reply, Value};
 use quorate_script::{Flag as ScriptFlag, Flags, Host, LogLevel};
 
 use super::cost;
+use super::replies::{Replies, notification_bytes};
 use super::tally::Tally;
 use crate::{Args, Command, Denied, Error, Flag, Read, Route, State, User, Waits, Write, lookup, resolve};
 
@@ -20,8 +20,18 @@ struct Rules {
     writes: bool,
     /// Until its first write: then the rest follows, whatever it takes.
     may_add: bool,
+    /// Whether it is the memory ceiling, and not `maxmemory`, that forbids it.
+    is_at_ceiling: bool,
     /// It knows what the program says of itself, and a node of another version says something else.
     knows_program: bool,
+}
+
+impl Rules {
+    const READING: Rules = Rules { writes: false, may_add: true, is_at_ceiling: false, knows_program: false };
+
+    fn out_of_memory(self) -> Error {
+        if self.is_at_ceiling { Error::MemoryCeiling } else { Error::OutOfMemory }
+    }
 }
 
 /// A script that may write.
@@ -31,7 +41,9 @@ pub(super) struct Writing<'w, 'a> {
     /// Where the next request's random numbers begin, if what the script draws may differ between versions.
     rng_after: Option<Rng>,
     tally: Tally<'a>,
-    reply: Reply,
+    replies: Replies,
+    /// What the data took when the script began.
+    before_bytes: usize,
 }
 
 impl<'w, 'a> Writing<'w, 'a> {
@@ -40,13 +52,15 @@ impl<'w, 'a> Writing<'w, 'a> {
     pub(super) fn new(write: &'w mut Write<'a>, declared: Option<Flags>) -> Result<Writing<'w, 'a>, Error> {
         let has = |flag| declared.is_some_and(|flags| flags.has(flag));
         let writes = !has(ScriptFlag::NoWrites);
-        let may_add = has(ScriptFlag::AllowOom) || !write.state.is_full();
+        let (is_full, fits) = (write.state.is_full(), write.state.fits_ceiling(0));
+        let may_add = has(ScriptFlag::AllowOom) || !is_full && fits;
+        let rules = Rules { writes, may_add, is_at_ceiling: !is_full && !fits, knows_program: false };
         if declared.is_some() && writes && !may_add {
-            return Err(Error::text(OUT_OF_MEMORY));
+            return Err(rules.out_of_memory());
         }
         let tally = Tally::new(write.node);
-        let rules = Rules { writes, may_add, knows_program: false };
-        Ok(Writing { write, rules, rng_after: None, tally, reply: Reply::new(Protocol::Resp2) })
+        let before_bytes = write.state.used_bytes();
+        Ok(Writing { write, rules, rng_after: None, tally, replies: Replies::new(), before_bytes })
     }
 
     /// From here on nothing that the script does may reach the state.
@@ -60,6 +74,7 @@ impl<'w, 'a> Writing<'w, 'a> {
 
 impl Drop for Writing<'_, '_> {
     fn drop(&mut self) {
+        self.write.state.memory.script_bytes = 0;
         if let Some(rng) = self.rng_after.take() {
             *self.write.rng = rng;
         }
@@ -70,12 +85,12 @@ impl Drop for Writing<'_, '_> {
 pub(super) struct Reading<'a> {
     read: Read<'a>,
     tally: Tally<'a>,
-    reply: Reply,
+    replies: Replies,
 }
 
 impl<'a> Reading<'a> {
     pub(super) fn new(read: Read<'a>) -> Reading<'a> {
-        Reading { read, tally: Tally::new(read.node), reply: Reply::new(Protocol::Resp2) }
+        Reading { read, tally: Tally::new(read.node), replies: Replies::new() }
     }
 }
 
@@ -98,9 +113,14 @@ impl Host for Writing<'_, '_> {
         if command.stateless {
             self.know_program();
         }
-        let Writing { write, tally, reply, .. } = self;
+        let Writing { write, tally, replies, .. } = self;
+        if command.is_write() {
+            replies.retain(notification_bytes(command, args, write.events.is_wanted()));
+        }
+        write.state.memory.script_bytes = replies.occupied_bytes();
+        let bytes_max = write.state.buffer_bytes_max();
         tally.called(write.db, command, args, || {
-            answer(reply, resp3, |reply| match command.route {
+            replies.answer(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => of_the_session(command, &mut write.db, write.now, args, reply),
                 Route::Read(_) | Route::Write(_) | Route::Container | Route::Unsupported => {
                     write.run(command, args, reply)
@@ -111,6 +131,15 @@ impl Host for Writing<'_, '_> {
 
     fn stored_bytes(&self) -> usize {
         self.write.state.used_bytes()
+    }
+
+    fn set_heap_bytes(&mut self, bytes: usize) {
+        self.replies.heap_bytes = bytes;
+    }
+
+    fn retained_bytes(&self) -> usize {
+        let growth = self.write.state.used_bytes().saturating_sub(self.before_bytes);
+        self.replies.retained_bytes().saturating_add(growth)
     }
 
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
@@ -138,16 +167,17 @@ impl Host for Reading<'_> {
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let args = Args::new(&slices).of_script();
-        let Reading { read, tally, reply } = self;
-        let command = match callable(args, Rules { writes: false, may_add: true, knows_program: false }) {
+        let Reading { read, tally, replies } = self;
+        let command = match callable(args, Rules::READING) {
             Ok(command) => command,
             Err((command, error)) => return tally.refused(command, &error),
         };
         if let Err(denied) = permitted(read.user, command, args) {
             return tally.denied(read.user, denied, command, args);
         }
+        let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         tally.called(read.db, command, args, || {
-            answer(reply, resp3, |reply| match command.route {
+            replies.answer(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => of_the_session(command, &mut read.db, read.shown.time(), args, reply),
                 Route::Read(run) => {
                     read.seed = read.rng().next_u64();
@@ -160,6 +190,14 @@ impl Host for Reading<'_> {
 
     fn stored_bytes(&self) -> usize {
         self.read.state.used_bytes()
+    }
+
+    fn set_heap_bytes(&mut self, bytes: usize) {
+        self.replies.heap_bytes = bytes;
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.replies.retained_bytes()
     }
 
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
@@ -179,7 +217,6 @@ impl Host for Reading<'_> {
     }
 }
 
-const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script";
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 const KNOWS_PROGRAM: &str = "ERR Write commands are not allowed after COMMAND, HELP or LOLWUT in a script: versions of Quorate answer them differently";
@@ -189,22 +226,6 @@ fn steps(db: &Db, now: Millis, args: &[Vec<u8>]) -> usize {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let args = Args::new(&slices);
     resolve(args).map_or(0, |command| cost::steps(db, now, command, args))
-}
-
-/// Runs a command into `reply` and reads it back.
-fn answer(reply: &mut Reply, resp3: bool, run: impl FnOnce(&mut Reply) -> Result<(), Error>) -> Value {
-    reply.set_protocol(if resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
-    if let Err(error) = run(reply) {
-        reply.truncate(0);
-        return Value::Error(Bytes::from(error.to_string()));
-    }
-    let bytes = reply.take();
-    let mut bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-    match Value::decode(&mut bytes) {
-        Ok(Some(value)) => value,
-        // A reply beyond the limits of decoding, as of depth; none of our commands writes one.
-        _ => Value::Error(Bytes::from_static(b"ERR reply is too large for a script")),
-    }
 }
 
 /// The command that a script asks for, if a script may ask for it now; else why not, and the command if there is one.
@@ -230,7 +251,7 @@ fn callable(args: Args<'_>, rules: Rules) -> Result<&'static Command, (Option<&'
         return refuse(KNOWS_PROGRAM);
     }
     if !rules.may_add && command.flags.has(Flag::DenyOom) {
-        return refuse(OUT_OF_MEMORY);
+        return Err((Some(command), rules.out_of_memory()));
     }
     // Those that pop take what there is and do not wait, as in a transaction; readers of streams may not even be asked to.
     if matches!(command.waits, Waits::IfAsked(asks) if asks(args)) {

@@ -19,17 +19,19 @@ pub(crate) fn write<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     rdb::seal(payload)
 }
 
-pub(super) fn read(version_max: u16, payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+pub(super) fn read(version_max: u16, bytes_max: usize, payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let bad = || Error::text("ERR DUMP payload version or checksum are wrong");
-    let mut reader = rdb::checked(version_max, payload).ok_or_else(bad)?;
+    let mut reader = rdb::checked(version_max, payload).ok_or_else(bad)?.within(bytes_max);
     let mut codes = Vec::new();
     while !reader.rest().is_empty() {
         let kind = reader.byte().map_err(|_| Error::text("ERR can not read data type"))?;
         if kind != FUNCTION_2 {
             return Err(Error::text("ERR given type is not a function"));
         }
-        let code =
-            reader.string().map_err(|_| Error::text("ERR failed loading the given functions payload"))?;
+        let code = reader.string().map_err(|error| match error {
+            rdb::Error::TooLarge => Error::MemoryCeiling,
+            _ => Error::text("ERR failed loading the given functions payload"),
+        })?;
         codes.push(code.into_owned());
     }
     Ok(codes)

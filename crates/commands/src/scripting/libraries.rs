@@ -190,7 +190,7 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     };
     let mut restored = write.state.scripts.clone();
     restored.forget_libraries();
-    for code in payload::read(version_max(write.state), &args[2])? {
+    for code in payload::read(version_max(write.state), write.state.buffer_bytes_max(), &args[2])? {
         add(&mut restored, checked(write.state, &code)?, false)?;
     }
     if flush {

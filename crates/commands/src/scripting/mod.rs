@@ -9,6 +9,7 @@ mod caller;
 mod cost;
 mod dump;
 mod libraries;
+mod replies;
 pub(crate) mod session;
 mod tally;
 
@@ -29,10 +30,19 @@ use crate::{Args, Error, Read, State, Write};
 
 /// How much a script may do where a node of an older program applies the same log: all must end it at the same place.
 const OLDER_LIMITS: Limits =
-    Limits { steps_max: 50_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 200 };
+    Limits { steps_max: 50_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 200, ..Limits::RUN };
 
 fn limits(state: &State) -> Limits {
-    if state.feature_level >= State::LONGER_SCRIPTS { Limits::RUN } else { OLDER_LIMITS }
+    let limits = if state.feature_level >= State::LONGER_SCRIPTS { Limits::RUN } else { OLDER_LIMITS };
+    Limits { free_bytes: state.free_bytes(), ..limits }
+}
+
+/// Runs a script, whose result is written while its heap is still there. Only the node that replies can find the result
+/// too large, which is after the script's last command: the state does not depend on it.
+fn with_bounded_result(limits: Limits, reply: &mut Reply, run: impl FnOnce(&mut Reply)) {
+    if reply.bounded(limits.free_bytes / 4, run).is_none() {
+        reply.error("OOM Script ended: its result is larger than the cluster's memory ceiling allows; return less at a time");
+    }
 }
 
 /// `EVAL script numkeys [key …] [arg …]`
@@ -81,7 +91,9 @@ pub(crate) fn fcall(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let limits = limits(write.state);
     let call = Call { sha: &library.sha, code: &library.library.code, keys, args, limits };
     let db = write.db;
-    quorate_script::call_function(call, &name, &mut Writing::new(write, Some(flags))?, reply);
+    let mut host = Writing::new(write, Some(flags))?;
+    with_bounded_result(limits, reply, |reply| quorate_script::call_function(call, &name, &mut host, reply));
+    drop(host);
     write.db = db;
     Ok(())
 }
@@ -93,7 +105,8 @@ pub(crate) fn fcall_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
     must_only_read(Some(flags))?;
     let limits = limits(read.state);
     let call = Call { sha: &library.sha, code: &library.library.code, keys, args, limits };
-    quorate_script::call_function(call, &name, &mut Reading::new(*read), reply);
+    let mut host = Reading::new(*read);
+    with_bounded_result(limits, reply, |reply| quorate_script::call_function(call, &name, &mut host, reply));
     Ok(())
 }
 
@@ -107,7 +120,9 @@ fn run_writing(
 ) -> Result<(), Error> {
     let call = Call { sha, code: &script.code, keys, args, limits: limits(write.state) };
     let db = write.db;
-    quorate_script::eval(call, &mut Writing::new(write, script.flags)?, reply);
+    let mut host = Writing::new(write, script.flags)?;
+    with_bounded_result(call.limits, reply, |reply| quorate_script::eval(call, &mut host, reply));
+    drop(host);
     write.db = db;
     Ok(())
 }
@@ -124,7 +139,9 @@ fn run_reading(
         must_only_read(script.flags)?;
     }
     let call = Call { sha, code: &script.code, keys, args, limits: limits(read.state) };
-    quorate_script::eval(call, &mut Reading::new(*read), reply);
+    with_bounded_result(call.limits, reply, |reply| {
+        quorate_script::eval(call, &mut Reading::new(*read), reply)
+    });
     Ok(())
 }
 

@@ -70,8 +70,11 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
         if sets[0].encoding() != SetEncoding::Intset {
             result = SetValue::with_first(b"", 1, limits, seed);
         }
-        let mut digits = itoa::Buffer::new();
-        intersect(&sets, |member| result.insert(member.text(&mut digits), limits, seed));
+        let (mut digits, bytes_max) = (itoa::Buffer::new(), write.state.growth_bytes_max());
+        intersect(&sets, |member| {
+            result.insert(member.text(&mut digits), limits, seed) && result.heap_bytes() <= bytes_max
+        });
+        write.state.check_growth(result.heap_bytes())?;
         result.make_ints(limits);
     }
     store(write, &args[1], result, "sinterstore", reply);
@@ -85,7 +88,10 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     let most = sets.iter().flatten().max_by_key(|set| set.len());
     let result = most.map_or_else(SetValue::new, |set| SetValue::clone(set));
     let limits = SetLimits { ints_max: result.len(), ..SetLimits::default() };
-    write_set(&union(result, &sets, limits, read.state.keyspace.seed()), reply);
+    // With one set nothing is added, so nothing of it is copied.
+    let is_shared = distinct(sets.iter().copied().flatten()).len() == 1;
+    let bytes_max = if is_shared { usize::MAX } else { read.state.buffer_bytes_max() };
+    write_set(&union(result, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
     Ok(())
 }
 
@@ -93,7 +99,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (limits, seed) = (write.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
-    let result = union(SetValue::new(), &sets, limits, seed);
+    let result = union(SetValue::new(), &sets, limits, seed, write.state.growth_bytes_max())?;
     store(write, &args[1], result, "sunionstore", reply);
     Ok(())
 }
@@ -101,7 +107,8 @@ pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 /// `SDIFF key [key ...]`
 pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
-    if probes(&sets) {
+    // Probing needs no copy of the first set.
+    if probes(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.state.buffer_bytes_max()) {
         let place = reply.deferred();
         let mut count = 0;
         subtract(&sets, |member| {
@@ -122,13 +129,18 @@ pub(crate) fn sdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     let sets = operands(&write.as_read(), args.from(2))?;
     let mut digits = itoa::Buffer::new();
     let mut result = SetValue::new();
+    let bytes_max = write.state.growth_bytes_max();
     let mut add = |member: Item<'_>| {
-        result.insert(member.text(&mut digits), limits, seed);
+        if result.heap_bytes() <= bytes_max {
+            result.insert(member.text(&mut digits), limits, seed);
+        }
     };
     if probes(&sets) {
         subtract(&sets, add);
+        write.state.check_growth(result.heap_bytes())?;
     } else {
         sets[0].iter().flat_map(|set| set.iter()).for_each(&mut add);
+        write.state.check_growth(result.heap_bytes())?;
         result = remove_others(result, &sets);
     }
     store(write, &args[1], result, "sdiffstore", reply);
@@ -157,13 +169,22 @@ fn intersect(sets: &[&SetValue], mut visit: impl FnMut(Item<'_>) -> bool) {
     }
 }
 
-/// Adds the members of all sets.
-fn union(mut to: SetValue, sets: &[Option<&SetValue>], limits: SetLimits, seed: Seed) -> SetValue {
+/// Adds the members of all sets, unless the result takes more than `bytes_max`.
+fn union(
+    mut to: SetValue,
+    sets: &[Option<&SetValue>],
+    limits: SetLimits,
+    seed: Seed,
+    bytes_max: usize,
+) -> Result<SetValue, Error> {
     let mut digits = itoa::Buffer::new();
     for member in distinct(sets.iter().copied().flatten()).into_iter().flat_map(SetValue::iter) {
         to.insert(member.text(&mut digits), limits, seed);
+        if to.heap_bytes() > bytes_max {
+            return Err(Error::MemoryCeiling);
+        }
     }
-    to
+    Ok(to)
 }
 
 /// True if a difference is found by asking for each member of the first set whether another has it; otherwise the

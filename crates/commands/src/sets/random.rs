@@ -85,6 +85,7 @@ fn pop_many(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
         return Ok(());
     };
     let len = set.len();
+    write.check_pop(key, count, len)?;
     if count >= len {
         write_set(set, reply);
         write.notify(EventClass::Set, "spop", key);

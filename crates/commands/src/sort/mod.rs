@@ -12,6 +12,7 @@ use quorate_keyspace::{Blob, ListValue, Value};
 use quorate_resp::Reply;
 
 use self::pattern::Pattern;
+use crate::ceiling::share;
 use crate::command::{KeyFlag, KeyFlags};
 use crate::{Args, Error, EventClass, KeyPosition, Read, State, User, Write, lookup};
 
@@ -23,6 +24,9 @@ pub(crate) fn sort(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         write_result(&result, reply);
         return Ok(());
     };
+    let stored_bytes =
+        |element: &Option<Blob>| element.as_deref().map_or(0, <[u8]>::len) + LIST_ELEMENT_BYTES;
+    write.state.check_growth(result.iter().map(stored_bytes).sum())?;
     reply.count(result.len());
     if !result.is_empty() {
         // What is not there is stored as an empty text.
@@ -72,17 +76,29 @@ fn write_result(result: &[Option<Blob>], reply: &mut Reply) {
 /// has a copy.
 const FOUND_BYTES_MAX: usize = 512 * 1024 * 1024;
 
+/// What an element takes in a list beside its bytes, at most.
+const LIST_ELEMENT_BYTES: usize = 8;
+/// What an element takes while it is sorted, beside its bytes: its place, its weight, and the sort's own buffer.
+const SORTED_ELEMENT_BYTES: usize = 64;
+
 /// The bytes that patterns have found so far.
-#[derive(Default)]
-struct Copied(usize);
+struct Copied {
+    bytes: usize,
+    /// What the memory ceiling leaves for them.
+    bytes_max: usize,
+}
 
 impl Copied {
+    fn new(state: &State) -> Copied {
+        Copied { bytes: 0, bytes_max: state.buffer_bytes_max() }
+    }
+
     fn add(&mut self, found: Option<Blob>) -> Result<Option<Blob>, Error> {
-        self.0 += size_of_val(&found) + found.as_deref().map_or(0, <[u8]>::len);
-        if self.0 > FOUND_BYTES_MAX {
+        self.bytes += size_of_val(&found) + found.as_deref().map_or(0, <[u8]>::len);
+        if self.bytes > FOUND_BYTES_MAX {
             return Err(Error::text("ERR SORT finds more than 512 MB by its patterns"));
         }
-        Ok(found)
+        if self.bytes > self.bytes_max { Err(Error::MemoryCeiling) } else { Ok(found) }
     }
 }
 
@@ -180,7 +196,7 @@ impl<'a> Options<'a> {
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
-        let (mut found, mut copied) = (Vec::new(), Copied::default());
+        let (mut found, mut copied) = (Vec::new(), Copied::new(read.state));
         for element in &elements {
             for pattern in &self.get {
                 found.push(copied.add(pattern.look_up(read, element))?);
@@ -201,13 +217,16 @@ impl<'a> Options<'a> {
             By::Nothing if is_set && (self.store.is_some() || sorts_for_script) => (By::Element, true),
             by => (by, self.alpha),
         };
+        let len = order::len(value)?;
+        let copied = if matches!(by, By::Nothing) { end - start } else { len };
+        read.state.check_buffer(share(value.heap_bytes(), copied, len) + copied * SORTED_ELEMENT_BYTES)?;
         if matches!(by, By::Nothing) {
             return Ok(order::native(value, start..end, self.descending));
         }
-        let mut elements = order::native(value, 0..order::len(value)?, false);
+        let mut elements = order::native(value, 0..len, false);
         match (by, alpha) {
             (By::Pattern(pattern), true) => {
-                let mut copied = Copied::default();
+                let mut copied = Copied::new(read.state);
                 let text = |element: &Blob| copied.add(pattern.look_up(read, element));
                 order::by_text(&mut elements, self.descending, text)?;
             }

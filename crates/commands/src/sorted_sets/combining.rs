@@ -91,6 +91,7 @@ fn reply_result(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let (sources, query) = Query::parse(read, args, 1, operation, Purpose::Reply)?;
+    read.state.check_buffer(buffer_bytes(operation, &sources))?;
     let mut result = combine(operation, sources, query.aggregate);
     result.sort_by(|(name, score), (other, other_score)| {
         score.partial_cmp(other_score).expect("a score is a number").then_with(|| name.cmp(other))
@@ -109,7 +110,9 @@ fn store_result(
     let result = {
         let read = write.as_read();
         let (sources, query) = Query::parse(&read, args, 2, operation, Purpose::Store)?;
-        write.new_sorted_set(combine(operation, sources, query.aggregate))
+        let buffer_bytes = buffer_bytes(operation, &sources);
+        write.state.check_buffer(buffer_bytes)?;
+        write.checked_sorted_set(combine(operation, sources, query.aggregate), buffer_bytes)?
     };
     let stored = write.store_sorted_set(&args[1], result, event);
     reply.integer(stored);
@@ -288,6 +291,20 @@ impl Aggregate {
             }
         }
     }
+}
+
+/// An estimate of the memory that [`combine`] needs. Its peak is up to twice this.
+fn buffer_bytes(operation: Operation, sources: &[Source<'_>]) -> usize {
+    const MEMBER_BYTES: usize = 64;
+    let mut seen = BTreeSet::new();
+    let distinct = sources.iter().filter(|source| seen.insert(source.contents.place()));
+    let mut lens = distinct.map(|source| source.contents.len());
+    let members = match operation {
+        Operation::Union => lens.sum(),
+        Operation::Intersection => lens.min().unwrap_or(0),
+        Operation::Difference => lens.next().unwrap_or(0),
+    };
+    members * MEMBER_BYTES
 }
 
 /// The members of the result, in no particular order.

@@ -58,6 +58,25 @@ impl Write<'_> {
         set
     }
 
+    /// As [`Write::new_sorted_set`], unless the set would pass the memory ceiling beside `buffer_bytes` of temporary memory.
+    pub(crate) fn checked_sorted_set<M: AsRef<[u8]>>(
+        &self,
+        members: impl IntoIterator<Item = (M, f64)>,
+        buffer_bytes: usize,
+    ) -> Result<SortedSetValue, Error> {
+        let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
+        let bytes_max =
+            self.state.growth_bytes_max().min(self.state.free_bytes().saturating_sub(buffer_bytes));
+        let mut set = SortedSetValue::new();
+        for (member, score) in members {
+            set.insert(member.as_ref(), score, limits, seed);
+            if set.heap_bytes() > bytes_max {
+                return Err(Error::MemoryCeiling);
+            }
+        }
+        Ok(set)
+    }
+
     /// Stores the result of a command in place of whatever the key holds; an empty one removes the key. Returns
     /// how many members there are.
     pub(crate) fn store_sorted_set(&mut self, key: &[u8], set: SortedSetValue, event: &'static str) -> i64 {

@@ -76,6 +76,7 @@ impl Pops {
         for key in &args.as_slice()[self.keys.clone()] {
             if let Some(set) = write.sorted_set(key)? {
                 let ranks = self.end.ranks(set, self.count);
+                write.check_pop(key, ranks.len(), set.len())?;
                 reply.array(2);
                 reply.bulk(key);
                 reply.array(ranks.len());
@@ -105,6 +106,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
         return Ok(());
     };
     let ranks = end.ranks(set, count.unwrap_or(1));
+    write.check_pop(key, ranks.len(), set.len())?;
     // A count asks for pairs, which RESP2 has not.
     let pairs = count.is_some() && reply.protocol() == Protocol::Resp3;
     reply.array(if pairs { ranks.len() } else { 2 * ranks.len() });

@@ -305,6 +305,7 @@ impl StateDecoder {
             hand_overs,
             clock,
             feature_level,
+            memory: crate::MemoryCeiling::default(),
         })
     }
 

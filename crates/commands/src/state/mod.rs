@@ -22,7 +22,7 @@ use crate::blocking::hand_overs::Open;
 use crate::blocking::waiters::Standing;
 use crate::blocking::{HandOvers, Waiters};
 use crate::settings::SettingId;
-use crate::{Error, Settings, Users};
+use crate::{Error, MemoryCeiling, Settings, Users};
 
 const REQUIREPASS: SettingId = SettingId::of("requirepass");
 
@@ -48,6 +48,8 @@ pub struct State {
     /// The cluster's feature level at the last batch. What a node of an older program would do otherwise waits for its
     /// level. It is the node's, and no part of a capture: [`State::begin`] says it.
     pub feature_level: u32,
+    /// How much commands may allocate. Like the feature level it is the node's, and no part of a capture.
+    pub memory: MemoryCeiling,
 }
 
 impl State {
@@ -80,6 +82,7 @@ impl State {
             hand_overs: HandOvers::default(),
             clock: Millis::default(),
             feature_level: u32::MAX,
+            memory: MemoryCeiling::default(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! `XADD`, and what it shares with `XTRIM`: how a stream is shortened.
 
-use quorate_keyspace::{ENTRY_BYTES_MAX, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value};
+use quorate_keyspace::{DbIndex, ENTRY_BYTES_MAX, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value};
 use quorate_resp::Reply;
 
 use super::producers::Sender;
@@ -101,6 +101,17 @@ impl<'a> Options<'a> {
         let references = references.unwrap_or(References::Keep);
         Ok(Options { trim, references, no_create, sender, next: i })
     }
+}
+
+/// Whether an `XADD` trims so few entries that it is short.
+pub(crate) fn trims_little(state: &State, db: DbIndex, args: Args<'_>) -> bool {
+    const ENTRIES_MAX: usize = 1000;
+    let Ok(Options { trim: Some(trim), .. }) = Options::parse(state, args, true) else { return true };
+    let stream = state.keyspace.db(db).stored(&args[1]).and_then(|entry| entry.value().as_stream());
+    stream.map(StreamValue::entries).is_none_or(|entries| match trim.to {
+        TrimTo::Len(len) => (entries.len() as u64).saturating_sub(len) <= ENTRIES_MAX as u64,
+        TrimTo::Id(id) => entries.range(StreamId::MIN, id).nth(ENTRIES_MAX).is_none(),
+    })
 }
 
 fn default_limit(state: &State) -> u64 {

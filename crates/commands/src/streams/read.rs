@@ -287,6 +287,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
         };
         wanted.push((key, asked));
     }
+    check_memory(write, &options, &wanted)?;
     if let Some(millis) = options.block_millis {
         write.may_wait(millis);
     }
@@ -333,6 +334,26 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     }
     streams.finish(reply);
     Ok(())
+}
+
+/// Rejects an `XREADGROUP` whose new pending entries would pass the memory ceiling, or whose reply would be too large.
+fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wanted)]) -> Result<(), Error> {
+    /// What an entry takes while it is pending, and in the reply beside its fields.
+    const ENTRY_BYTES: usize = 70;
+    let (name, _) = options.group.expect("the caller has checked it");
+    let (mut count, mut field_bytes) = (0_usize, 0_usize);
+    for (key, _) in wanted.iter().filter(|(_, asked)| matches!(asked, Wanted::New)) {
+        let Some(stream) = write.stream(key)? else { continue };
+        let (Some(group), entries) = (stream.group(name), stream.entries()) else { continue };
+        let start = group.last_id().next().unwrap_or(StreamId::MAX);
+        let new = entries.range(start, StreamId::MAX).take(options.count_max()).count();
+        count += new;
+        if new > 0 {
+            field_bytes += crate::ceiling::share(entries.data_bytes(), new, entries.len());
+        }
+        write.state.check_buffer(field_bytes + count * ENTRY_BYTES)?;
+    }
+    if count == 0 || options.no_ack { Ok(()) } else { write.state.check_overdraft(count * ENTRY_BYTES) }
 }
 
 /// Entries on their way to a consumer.

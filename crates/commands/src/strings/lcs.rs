@@ -1,9 +1,11 @@
 //! `LCS`: the longest common subsequence of two strings.
 
+use std::borrow::Cow;
+
 use quorate_keyspace::{Entry, Value};
 use quorate_resp::Reply;
 
-use crate::{Args, Error, Read};
+use crate::{Args, Error, Read, State};
 
 /// What the reply shows.
 #[derive(Debug, Default)]
@@ -26,7 +28,7 @@ struct Run {
 pub(crate) fn lcs(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (a, b) = (string_bytes(read.get(&args[1]))?, string_bytes(read.get(&args[2]))?);
     let options = parse_options(args)?;
-    let table = Table::new(&a, &b, read.state.settings.proto_max_bulk_len())?;
+    let table = Table::new(&a, &b, read.state)?;
     if options.ranges {
         write_ranges(&table, &options, reply);
     } else if options.length {
@@ -40,10 +42,10 @@ pub(crate) fn lcs(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
     Ok(())
 }
 
-fn string_bytes(entry: Option<&Entry>) -> Result<Vec<u8>, Error> {
+fn string_bytes(entry: Option<&Entry>) -> Result<Cow<'_, [u8]>, Error> {
     match entry.map(Entry::value) {
-        None => Ok(Vec::new()),
-        Some(Value::String(string)) => Ok(string.bytes().into_owned()),
+        None => Ok(Cow::default()),
+        Some(Value::String(string)) => Ok(string.bytes()),
         Some(_) => Err(Error::text("ERR The specified keys must contain string values")),
     }
 }
@@ -102,12 +104,14 @@ struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    fn new(a: &'a [u8], b: &'a [u8], bytes_max: usize) -> Result<Table<'a>, Error> {
+    fn new(a: &'a [u8], b: &'a [u8], state: &State) -> Result<Table<'a>, Error> {
         let cells = (a.len() + 1).saturating_mul(b.len() + 1);
-        if cells.saturating_mul(size_of::<u32>()) > bytes_max {
+        let bytes = cells.saturating_mul(size_of::<u32>());
+        if bytes > state.settings.proto_max_bulk_len() {
             let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
             return Err(Error::text(text));
         }
+        state.check_buffer(bytes)?;
         let mut table = Table { a, b, lens: vec![0; cells] };
         let width = b.len() + 1;
         for i in 1..=a.len() {

@@ -22,6 +22,13 @@ pub(crate) fn write_string(string: &StringValue, reply: &mut Reply) {
     string.with_bytes(|bytes| reply.bulk(bytes));
 }
 
+/// As [`write_string`], for a command that writes: whether the reply fits is decided on every node, before any change.
+pub(crate) fn write_old_string(state: &State, string: &StringValue, reply: &mut Reply) -> Result<(), Error> {
+    state.check_buffer(string.len())?;
+    write_string(string, reply);
+    Ok(())
+}
+
 /// Refuses a string that would become longer than the setting allows.
 pub(crate) fn check_length(state: &State, len: usize, added: usize) -> Result<(), Error> {
     match len.checked_add(added) {

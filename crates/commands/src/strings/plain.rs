@@ -2,7 +2,7 @@
 
 use quorate_resp::Reply;
 
-use super::write_string;
+use super::{write_old_string, write_string};
 use crate::expiry::{self, Unit};
 use crate::{Args, Error, EventClass, Read, Write};
 
@@ -22,7 +22,7 @@ pub(crate) fn getdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         reply.null();
         return Ok(());
     };
-    write_string(string, reply);
+    write_old_string(write.state, string, reply)?;
     write.remove(key);
     write.notify(EventClass::Generic, "del", key);
     Ok(())
@@ -48,7 +48,7 @@ pub(crate) fn getex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         Change::At(unit, time) => Some(expiry::absolute(time, unit, write.now, "getex")?),
         _ => None,
     };
-    write_string(string, reply);
+    write_old_string(write.state, string, reply)?;
     match (change, expires) {
         (Change::At(unit, _), Some(time)) if unit.absolute && time <= write.now => {
             write.remove(key);

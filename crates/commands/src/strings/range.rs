@@ -1,10 +1,10 @@
 //! Lengths and parts of strings.
 
-use quorate_keyspace::StringValue;
+use quorate_keyspace::{DbIndex, StringValue};
 use quorate_resp::Reply;
 
 use super::check_length;
-use crate::{Args, Error, EventClass, Read, Write};
+use crate::{Args, Error, EventClass, Read, SHORT_WORK_BYTES_MAX, State, Write};
 
 /// `STRLEN key`
 pub(crate) fn strlen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -44,10 +44,16 @@ pub(crate) fn setrange(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
         return Ok(());
     }
     check_length(write.state, offset, value.len())?;
+    write.check_string_edit(old_len.max(offset + value.len()))?;
     let new_len = write.edit_string(key, |string| string.set_range(offset, value));
     write.notify(EventClass::String, "setrange", key);
     reply.count(new_len);
     Ok(())
+}
+
+/// Whether the offset of a `SETRANGE` leaves a gap that is quick to fill.
+pub(crate) fn has_low_offset(_: &State, _: DbIndex, args: Args<'_>) -> bool {
+    !args.integer(2).is_ok_and(|offset| offset > SHORT_WORK_BYTES_MAX as i64 / 8)
 }
 
 /// `APPEND key value`
@@ -56,6 +62,7 @@ pub(crate) fn append(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let new_len = match write.string(key)?.map(StringValue::len) {
         Some(old_len) => {
             check_length(write.state, old_len, value.len())?;
+            write.check_string_edit(old_len + value.len())?;
             write.edit_string(key, |string| string.append(value))
         }
         None => {

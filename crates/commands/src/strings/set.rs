@@ -4,7 +4,7 @@ use quorate_keyspace::{Entry, Millis, Value};
 use quorate_resp::Reply;
 
 use super::comparison::Comparison;
-use super::write_string;
+use super::write_old_string;
 use crate::context::newer_option;
 use crate::expiry::{self, Unit};
 use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Write};
@@ -91,7 +91,7 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
         Condition::Value(comparison) => comparison.holds(write.string(key)?)?,
     };
     match (get, met, old) {
-        (true, _, Some(old)) => write_string(old, reply),
+        (true, _, Some(old)) => write_old_string(write.state, old, reply)?,
         (true, _, None) | (false, false, _) => reply.null(),
         (false, true, _) => reply.ok(),
     }
@@ -141,7 +141,7 @@ pub(crate) fn psetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 /// `GETSET key value`
 pub(crate) fn getset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     match write.string(&args[1])? {
-        Some(old) => write_string(old, reply),
+        Some(old) => write_old_string(write.state, old, reply)?,
         None => reply.null(),
     }
     store(write, &args[1], &args[2], None, false);

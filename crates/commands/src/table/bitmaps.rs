@@ -1,9 +1,9 @@
 //! Rows of the bitmap group.
 
 use crate::Flag::{DenyOom, Fast, Readonly, Write};
-use crate::Growth::{Found, Given};
+use crate::Growth::{Found, Given, Sum};
 use crate::KeyFlag::{Access, Ow, Ro, Rw, Update, VariableFlags};
-use crate::bitmaps::{combine, count, field, single};
+use crate::bitmaps::{combine, count, field, has_low_offsets, single};
 use crate::command::ArgumentKind::{Integer, String};
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
@@ -45,7 +45,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update, VariableFlags])],
         since: "3.2.0",
-        cost: Cost::of(Given("operations")),
+        cost: Cost::of(Sum(&[Given("operations"), Found("bytes added")])).short_if(has_low_offsets),
         summary: "Reads and changes integers of any width in a string.",
         arguments: &[
             Argument::key("key"),
@@ -184,6 +184,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "2.2.0",
+        cost: Cost::of(Found("bytes added")).short_if(has_low_offsets),
         summary: "Sets or clears one bit.",
         arguments: &[Argument::key("key"), Argument::new("offset", Integer), Argument::new("value", Integer)],
         route: Route::Write(single::setbit),

@@ -5,6 +5,7 @@ use crate::Growth::{Constant, Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Incomplete, Insert, Ow, Rm, Ro, Rw, Update};
 use crate::SessionCommand::{Migrate, Wait, Waitaof};
 use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
+use crate::duration::{has_few_expiries, has_no_blocked_clients};
 use crate::key_search::keys_of_migrate;
 use crate::keys::{dump, existence, expire, naming, object, ttl, walk};
 use crate::sort;
@@ -22,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Ro, Access]), KeySpec::at(2, &[Ow, Update])],
         since: "6.2.0",
-        cost: Cost::of(Constant).with(Work::Values),
+        cost: Cost::of(Constant).with(Work::Values).short_if(has_no_blocked_clients),
         summary: "Copies a key's value to another key.",
         arguments: &[
             Argument::key("source"),
@@ -191,6 +192,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
+        cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Moves a key to another database.",
         arguments: &[Argument::key("key"), Argument::new("db", Integer)],
         route: Route::Write(naming::move_key),
@@ -293,6 +295,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::of(&[Readonly]),
         tips: &["request_policy:all_shards", "nondeterministic_output"],
+        cost: Cost::of(Constant).short_if(has_few_expiries),
         summary: "Returns a key chosen at random.",
         route: Route::Read(walk::randomkey),
         ..ROW
@@ -302,6 +305,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete]), KeySpec::at(2, &[Ow, Update])],
+        cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Renames a key, replacing what has the new name.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
         route: Route::Write(naming::rename),
@@ -312,6 +316,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete]), KeySpec::at(2, &[Ow, Insert])],
+        cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Renames a key if the new name is free.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
         route: Route::Write(naming::renamenx),

@@ -4,6 +4,7 @@ use crate::Flag::{Fast, Loading, MayReplicate, NoScript, Pubsub, Stale};
 use crate::Growth::{Few, Found, Given};
 use crate::KeyFlag::NotKey;
 use crate::command::ArgumentKind::{Pattern, String};
+use crate::duration::matches_few_patterns;
 use crate::{
     Argument, Command, Cost, Flags, Group, KeySpec, Route, SessionCommand, SubscriptionKind, introspection,
     pubsub,
@@ -30,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Pubsub, Loading, Stale, Fast, MayReplicate]),
         since: "2.0.0",
         summary: "Sends a message to a channel.",
-        cost: Cost::of(Few("subscribed patterns")),
+        cost: Cost::of(Few("subscribed patterns")).short_if(matches_few_patterns),
         arguments: &[Argument::new("channel", String), Argument::new("message", String)],
         route: Route::Write(pubsub::publish),
         ..ROW

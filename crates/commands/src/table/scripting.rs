@@ -193,6 +193,7 @@ const FUNCTION: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "7.0.0",
+        cost: Cost::of(Program("library")),
         summary: "Loads a library.",
         route: Route::Write(scripting::load_functions),
         ..ROW
@@ -204,6 +205,7 @@ const FUNCTION: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom, NoScript]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "7.0.0",
+        cost: Cost::of(Program("libraries")),
         summary: "Restores all libraries from a dump.",
         route: Route::Write(scripting::restore),
         ..ROW
@@ -250,6 +252,7 @@ const SCRIPT: &[Command] = &[
         flags: Flags::of(&[NoScript]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.6.0",
+        cost: Cost::of(Found("scripts")),
         summary: "Empties the cache.",
         route: Route::Write(scripting::flush),
         ..ROW
@@ -283,6 +286,7 @@ const SCRIPT: &[Command] = &[
         flags: Flags::of(&[NoScript, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.6.0",
+        cost: Cost::of(Found("bytes of the script")),
         summary: "Caches a script.",
         route: Route::Write(scripting::load),
         ..ROW

@@ -196,6 +196,7 @@ pub(super) const COMMANDS: &[Command] = &[
         categories: Categories::of(&[Category::Keyspace, Category::Dangerous]),
         keys: &[KeySpec::at(1, &[Ow, Update])],
         since: "3.0.0",
+        cost: Cost::of(Found("elements of the value")),
         summary: "Used between Redis servers: makes a key while a slot moves.",
         arguments: &[
             Argument::key("key"),

@@ -4,6 +4,7 @@ use crate::Flag::{Blocking, DenyOom, Fast, Loading, MovableKeys, Readonly, Stale
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, String, UnixTime};
+use crate::duration::has_no_blocked_clients;
 use crate::streams::{add, claim, group, info, pending, producers, range, read, references, removal};
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Waits, Work,
@@ -94,7 +95,8 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Update])],
         tips: &["nondeterministic_output"],
         since: "5.0.0",
-        cost: Cost::of(Log("entries of the stream")),
+        cost: Cost::of(Sum(&[Log("entries of the stream"), Found("entries trimmed")]))
+            .short_if(add::trims_little),
         summary: "Adds an entry to a stream.",
         arguments: &[
             KEY,
@@ -420,7 +422,7 @@ const XGROUP: &[Command] = &[
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(2, &[Rw, Update])],
         since: "5.0.0",
-        cost: Cost::of(Log("groups")),
+        cost: Cost::of(Log("groups")).short_if(has_no_blocked_clients),
         summary: "Sets a group's last delivered entry.",
         arguments: &[KEY, GROUP, LAST, ENTRIES_READ],
         route: Route::Write(group::setid),

@@ -17,6 +17,7 @@ pub struct EntryMut<'a> {
     pub(super) fields_before: Option<Millis>,
     pub(super) field_expiries: &'a mut CowTree<(Millis, Blob)>,
     pub(super) accounted_bytes: &'a mut usize,
+    pub(super) largest_entry_bytes: &'a mut usize,
     pub(super) garbage: &'a mut GarbageBin,
 }
 
@@ -56,6 +57,8 @@ impl Drop for EntryMut<'_> {
         let fields = self.entry.note_field_expiry();
         move_place(self.field_expiries, self.key, self.fields_before, fields, || Blob::new(self.key));
         *self.accounted_bytes -= self.before_bytes;
-        *self.accounted_bytes += self.entry.accounted_bytes(self.key.len());
+        let bytes = self.entry.accounted_bytes(self.key.len());
+        *self.accounted_bytes += bytes;
+        *self.largest_entry_bytes = bytes.max(*self.largest_entry_bytes);
     }
 }

@@ -273,7 +273,8 @@ impl ListValue {
         }
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
+    /// Bytes of heap behind the value: an estimate that depends on content and encoding alone.
+    pub fn heap_bytes(&self) -> usize {
         HEAD_BYTES
             + match &self.repr {
                 Repr::Packed(pack) => slots::class_bytes(pack.data().len()),

@@ -32,6 +32,11 @@ impl StreamEntries {
         self.blocks.len()
     }
 
+    /// The bytes of the entries as they are stored.
+    pub fn data_bytes(&self) -> usize {
+        self.data_bytes
+    }
+
     /// The first entry's id, 0-0 where there is none.
     pub fn first_id(&self) -> StreamId {
         self.first_id

@@ -18,6 +18,7 @@ use quorate_commands::{Settings, State, Users};
 
 use super::latency::Delays;
 use super::mailbox::OutputLimits;
+use super::node_memory::NodeMemory;
 use super::outside::Outside;
 use super::pause::Pause;
 use super::permissions::Denials;
@@ -71,6 +72,8 @@ pub struct Front {
     pub(crate) notifications: Arc<Notifications>,
     /// Stock replicas that follow this node.
     pub(crate) followers: Arc<Followers>,
+    /// Memory that only this node holds.
+    pub(crate) memory: NodeMemory,
     /// What clients have asked to be saved.
     pub(crate) saves: Saves,
     /// Reads that count as uses of keys.
@@ -148,6 +151,7 @@ impl Front {
             node_settings,
             started: Instant::now(),
             followers: Arc::default(),
+            memory: NodeMemory::default(),
             saves: Saves::default(),
             uses: Uses::default(),
             denials: Denials::default(),

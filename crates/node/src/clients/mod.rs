@@ -11,6 +11,7 @@ pub(crate) mod front;
 pub(crate) mod latency;
 pub(crate) mod mailbox;
 pub(crate) mod moving;
+pub(crate) mod node_memory;
 pub(crate) mod notifications;
 pub(crate) mod outside;
 pub(crate) mod pause;

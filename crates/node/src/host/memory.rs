@@ -138,11 +138,23 @@ impl Rooms {
     }
 }
 
+/// The memory that this process may take: the least of the setting (0 for none), its cgroups' limits and the machine's
+/// memory. `None` if none of them is known.
+pub(crate) fn limit(setting: u64) -> Option<u64> {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let groups = group_usages(&groups, read_group_file).into_iter().map(|usage| usage.max);
+    groups.chain([setting, process::machine_bytes()]).filter(|bytes| *bytes > 0).min()
+}
+
+fn read_group_file(file: &Path) -> Option<String> {
+    fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok()
+}
+
 fn usages(max: u64) -> Vec<Usage> {
     let resident = process::resident_bytes();
     let own = (max > 0).then_some(Usage { used: resident, max, limit: "the setting process-memory-max" });
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = group_usage(&groups, |file| fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok());
+    let group = group_usage(&groups, read_group_file);
     let machine = machine_usage(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
     let machine = machine.filter(|machine| resident >= machine.max / 100 * SHARE_MIN_PERCENT);
     [own, group, machine].into_iter().flatten().collect()
@@ -160,6 +172,11 @@ fn machine_usage(meminfo: &str) -> Option<Usage> {
 /// What the control groups have left, of either version: the tightest of the process's own and those around it. Within
 /// a container the own one is where the files are mounted, whatever its name is outside.
 fn group_usage(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<Usage> {
+    group_usages(groups, read).into_iter().max_by_key(Usage::percent)
+}
+
+/// The process's cgroup and those around it, as far as they have a limit.
+fn group_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usage> {
     let (mut files, mut name) = (("memory.max", "memory.current", ""), None);
     for line in groups.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
@@ -172,7 +189,7 @@ fn group_usage(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<U
             _ => {}
         }
     }
-    let (root, path) = name?;
+    let Some((root, path)) = name else { return Vec::new() };
     let own = Path::new(root).join(path.trim_start_matches('/'));
     let usage = |group: &Path| -> Option<Usage> {
         let number = |name: &str| read(&group.join(name))?.trim().parse::<u64>().ok();
@@ -189,7 +206,7 @@ fn group_usage(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<U
             limit: "the limit of its control group",
         })
     };
-    own.ancestors().take_while(|group| group.starts_with(root)).filter_map(usage).max_by_key(Usage::percent)
+    own.ancestors().take_while(|group| group.starts_with(root)).filter_map(usage).collect()
 }
 
 #[cfg(test)]

@@ -44,6 +44,9 @@ pub(crate) const READERS_LEVEL: u32 = 3;
 /// what its barrier tells, because older nodes do.
 pub(crate) const STAMPS_DECIDE: u32 = 3;
 
+/// From this level on nodes report their memory limits, and commands are checked against the ceiling.
+pub(crate) const MEMORY_CEILING: u32 = 4;
+
 /// The level to raise the cluster to, if it can be raised: the lowest that any member says that it knows, and no higher
 /// than the leader's own. `None` among the members is one that has not answered.
 pub(crate) fn raised(current: u32, own: u32, members: impl IntoIterator<Item = Option<u32>>) -> Option<u32> {

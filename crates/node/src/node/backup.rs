@@ -38,6 +38,7 @@ use crate::node::options::Components;
 use crate::node::{Node, REMOVED};
 use crate::requests::group::Failure;
 use crate::state::machine::{self, Replicated};
+use crate::state::voter_memory::VoterMemory;
 
 /// What is in a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -278,6 +279,8 @@ impl Restore {
             replicated.state.forget_settings();
         }
         replicated.origins = Origins::default();
+        // The new nodes report their own limits.
+        replicated.memory = VoterMemory::default();
         replicated.highest_ids =
             self.peers.keys().map(|number| (*number, rules::first_id(*number))).collect();
 

@@ -14,6 +14,7 @@ mod error;
 pub(crate) mod formats;
 mod handle;
 mod health;
+mod memory_limit;
 pub(crate) mod options;
 mod readiness;
 mod relay;

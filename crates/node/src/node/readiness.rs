@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::membership::level;
-use crate::node::Inner;
+use crate::node::{Inner, memory_limit};
 use crate::replication::barrier::{Barrier, Source};
 
 /// The pause after a question without an answer, if the leadership does not change before.
@@ -74,6 +74,7 @@ async fn settle(inner: &Inner, source: &Source, barrier: Barrier) {
     if tokio::time::timeout(LEVEL_MAX, has_level).await.is_err() {
         tracing::warn!("a member of this new cluster does not answer; newer features wait until it does");
     }
+    memory_limit::report_at_start(inner).await;
     // Before anybody is told: sessions go by a copy.
     source.shared.read_patiently(|replicated| inner.front.refresh(&replicated.state)).await;
     inner.is_settled.store(true, Ordering::Release);

@@ -27,6 +27,7 @@ use crate::cluster::directory_check::{self, Recalled};
 use crate::cluster::formation::{self, FormRequest, Found, Membership, Newcomer};
 use crate::log::batch::Origin;
 use crate::membership::rules;
+use crate::node::memory_limit;
 use crate::node::options::NodeOptions;
 use crate::node::relay;
 use crate::node::supervision;
@@ -314,6 +315,7 @@ impl Startup {
         tasks.spawn_once("members", supervision::members(inner.clone(), raft.clone(), disk));
         // It only writes log lines.
         inner.tasks.spawn(supervision::leadership(raft.clone(), stop.clone()));
+        tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), pipeline.clone()));
         tasks.spawn("uses", supervision::uses(inner.clone(), pipeline.clone()));
         tasks.spawn("subscriptions", supervision::subscriptions(inner.clone(), pipeline.clone()));
         let forgetting = departures::forget_subscriptions(inner.clone(), raft.clone(), pipeline.clone());

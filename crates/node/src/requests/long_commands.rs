@@ -2,8 +2,9 @@
 //!
 //! Consensus has one thread, because its tasks hand everything on to one another; applying is one of them. A long
 //! command on that thread would keep back heartbeats and cost the leader its leadership, so before the first of a batch
-//! the other tasks are given a thread of their own. That costs a wake-up, so it is not done for commands whose cost is
-//! bounded by their arguments, unless these are very many.
+//! the other tasks are given a thread of their own. That costs a wake-up, so it is not done for commands that are
+//! short both by their row and by the size of their values ([`work_bytes`]), unless they add up. Eviction, expiry and
+//! blocked clients are judged in the same way.
 //!
 //! The state is locked meanwhile, as it is while a connection reads. So nothing on that thread waits for it either: a
 //! task that wants to look tries again later, and apply gives its thread away before it waits for a long read
@@ -14,11 +15,24 @@
 //! Called by: the apply task.
 
 use std::iter;
+use std::time::{Duration, Instant};
 
+use quorate_commands::{Args, SHORT_WORK_BYTES_MAX, State, work_bytes};
+use quorate_keyspace::DbIndex;
+use quorate_resp::Request;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// A batch of more bytes than this may take long whatever is in it: a transaction may hold millions of commands.
-pub(crate) const LARGE_BATCH_BYTES: usize = 4 << 20;
+use crate::log::batch::{BatchItem, BatchRequest, RequestArgs};
+use crate::requests::group::{Group, Slot};
+
+/// A batch of more bytes than this may take long whatever is in it: one command may have very many arguments.
+pub(crate) const LARGE_BATCH_BYTES: usize = 256 << 10;
+/// How long short steps may together hold the consensus thread.
+const INLINE_TIMEOUT: Duration = Duration::from_millis(5);
+const WAITERS_MAX: usize = 1000;
+const EVICTED_BYTES_MAX: usize = 256 << 10;
+/// A key or a value that takes more than a few milliseconds to hash or to free.
+const HUGE_ENTRY_BYTES: usize = 32 << 20;
 
 /// Runs something while all other tasks of this thread go on elsewhere, where there are other threads.
 pub(crate) fn apart<R>(run: impl FnOnce() -> R) -> R {
@@ -26,28 +40,91 @@ pub(crate) fn apart<R>(run: impl FnOnce() -> R) -> R {
     if Handle::try_current().is_ok_and(has_threads) { tokio::task::block_in_place(run) } else { run() }
 }
 
-/// Runs one after the other up to the first error, and apart from the first on that may take long.
-pub(crate) fn run_each<T, E>(
+/// Runs something [`apart`] if it may take long.
+pub(crate) fn apart_if<R>(takes_long: bool, run: impl FnOnce() -> R) -> R {
+    if takes_long { apart(run) } else { run() }
+}
+
+/// Runs one after the other up to the first error. The rest runs apart from the first that may take long, or once those
+/// before it have together taken [`INLINE_TIMEOUT`].
+pub(crate) fn run_each<C, T, E>(
+    context: &mut C,
     mut all: impl Iterator<Item = T>,
-    takes_long: impl Fn(&T) -> bool,
-    mut run: impl FnMut(T) -> Result<(), E>,
+    takes_long: impl Fn(&C, &T) -> bool,
+    mut run: impl FnMut(&mut C, T) -> Result<(), E>,
 ) -> Result<(), E> {
+    let mut began: Option<Instant> = None;
     while let Some(next) = all.next() {
-        if takes_long(&next) {
-            return apart(|| iter::once(next).chain(all).try_for_each(run));
+        let is_late = began.is_some_and(|began| began.elapsed() > INLINE_TIMEOUT);
+        if is_late || takes_long(context, &next) {
+            return apart(|| iter::once(next).chain(all).try_for_each(|next| run(context, next)));
         }
-        run(next)?;
+        began.get_or_insert_with(Instant::now);
+        run(context, next)?;
     }
     Ok(())
+}
+
+/// Whether a part of a batch may take long on this state.
+pub(crate) fn item_takes_long(state: &State, item: &BatchItem<'_>) -> bool {
+    let work = |request: &BatchRequest<'_>| {
+        request.command.map_or(0, |command| work_bytes(state, request.db, command, Args::new(&request.args)))
+    };
+    match item {
+        BatchItem::Request(request, _) => work(request) > SHORT_WORK_BYTES_MAX,
+        BatchItem::Transaction { requests, .. } => is_long(requests.iter().map(work)),
+        BatchItem::Unblock { .. } | BatchItem::Internal(_) => false,
+    }
+}
+
+/// The same for a group on its origin, where its reads run as well.
+pub(crate) fn group_takes_long(state: &State, group: &Group) -> bool {
+    let work = |db, command, request: &Request| {
+        let args: RequestArgs<'_> = request.args().collect();
+        work_bytes(state, db, command, Args::new(&args))
+    };
+    is_long(group.slots.iter().map(|slot| match slot {
+        Slot::Write { db, command, request, .. }
+        | Slot::Wait { db, command, request, .. }
+        | Slot::Read { db, command, request, .. } => work(*db, *command, request),
+        Slot::Transaction(transaction) => {
+            let each =
+                transaction.commands.iter().map(|queued| work(queued.db, queued.command, &queued.request));
+            each.fold(0, usize::saturating_add)
+        }
+        Slot::Unblock { .. } | Slot::Internal(_) | Slot::Act(_) | Slot::Ready(_) => 0,
+    }))
+}
+
+/// Whether serving or dismissing blocked clients may take long: one key may wake all of them.
+pub(crate) fn has_many_waiters(state: &State) -> bool {
+    state.waiters.len() > WAITERS_MAX
+}
+
+/// Whether eviction may take long. It makes up for all that the entry has added, however many keys that takes.
+pub(crate) fn evicts_much(state: &State, before_bytes: usize) -> bool {
+    state.is_over_limit() && (state.used_bytes() > before_bytes + EVICTED_BYTES_MAX || has_huge_entry(state))
+}
+
+/// Whether expiry may take long. It removes few keys and fields with each entry, but one of them may be huge.
+pub(crate) fn expires_much(state: &State) -> bool {
+    has_huge_entry(state) && state.keyspace.next_expiry().is_some_and(|next| next <= state.clock)
+}
+
+fn has_huge_entry(state: &State) -> bool {
+    DbIndex::all().any(|db| state.keyspace.db(db).largest_entry_bytes() > HUGE_ENTRY_BYTES)
+}
+
+fn is_long(work: impl Iterator<Item = usize>) -> bool {
+    work.fold(0, usize::saturating_add) > SHORT_WORK_BYTES_MAX
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
-    use std::time::Duration;
 
-    use quorate_keyspace::DbIndex;
+    use quorate_keyspace::{Seed, Value, Version};
     use quorate_raft::NodeId;
     use quorate_storage::disk::sim::SimDisk;
     use tokio::runtime::Runtime;
@@ -59,12 +136,15 @@ mod tests {
     type Words<'a> = &'a [&'a str];
 
     fn takes_long(fill: impl FnOnce(&mut BatchBuilder)) -> bool {
+        let mut state = State::new(Seed([0; 16]));
+        let large = Value::string(&vec![b'x'; SHORT_WORK_BYTES_MAX]);
+        state.keyspace.db_mut(DbIndex::ZERO).set(b"large", large, None, Version(1));
         let mut batch = BatchBuilder::with_capacity(0);
         fill(&mut batch);
         let data = batch.seal(Origin { node: NodeId(2), incarnation: 1 }, 1);
         let Ok(Data::Batch { mut requests, .. }) = Data::decode(&data) else { panic!("a batch was sealed") };
-        requests.batch_bytes() > LARGE_BATCH_BYTES
-            || requests.any(|item| item.expect("a whole batch").takes_long())
+        data.len() > LARGE_BATCH_BYTES
+            || requests.any(|item| item_takes_long(&state, &item.expect("a whole batch")))
     }
 
     fn push(batch: &mut BatchBuilder, request: Words<'_>) {
@@ -73,7 +153,9 @@ mod tests {
 
     #[test]
     fn commands_bounded_by_their_arguments_stay_on_the_consensus_thread() {
-        let bounded: [Words<'_>; 6] = [
+        let bounded: [Words<'_>; 8] = [
+            &["SETBIT", "k", "1000", "1"],
+            &["XADD", "s", "MAXLEN", "10", "*", "f", "v"],
             &["SET", "k", "v"],
             &["INCR", "k"],
             &["HSET", "h", "f", "v"],
@@ -88,7 +170,14 @@ mod tests {
 
     #[test]
     fn one_command_that_may_take_long_makes_the_batch_long() {
-        let long: [Words<'_>; 6] = [
+        let long: [Words<'_>; 13] = [
+            &["SETBIT", "k", "4000000000", "1"],
+            &["BITFIELD", "k", "SET", "i64", "#60000000", "1"],
+            &["SETRANGE", "k", "500000000", "x"],
+            &["SETBIT", "large", "0", "1"],
+            &["GETSET", "large", "v"],
+            &["FUNCTION", "LOAD", "code"],
+            &["RESTORE-ASKING", "k", "0", "payload"],
             &["EVAL", "while true do end", "0"],
             &["FCALL", "f", "0"],
             &["SORT", "l", "STORE", "d"],
@@ -134,15 +223,32 @@ mod tests {
             let (done, told) = std::sync::mpsc::channel();
             tokio::spawn(async move { done.send(()) });
             let mut ran = Vec::new();
-            let run = |number| {
+            let run = |(): &mut (), number| {
                 // Only another thread can have done it by now.
                 ran.push((number, number > 2 && told.recv_timeout(Duration::from_secs(20)).is_ok()));
                 if number < 4 { Ok(()) } else { Err(number) }
             };
-            (run_each(1..9, |number| *number == 3, run), ran)
+            (run_each(&mut (), 1..9, |(), number| *number == 3, run), ran)
         });
         let (outcome, ran) = run.await.expect("it ends");
         assert_eq!((outcome, ran), (Err(4), vec![(1, false), (2, false), (3, true), (4, false)]));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn short_steps_that_add_up_give_the_thread_away() {
+        let run = tokio::spawn(async {
+            let (done, told) = std::sync::mpsc::channel();
+            tokio::spawn(async move { done.send(()) });
+            let step = |(): &mut (), number| match number {
+                0 => {
+                    std::thread::sleep(2 * INLINE_TIMEOUT);
+                    Ok(())
+                }
+                _ => told.recv_timeout(Duration::from_secs(20)),
+            };
+            run_each(&mut (), 0..2, |(), _| false, step)
+        });
+        assert_eq!(run.await.expect("it ends"), Ok(()));
     }
 
     /// Whether the thread of consensus has time for others, for so long that each of its regular tasks has had its

@@ -443,6 +443,11 @@ impl<B: Backend> Session<B> {
 
     async fn flush_group(&mut self) -> Flow {
         let refusals = self.refusals();
+        if !self.backend.front().memory.fits_log(self.pending_bytes) {
+            self.pending_settings = false;
+            self.refuse(refusals, &Error::MemoryCeiling.to_string());
+            return Flow::Continue;
+        }
         let group = Group::of(self.client.handle(), std::mem::take(&mut self.pending));
         let settings = std::mem::take(&mut self.pending_settings);
         let flow = match self.backend.write(group).await {

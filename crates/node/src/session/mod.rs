@@ -251,7 +251,10 @@ impl<B: Backend> Session<B> {
     pub fn limits(&self) -> Limits {
         Limits {
             bulk_bytes_max: self.tunables.bulk_bytes_max,
-            request_bytes_max: self.tunables.request_bytes_max,
+            request_bytes_max: self
+                .tunables
+                .request_bytes_max
+                .min(self.backend.front().memory.request_bytes_max()),
             unauthenticated: self.must_authenticate(),
             ..Limits::default()
         }
@@ -324,7 +327,7 @@ impl<B: Backend> Session<B> {
         if piece.len() > REPLY_ROOM_BYTES_MAX {
             self.reply = Reply::new(self.reply.protocol());
         }
-        self.output.push(piece);
+        self.output.push(self.backend.front().memory.count_replies(piece));
     }
 
     fn style(&self, silent: bool) -> Style {

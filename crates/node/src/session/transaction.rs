@@ -200,7 +200,13 @@ impl<B: Backend> Session<B> {
     pub(super) fn queue(&mut self, command: &'static Command, request: &Request, silent: bool) {
         if !self.multi.refused {
             let bytes = request.args().map(|arg| arg.len() + size_of::<u32>()).sum();
-            if let Err(error) = self.multi.grow(bytes, self.tunables.request_bytes_max) {
+            let fits = self.backend.front().memory.fits_log(self.multi.bytes + bytes);
+            let grown = if fits {
+                self.multi.grow(bytes, self.tunables.request_bytes_max)
+            } else {
+                Err(Error::MemoryCeiling)
+            };
+            if let Err(error) = grown {
                 let args: Vec<&[u8]> = request.args().collect();
                 return self.reject(Args::new(&args), &error, silent);
             }

@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 use quorate_commands::StateSnapshot;
 use quorate_raft::NodeId;
 
+use crate::clients::node_memory::Counted;
+
 /// Checks that are remembered.
 const CHECKS_MAX: usize = 4;
 
@@ -48,9 +50,12 @@ pub(crate) enum Verdict {
 
 impl Divergence {
     /// Computes the digest of a state captured at `index`, on a thread of its own, or at once.
-    pub(crate) fn begin(self: &Arc<Self>, index: u64, state: StateSnapshot, inline: bool) {
+    pub(crate) fn begin(self: &Arc<Self>, index: u64, state: Counted<StateSnapshot>, inline: bool) {
         let divergence = self.clone();
-        let compute = move || divergence.computed(index, state.digest());
+        let compute = move || {
+            divergence.computed(index, state.value.digest());
+            drop(state);
+        };
         if inline {
             return compute();
         }

@@ -18,9 +18,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Answering, Args, Command, Error, Events, Flag, MayWait, Service, State, Ticket, User, WriteContext,
+    Answering, Args, Command, Error, Events, Flag, MayWait, SHORT_WORK_BYTES_MAX, Service, State, Ticket,
+    User, Work, WriteContext, work_bytes,
 };
-use quorate_keyspace::{Millis, Rng, Version};
+use quorate_keyspace::{DbIndex, Millis, Rng, Version};
 use quorate_mutations::Mutation;
 use quorate_raft::NodeId;
 use quorate_resp::{Protocol, Reply};
@@ -34,11 +35,16 @@ use crate::log::batch::{
     BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, Stamp, WatchedKey,
 };
 use crate::requests::group::{Failure, Group, Seat, Slot, Style};
-use crate::requests::long_commands::{LARGE_BATCH_BYTES, run_each};
+use crate::requests::long_commands::{
+    apart_if, evicts_much, group_takes_long, has_many_waiters, item_takes_long, run_each,
+};
 use crate::requests::pipeline::Handed;
 use crate::requests::transaction::{Transaction, is_unchanged};
-use crate::state::first_password;
 use crate::state::reading::Reading;
+use crate::state::{first_password, voter_memory};
+
+/// What a stored argument takes beside its bytes, at most.
+const ARGUMENT_BYTES: usize = 64;
 
 /// Replies that are ready to go, once the lock is released.
 pub(crate) type Outbox = Vec<(oneshot::Sender<Result<Bytes, Failure>>, Bytes)>;
@@ -77,6 +83,8 @@ pub(crate) struct Executed {
     pub(crate) writes: u64,
     /// Keys that the memory limit has cost between them.
     pub(crate) evicted: u64,
+    /// The memory limit that the origin has reported: see [`voter_memory::reported`].
+    pub(crate) memory_limit: Option<u64>,
 }
 
 /// Runs a batch.
@@ -112,17 +120,19 @@ pub(crate) fn run_batch(
         // The seed of reads is this node's alone: a read's choice is nobody else's business.
         read_seed: stamp.seed ^ index,
     };
-    let is_large = requests.batch_bytes() > LARGE_BATCH_BYTES;
-    let reads_long = |slot: &Slot| slot.runs(|command| !command.is_bounded());
-    let group_takes_long = |handed: &Handed| is_large || handed.group.slots.iter().any(reads_long);
-    run_each(groups.into_iter(), group_takes_long, |handed| -> Result<(), DecodeError> {
-        outbox.push((handed.reply, run.group(handed.group, &mut requests, discard)?));
+    let is_long = |run: &Run<'_, '_>, handed: &Handed| group_takes_long(run.state, &handed.group);
+    run_each(&mut run, groups.into_iter(), is_long, |run, handed| -> Result<(), DecodeError> {
+        // Without replies the sender is dropped: the outcome is unknown to the client, and its connection is closed.
+        if let Some(replies) = run.group(handed.group, &mut requests, discard)? {
+            outbox.push((handed.reply, here.front.memory.count_replies(replies)));
+        }
         Ok(())
     })?;
     // Those of other nodes, and of clients that are gone.
-    let item_takes_long =
-        |item: &Result<BatchItem<'_>, _>| is_large || item.as_ref().is_ok_and(BatchItem::takes_long);
-    run_each(requests, item_takes_long, |item| -> Result<(), DecodeError> {
+    let is_long = |run: &Run<'_, '_>, item: &Result<BatchItem<'_>, _>| {
+        item.as_ref().is_ok_and(|item| item_takes_long(run.state, item))
+    };
+    run_each(&mut run, requests, is_long, |run, item| -> Result<(), DecodeError> {
         run.item(item?, None, discard);
         Ok(())
     })?;
@@ -151,21 +161,26 @@ struct Run<'a, 'd> {
 }
 
 impl<'d> Run<'_, 'd> {
-    /// Runs a group with its part of the batch, and gives its replies.
+    /// Runs a group with its part of the batch, and gives its replies; none if those of its writes are too large.
     fn group(
         &mut self,
         group: Group,
         requests: &mut Requests<'_>,
         discard: &mut Reply,
-    ) -> Result<Bytes, DecodeError> {
+    ) -> Result<Option<Bytes>, DecodeError> {
         self.asked.client = group.client;
         let mut replies = Reply::new(Protocol::Resp2);
+        let mut is_whole = true;
         for mut slot in group.slots {
             let is_silent = slot.asked().is_some_and(|(_, style)| style.silent);
-            let reply = if is_silent { &mut *discard } else { &mut replies };
+            let reply = if is_silent || !is_whole { &mut *discard } else { &mut replies };
             if slot.is_logged() {
                 let item = requests.next().transpose()?;
-                let is_its = item.is_some_and(|item| self.item(item, Some(slot), reply));
+                let bytes_max = self.here.front.memory.write_reply_bytes_max(self.state, reply.len());
+                let mut is_its = false;
+                let run =
+                    |reply: &mut Reply| is_its = item.is_some_and(|item| self.item(item, Some(slot), reply));
+                is_whole &= reply.bounded(bytes_max, run).is_some();
                 if !is_its {
                     return Err(requests.malformed());
                 }
@@ -181,7 +196,12 @@ impl<'d> Run<'_, 'd> {
             self.serving.effects.push(Effect::Author(None));
         }
         self.asked.client = None;
-        Ok(replies.take())
+        if !is_whole {
+            tracing::warn!(
+                "closing a connection: the replies to its writes exceed the memory ceiling; the writes have taken effect"
+            );
+        }
+        Ok(is_whole.then(|| replies.take()))
     }
 
     /// Runs a part of the batch. On its origin it is answered as its slot says; false if that is another one's.
@@ -216,7 +236,7 @@ impl<'d> Run<'_, 'd> {
             }
             (BatchItem::Internal(args), None | Some(Slot::Internal(_))) => self.internal(&args),
             (BatchItem::Transaction { watched, requests }, None) => {
-                if self.begins_transaction(&requests)
+                if self.begins_transaction(&requests).is_ok()
                     && (self.is_unchanged(&watched) || Mutation::GivenUpElsewhere.is_on())
                 {
                     for request in &requests {
@@ -259,7 +279,11 @@ impl<'d> Run<'_, 'd> {
         self.version.0 += 1;
         self.collect();
         let origin = self.origin;
-        if !receipts::apply(&mut self.service(), origin, args) && !first_password::apply(self.state, args) {
+        if let Some(bytes) = voter_memory::reported(args) {
+            self.executed.memory_limit = Some(bytes);
+        } else if !receipts::apply(&mut self.service(), origin, args)
+            && !first_password::apply(self.state, args)
+        {
             report::apply(self.state, self.origin, self.here.node, args, &mut self.serving.effects);
         }
     }
@@ -272,9 +296,11 @@ impl<'d> Run<'_, 'd> {
         reply: &mut Reply,
     ) {
         let (start, began) = (reply.len(), self.asked.last());
-        let has_room = self.begins_transaction(requests);
+        let room = self.begins_transaction(requests);
         let version = self.version;
-        if has_room {
+        if let Err(error) = room {
+            transaction.refuse(&error, reply);
+        } else {
             let mut requests = requests.iter();
             let unchanged = self.is_unchanged(watched);
             transaction.answer(unchanged, reply, |queued, args, reply| {
@@ -287,8 +313,6 @@ impl<'d> Run<'_, 'd> {
                     self.reading().read(queued.db, transaction.user_of(queued), queued.command, args, reply);
                 }
             });
-        } else {
-            transaction.refuse(&Error::OutOfMemory, reply);
         }
         assert!(self.version == version, "a transaction has one version");
         let took = self.asked.last().saturating_duration_since(began);
@@ -296,30 +320,38 @@ impl<'d> Run<'_, 'd> {
         self.serve();
     }
 
-    /// Begins a transaction; false if there is no room for it. It has one version: nobody can watch a key in the middle.
-    fn begins_transaction(&mut self, requests: &[BatchRequest<'_>]) -> bool {
+    /// Begins a transaction; an error if there is no room for it. It has one version: nobody can watch a key in the middle.
+    fn begins_transaction(&mut self, requests: &[BatchRequest<'_>]) -> Result<(), Error> {
         self.version.0 += 1;
-        self.has_room_for(requests)
+        self.make_room_for(requests)
     }
 
-    /// Makes room before a request, or before a transaction as a whole; false if there is none and it may add data.
+    /// Makes room before a request, or before a transaction as a whole; an error if there is none and it may add data.
     /// It was let into the log by what had been applied then, and much may have come before it.
-    fn has_room_for(&mut self, requests: &[BatchRequest<'_>]) -> bool {
+    fn make_room_for(&mut self, requests: &[BatchRequest<'_>]) -> Result<(), Error> {
         let tells = self.here.has_trackers && self.state.is_over_limit();
         // What the request before has told of stands before what this one changes.
         if tells || self.here.has_trackers && !self.events.is_empty() {
             self.collect();
         }
-        let evicted = self.state.make_room(self.before_bytes, &mut self.rng, self.version, &mut self.events);
+        let evicted = apart_if(evicts_much(self.state, self.before_bytes), || {
+            self.state.make_room(self.before_bytes, &mut self.rng, self.version, &mut self.events)
+        });
         self.executed.evicted += evicted.keys;
         self.bytes_max = self.state.bytes_max();
         if tells {
             self.serving.effects.push(Effect::Evicted(self.state.keyspace.take_changes()));
         }
-        let adds = |request: &BatchRequest<'_>| {
+        let adds = |request: &&BatchRequest<'_>| {
             request.command.is_some_and(|command| command.flags.has(Flag::DenyOom))
         };
-        !evicted.is_full || !requests.iter().any(adds)
+        let added = requests.iter().filter(adds).flat_map(|request| &request.args);
+        match added.map(|arg| arg.len() + ARGUMENT_BYTES).sum() {
+            0 => Ok(()),
+            _ if evicted.is_full => Err(Error::OutOfMemory),
+            bytes if !self.state.fits_ceiling(bytes) => Err(Error::MemoryCeiling),
+            _ => Ok(()),
+        }
     }
 
     fn is_unchanged(&self, watched: &[WatchedKey<'_>]) -> bool {
@@ -345,11 +377,12 @@ impl<'d> Run<'_, 'd> {
         let start = reply.len();
         let Origin { node, incarnation } = self.origin;
         let wait = MayWait { node: node.0, incarnation, deadline };
-        let ticket = if self.has_room_for(slice::from_ref(request)) {
-            self.write(request, Some(wait), is_answered, reply)
-        } else {
-            reply.error(&Error::OutOfMemory.to_string());
-            None
+        let ticket = match self.make_room_for(slice::from_ref(request)) {
+            Ok(()) => self.write(request, Some(wait), is_answered, reply),
+            Err(error) => {
+                reply.error(&error.to_string());
+                None
+            }
         };
         assert!(ticket.is_none_or(|ticket| ticket.0 == self.version.0), "a wait has its request's version");
         if self.is_own {
@@ -380,7 +413,7 @@ impl<'d> Run<'_, 'd> {
         if self.state.keyspace.has_changed() {
             // What those who wait are told of comes before what they are served with.
             self.collect();
-            self.service().serve();
+            apart_if(has_many_waiters(self.state), || self.service().serve());
         }
     }
 
@@ -403,6 +436,16 @@ impl<'d> Run<'_, 'd> {
         assert!(waits.is_none(), "nothing waits within a transaction");
     }
 
+    /// Frees memory that the ceiling does not count, before a command that may allocate much.
+    fn make_room_in_process(&self, db: DbIndex, command: &Command) {
+        let front = self.here.front;
+        let has_large_value = self.state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
+        // A command that is usually short is long here because of its offset or its value. Scripts are never held up.
+        let may_copy = command.flags.has(Flag::DenyOom)
+            && (command.cost.short_if.is_some() || has_large_value && command.cost.work == Work::Values);
+        front.memory.make_room(self.state, may_copy, || front.release_memory());
+    }
+
     /// Runs one write; its ticket if it waits.
     fn write(
         &mut self,
@@ -419,6 +462,11 @@ impl<'d> Run<'_, 'd> {
             reply.error(&error.to_string());
             return None;
         };
+        let may_allocate_much =
+            !command.is_bounded() && work_bytes(self.state, request.db, command, args) > SHORT_WORK_BYTES_MAX;
+        if may_allocate_much {
+            self.make_room_in_process(request.db, command);
+        }
         // The user as of this place in the log, which is the same on every node. One that is gone may do nothing.
         let user = request.user.map(|name| match self.state.users.get(name) {
             Some(user) => Arc::clone(user),
@@ -434,7 +482,12 @@ impl<'d> Run<'_, 'd> {
             node: is_answered.then_some(&self.asked as &dyn Answering),
             user: user.as_deref(),
         };
-        quorate_commands::write_or_wait(self.state, context, wait, command, args, reply)
+        let ticket = quorate_commands::write_or_wait(self.state, context, wait, command, args, reply);
+        if may_allocate_much {
+            let front = self.here.front;
+            front.memory.make_room(self.state, false, || front.release_memory());
+        }
+        ticket
     }
 }
 

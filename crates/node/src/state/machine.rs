@@ -25,17 +25,23 @@ use quorate_raft::{Capture, Committed, Fault, LogId, Members, NodeId, Payload, S
 use quorate_resp::Reply;
 
 use crate::clients::front::Front;
+use crate::clients::node_memory::Counted;
 use crate::clients::notifications::Effect;
 use crate::clients::waiting::receipts::BACK_AFTER;
 use crate::clients::waiting::{Serving, WaitingClients};
 use crate::log::batch::{Data, Stamp};
 use crate::log::origins::{Order, Origins};
+use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
+use crate::requests::long_commands::{
+    LARGE_BATCH_BYTES, apart_if, evicts_much, expires_much, has_many_waiters, run_each,
+};
 use crate::requests::pipeline::Pipeline;
 use crate::state::divergence::Divergence;
 use crate::state::execution::{BatchEntry, Executed, Here, last_version, run_batch};
 use crate::state::reclaim::Reclaimer;
 pub(crate) use crate::state::shared::{Replicated, SharedState};
+use crate::state::voter_memory::VoterMemory;
 
 /// Due keys, and due fields of hashes, that one entry removes at most; the rest follows with the next entries. They do
 /// not exist logically from the moment they are due.
@@ -85,6 +91,44 @@ impl Machine {
     /// Whether any connection here is told of messages or changed keys.
     fn has_audience(&self) -> bool {
         self.front.notifications.has_listeners() || self.front.notifications.tracking.is_on()
+    }
+
+    fn apply_entry(&mut self, entry: Committed) -> Result<(), Fault> {
+        match entry.payload {
+            Payload::Blank => {}
+            Payload::Members(members) => {
+                let mut replicated = self.shared.write();
+                for id in members.nodes.keys() {
+                    let highest = replicated.highest_ids.entry(rules::number_of(*id)).or_insert(*id);
+                    *highest = (*highest).max(*id);
+                }
+                let forgets = Mutation::MembersForgotten.is_on();
+                replicated.origins.retain(|node| members.nodes.contains_key(&node) && !forgets);
+                let is_member = |node| members.nodes.contains_key(&NodeId(node));
+                replicated.state.subscriptions.retain(is_member);
+                let (waits, pipeline) = (Arc::clone(&self.waits), Arc::clone(&self.pipeline));
+                let mut serving = Serving::new(&waits, pipeline.receipts(), self.has_audience());
+                let is_gone = |waiter: &Waiter| !members.nodes.contains_key(&NodeId(waiter.node));
+                let stamp = Stamp { time: replicated.state.clock, seed: 0 };
+                let state = &mut replicated.state;
+                self.service(state, entry.id, stamp, &mut serving, |service| service.dismiss(is_gone));
+                replicated.memory.set_members(&members);
+                self.set_ceiling(&mut replicated);
+                drop(replicated);
+                self.deliver(std::mem::take(&mut serving.effects));
+                serving.finish();
+                *self.shared.members.lock() = members.nodes.into_keys().collect();
+            }
+            // It tells the index itself, before anybody is answered.
+            Payload::Data(data) => return self.apply_data(entry.id, &data),
+        }
+        self.shared.note_proposer(entry.id.leader, false);
+        let before = self.shared.applied.send_replace(entry.id.index);
+        assert!(
+            before < entry.id.index || entry.id.index == 0,
+            "entries are applied in the order of the log"
+        );
+        Ok(())
     }
 
     fn apply_data(&mut self, id: LogId, data: &Bytes) -> Result<(), Fault> {
@@ -163,15 +207,22 @@ impl Machine {
                             &mut outbox,
                             &mut self.discard,
                         );
+                        if let Ok(Executed { memory_limit: Some(bytes), .. }) = result
+                            && replicated.level >= MEMORY_CEILING
+                        {
+                            replicated.memory.set_limit(origin.node, bytes);
+                        }
                     }
                     Order::Gap if is_own => self.pipeline.resend(),
                     Order::Gap | Order::Repeat | Order::Stale => {}
                 }
             }
         }
-        self.finish(&mut replicated, id, stamp, before_bytes, &mut serving);
+        let takes_long = evicts_much(&replicated.state, before_bytes) || expires_much(&replicated.state);
+        apart_if(takes_long, || self.finish(&mut replicated, id, stamp, before_bytes, &mut serving));
         if is_check {
-            self.divergence.begin(id.index, replicated.state.capture(), self.reclaimer.is_inline());
+            let capture = self.front.memory.captures.count(1, replicated.state.capture());
+            self.divergence.begin(id.index, capture, self.reclaimer.is_inline());
         }
         drop(replicated);
         let executed = result.map_err(|error| Fault::new(format!("entry {}: {error}", id.index)))?;
@@ -280,8 +331,15 @@ impl Machine {
         if self.front.followers.is_on() {
             self.front.followers.note(&replicated.state.keyspace.take_followed());
         }
-        self.reclaimer.free(replicated.state.keyspace.take_garbage());
+        self.reclaimer.free(replicated.state.keyspace.take_garbage(), &self.front.memory.garbage);
+        self.set_ceiling(replicated);
         self.shared.publish(replicated);
+    }
+
+    /// Sets the memory ceiling for the next entry. It follows from the replicated state alone, so a snapshot restores it.
+    fn set_ceiling(&self, replicated: &mut Replicated) {
+        replicated.state.memory = replicated.memory.ceiling(replicated.state.used_bytes());
+        self.front.memory.publish(&replicated.state);
     }
 
     /// Does something about waiters before or after an entry's requests.
@@ -296,7 +354,9 @@ impl Machine {
         let mut events = Events::new(state.settings.events());
         let rng = &mut Rng::from_u64(stamp.seed ^ WAITERS_SEED);
         let version = last_version(id.index);
-        let done = act(&mut Service { state, version, rng, events: &mut events, delivery: serving });
+        let done = apart_if(has_many_waiters(state), || {
+            act(&mut Service { state, version, rng, events: &mut events, delivery: serving })
+        });
         if !events.is_empty() && self.front.notifications.has_listeners() {
             let wanted = state.settings.events();
             serving.effects.extend(events.take().into_iter().map(|notice| Effect::of(notice, wanted)));
@@ -307,51 +367,15 @@ impl Machine {
 
 impl StateMachine for Machine {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault> {
-        for entry in entries {
-            match entry.payload {
-                Payload::Blank => {}
-                Payload::Members(members) => {
-                    let mut replicated = self.shared.write();
-                    for id in members.nodes.keys() {
-                        let highest = replicated.highest_ids.entry(rules::number_of(*id)).or_insert(*id);
-                        *highest = (*highest).max(*id);
-                    }
-                    let forgets = Mutation::MembersForgotten.is_on();
-                    replicated.origins.retain(|node| members.nodes.contains_key(&node) && !forgets);
-                    let is_member = |node| members.nodes.contains_key(&NodeId(node));
-                    replicated.state.subscriptions.retain(is_member);
-                    let (waits, pipeline) = (Arc::clone(&self.waits), Arc::clone(&self.pipeline));
-                    let mut serving = Serving::new(&waits, pipeline.receipts(), self.has_audience());
-                    let is_gone = |waiter: &Waiter| !members.nodes.contains_key(&NodeId(waiter.node));
-                    let stamp = Stamp { time: replicated.state.clock, seed: 0 };
-                    let state = &mut replicated.state;
-                    self.service(state, entry.id, stamp, &mut serving, |service| service.dismiss(is_gone));
-                    drop(replicated);
-                    self.deliver(std::mem::take(&mut serving.effects));
-                    serving.finish();
-                    *self.shared.members.lock() = members.nodes.into_keys().collect();
-                }
-                // It tells the index itself, before anybody is answered.
-                Payload::Data(data) => {
-                    self.apply_data(entry.id, &data)?;
-                    continue;
-                }
-            }
-            self.shared.note_proposer(entry.id.leader, false);
-            let before = self.shared.applied.send_replace(entry.id.index);
-            assert!(
-                before < entry.id.index || entry.id.index == 0,
-                "entries are applied in the order of the log"
-            );
-        }
-        Ok(())
+        let is_large = |_: &Machine, entry: &Committed| matches!(&entry.payload, Payload::Data(data) if data.len() > LARGE_BATCH_BYTES);
+        run_each(self, entries.into_iter(), is_large, Machine::apply_entry)
     }
 
     fn capture(&mut self) -> Box<dyn Capture> {
         Box::new(self.shared.read(|replicated| Captured {
             head: Some(encode_head(replicated).into()),
             agreed: replicated.state.clock,
-            state: replicated.state.capture().encode(),
+            state: self.front.memory.captures.count(1, replicated.state.capture().encode()),
         }))
     }
 
@@ -378,6 +402,8 @@ impl StateMachine for Machine {
         };
         {
             let mut shared = self.shared.replace(load)?;
+            shared.memory.set_members(members);
+            self.set_ceiling(&mut shared);
             self.shared.publish(&shared);
             // Sessions go by a copy of settings and users.
             self.front.refresh(&shared.state);
@@ -406,6 +432,7 @@ pub(crate) fn encode_head(replicated: &Replicated) -> Vec<u8> {
     for id in replicated.highest_ids.values() {
         head.extend_from_slice(&id.0.to_le_bytes());
     }
+    replicated.memory.encode(replicated.level, &mut head);
     head
 }
 
@@ -425,14 +452,15 @@ pub(crate) fn decode_head(head: &[u8]) -> Option<Replicated> {
         rest = after;
     }
     let level = u16::from_le_bytes([fixed[2], fixed[3]]).into();
-    Some(Replicated { state: State::new(Seed([0; 16])), origins, highest_ids, level, seeded: fixed[1] == 1 })
+    let (seeded, memory) = (fixed[1] == 1, VoterMemory::decode(level, rest)?);
+    Some(Replicated { state: State::new(Seed([0; 16])), origins, highest_ids, level, seeded, memory })
 }
 
 /// A snapshot being written: the machine's own head, then the state's blocks.
 struct Captured {
     head: Option<Bytes>,
     agreed: Millis,
-    state: StateEncoder,
+    state: Counted<StateEncoder>,
 }
 
 impl Capture for Captured {
@@ -441,7 +469,7 @@ impl Capture for Captured {
             return Some(head);
         }
         let mut block = Vec::new();
-        self.state.next_block(&mut block).then(|| block.into())
+        self.state.value.next_block(&mut block).then(|| block.into())
     }
 
     fn agreed_ms(&self) -> u64 {

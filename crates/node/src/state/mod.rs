@@ -12,3 +12,4 @@ pub(crate) mod machine;
 pub(crate) mod reading;
 pub(crate) mod reclaim;
 pub(crate) mod shared;
+pub(crate) mod voter_memory;

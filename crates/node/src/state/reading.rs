@@ -7,7 +7,9 @@
 //!
 //! Called by: connection tasks, the apply task.
 
-use quorate_commands::{Answering, Args, Command, Read, Shown, State, User};
+use quorate_commands::{
+    Answering, Args, Command, Read, SHORT_WORK_BYTES_MAX, Shown, State, User, work_bytes,
+};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
 use quorate_resp::Reply;
@@ -89,7 +91,18 @@ impl Reading<'_> {
         let (node, lookups) = (Some(self.asked as &dyn Answering), Some(&front.stats.lookups));
         let shown = Shown::new(self.shown, now);
         let read = Read { state, db, now, shown, seed, node, lookups, user };
-        quorate_commands::read(&read, command, args, reply);
+        let may_be_large =
+            !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
+        let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
+        let make_room = || {
+            if may_allocate_much {
+                front.memory.make_room(state, false, || front.release_memory());
+            }
+        };
+        make_room();
+        let bytes_max = front.memory.read_reply_bytes_max(state, start);
+        quorate_commands::read_within(bytes_max, &read, command, args, reply);
+        make_room();
         if error_text(&reply.as_bytes()[start..]).is_none() {
             front.uses.note(&read, command, args);
         }

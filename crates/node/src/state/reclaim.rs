@@ -10,16 +10,18 @@ use std::sync::mpsc;
 
 use quorate_keyspace::Garbage;
 
+use crate::clients::node_memory::{Counted, Counter};
+
 /// Where dropped values go.
 #[derive(Clone)]
 pub(crate) struct Reclaimer {
-    queue: Option<mpsc::Sender<Vec<Garbage>>>,
+    queue: Option<mpsc::Sender<Counted<Vec<Garbage>>>>,
 }
 
 impl Reclaimer {
     /// Starts the thread; it ends with the last clone.
     pub(crate) fn threaded() -> std::io::Result<Reclaimer> {
-        let (queue, rubbish) = mpsc::channel::<Vec<Garbage>>();
+        let (queue, rubbish) = mpsc::channel::<Counted<Vec<Garbage>>>();
         std::thread::Builder::new().name("quorate-reclaim".into()).spawn(move || {
             rubbish.into_iter().for_each(drop);
         })?;
@@ -36,10 +38,11 @@ impl Reclaimer {
         self.queue.is_none()
     }
 
-    pub(crate) fn free(&self, values: Vec<Garbage>) {
+    /// Has the values freed. They count in `pending` until then.
+    pub(crate) fn free(&self, values: Vec<Garbage>, pending: &Counter) {
         if let Some(queue) = self.queue.as_ref().filter(|_| !values.is_empty()) {
             // Without its thread the values come back in the error and are dropped here.
-            let _rest = queue.send(values);
+            let _rest = queue.send(pending.count(1, values));
         }
     }
 }

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, watch};
 use crate::log::batch::Origin;
 use crate::log::origins::Origins;
 use crate::requests::long_commands::apart;
+use crate::state::voter_memory::VoterMemory;
 
 /// Readers hold the state for less, but for those of a command that takes long.
 const READERS_MAX: Duration = Duration::from_millis(2);
@@ -45,6 +46,8 @@ pub(crate) struct Replicated {
     pub(crate) level: u32,
     /// Whether the first stamp has seeded the maps.
     pub(crate) seeded: bool,
+    /// The memory limits of the members.
+    pub(crate) memory: VoterMemory,
 }
 
 impl Replicated {
@@ -55,6 +58,7 @@ impl Replicated {
             highest_ids: BTreeMap::new(),
             level: 0,
             seeded: false,
+            memory: VoterMemory::default(),
         }
     }
 }

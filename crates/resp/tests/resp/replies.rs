@@ -110,3 +110,28 @@ fn undone_by_truncation() {
 fn verbatim_format_is_checked() {
     Reply::new(Protocol::Resp3).verbatim("text", b"");
 }
+
+#[test]
+fn a_bounded_reply_is_whole_or_absent() {
+    let mut reply = Reply::new(Protocol::Resp2);
+    reply.ok();
+    let outer = reply.bounded(200, |reply| {
+        let inner = reply.bounded(usize::MAX, |reply| {
+            let place = reply.deferred();
+            (0..3).for_each(|_| reply.bulk(&[b'x'; 100]));
+            reply.finish_array(place, 3);
+        });
+        assert_eq!(inner, None, "the outer bound holds inside");
+        reply.integer(1);
+    });
+    assert_eq!((outer, reply.as_bytes()), (Some(()), &b"+OK\r\n:1\r\n"[..]));
+
+    let through_nested = reply.bounded(200, |reply| {
+        let mut nested = reply.nested();
+        nested.bulk(&[b'x'; 100]);
+        reply.append(&nested);
+    });
+    assert_eq!((through_nested, reply.len()), (None, 9));
+    assert_eq!(reply.bounded(1000, |reply| reply.bulk(&vec![0; 1 << 20])), None);
+    assert!(reply.capacity() < 1 << 20, "nothing is allocated for what does not fit");
+}

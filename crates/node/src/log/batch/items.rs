@@ -235,19 +235,6 @@ pub(crate) enum BatchItem<'a> {
     },
 }
 
-impl BatchItem<'_> {
-    /// Whether it may take long: see [`crate::requests::long_commands`].
-    pub(crate) fn takes_long(&self) -> bool {
-        let is_long =
-            |request: &BatchRequest<'_>| request.command.is_some_and(|command| !command.is_bounded());
-        match self {
-            BatchItem::Request(request, _) => is_long(request),
-            BatchItem::Transaction { requests, .. } => requests.iter().any(is_long),
-            BatchItem::Unblock { .. } | BatchItem::Internal(_) => false,
-        }
-    }
-}
-
 #[cfg(any(test, fuzzing))]
 impl BatchBuilder {
     /// What was read is written again.
@@ -288,11 +275,6 @@ pub(crate) struct Requests<'a> {
 }
 
 impl<'a> Requests<'a> {
-    /// Bytes of the whole batch.
-    pub(crate) fn batch_bytes(&self) -> usize {
-        self.data.len()
-    }
-
     /// The next request is not what it should be.
     pub(crate) fn malformed(&self) -> DecodeError {
         DecodeError::Malformed(self.position)

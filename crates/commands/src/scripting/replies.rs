@@ -1,0 +1,103 @@
+//! The replies of a script's commands, and the memory that they occupy outside Lua.
+//!
+//! Every reply is kept until the script ends, because the script may have to run again on a fresh Lua state.
+//! Invariant: the counts follow from the replies' contents, so they are the same on every node.
+
+use bytes::{Bytes, BytesMut};
+use quorate_resp::{Protocol, Reply, Value};
+
+use crate::key_search::all_keys;
+use crate::{Args, Command, Error, Flag};
+
+/// What a decoded element takes beside its bytes.
+const ELEMENT_BYTES: usize = 56;
+/// What a kept reply or a notification takes beside its contents.
+const RECORD_BYTES: usize = 64;
+/// Longer replies are not copied out of the buffer.
+const COPIED_BYTES_MAX: usize = 16 << 10;
+
+/// The buffer for a script's commands, with the account of its run.
+pub(super) struct Replies {
+    reply: Reply,
+    retained_bytes: usize,
+    /// What the Lua heap and the arguments of the current command count as.
+    pub(super) heap_bytes: usize,
+}
+
+impl Replies {
+    pub(super) fn new() -> Replies {
+        Replies { reply: Reply::new(Protocol::Resp2), retained_bytes: 0, heap_bytes: 0 }
+    }
+
+    /// Counts memory that stays allocated until the script ends.
+    pub(super) fn retain(&mut self, bytes: usize) {
+        self.retained_bytes = self.retained_bytes.saturating_add(bytes);
+    }
+
+    pub(super) fn retained_bytes(&self) -> usize {
+        self.retained_bytes
+    }
+
+    /// All that the script occupies outside the keyspace.
+    pub(super) fn occupied_bytes(&self) -> usize {
+        self.retained_bytes.saturating_add(self.heap_bytes)
+    }
+
+    /// Runs a command and decodes its reply, which may take `bytes_max` bytes.
+    pub(super) fn answer(
+        &mut self,
+        command: &Command,
+        resp3: bool,
+        bytes_max: usize,
+        run: impl FnOnce(&mut Reply) -> Result<(), Error>,
+    ) -> Value {
+        self.reply.set_protocol(if resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
+        let elements_before = self.reply.elements();
+        let outcome = self.reply.bounded(bytes_max, run);
+        let bytes = self.reply.len() + self.reply.elements().wrapping_sub(elements_before) * ELEMENT_BYTES;
+        let error = match outcome {
+            Some(Ok(())) if bytes <= bytes_max => {
+                self.retain(RECORD_BYTES + bytes);
+                let bytes = self.reply.take();
+                if bytes.len() > COPIED_BYTES_MAX {
+                    // The buffer is no longer shared then, and is decoded without a copy.
+                    self.reply = Reply::new(Protocol::Resp2);
+                }
+                return decode(bytes);
+            }
+            Some(Err(error)) => error,
+            Some(Ok(())) | None => {
+                if command.is_write() {
+                    // The command has taken effect, so the script must not see an error and continue. This ends it.
+                    self.retain(usize::MAX);
+                }
+                Error::MemoryCeiling
+            }
+        };
+        self.reply = Reply::new(Protocol::Resp2);
+        let text = Bytes::from(error.to_string());
+        self.retain(RECORD_BYTES + text.len());
+        Value::Error(text)
+    }
+}
+
+/// The memory of the Pub/Sub message or the keyspace events of a write, which is held until the entry is applied. It
+/// counts on every node, whether or not anybody listens there.
+pub(super) fn notification_bytes(command: &Command, args: Args<'_>, wants_events: bool) -> usize {
+    if command.flags.has(Flag::Pubsub) {
+        return RECORD_BYTES + args.from(1).iter().map(|arg| arg.len()).sum::<usize>();
+    }
+    if !wants_events {
+        return 0;
+    }
+    all_keys(command, args).iter().map(|key| RECORD_BYTES + args[key.index].len()).sum()
+}
+
+fn decode(bytes: Bytes) -> Value {
+    let mut bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    match Value::decode(&mut bytes) {
+        Ok(Some(value)) => value,
+        // A reply beyond the limits of decoding, as of depth; none of our commands writes one.
+        _ => Value::Error(Bytes::from_static(b"ERR reply is too large for a script")),
+    }
+}

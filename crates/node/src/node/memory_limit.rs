@@ -1,0 +1,78 @@
+//! Reports this node's memory limit through the log, so that the cluster's memory ceiling follows it.
+//!
+//! A node reports before it becomes ready, and again when its limit changes or the cluster reaches the feature level.
+//! It writes nothing while the replicated value is right. What follows from the limits: [`crate::state::voter_memory`].
+//!
+//! Called by: the node's start, and a task of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::host::memory;
+use crate::membership::level::MEMORY_CEILING;
+use crate::node::Inner;
+use crate::requests::group::Slot;
+use crate::requests::pipeline::Pipeline;
+use crate::state::voter_memory;
+
+/// How often the limit is compared with the replicated one. A cgroup's limit may change while the node runs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a start waits for its report. A cluster that cannot commit must not keep the node from serving reads.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a start waits for the first reports of the other voters.
+const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
+/// A limit that differs by less than this fraction is not reported: the memory of a virtual machine fluctuates.
+const TOLERANCE: u64 = 128;
+
+/// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
+pub(crate) async fn report_at_start(inner: &Inner) {
+    let Some(running) = inner.running.get() else { return };
+    if tokio::time::timeout(REPORT_TIMEOUT, report(inner, &running.pipeline)).await != Ok(true) {
+        return;
+    }
+    let mut applied = inner.shared.applied.subscribe();
+    let others = async {
+        while !inner.shared.read_patiently(|replicated| replicated.memory.is_complete()).await {
+            let _closed = applied.changed().await;
+        }
+    };
+    // A voter that is down reports when it is back.
+    let _in_time = tokio::time::timeout(OTHER_VOTERS_TIMEOUT, others).await;
+}
+
+/// Keeps the replicated limit up to date until the node stops.
+pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
+    let mut rounds = inner.peers.transport().rounds().every(CHECK_INTERVAL);
+    let reporting = async {
+        loop {
+            rounds.tick().await;
+            // Until then the replicated value may be an old one.
+            if inner.is_settled.load(std::sync::atomic::Ordering::Acquire) {
+                report(&inner, &pipeline).await;
+            }
+        }
+    };
+    inner.stop.run_until_cancelled(reporting).await;
+}
+
+/// Reports the limit if the cluster has another one for this node; whether a report was applied.
+async fn report(inner: &Inner, pipeline: &Pipeline) -> bool {
+    let setting = inner.options.process_memory_max;
+    let limit =
+        if inner.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) };
+    inner.front.memory.set_limit(limit.filter(|_| !inner.is_simulated));
+    if inner.shared.level() < MEMORY_CEILING {
+        return false;
+    }
+    let me = pipeline.origin().node;
+    let is_known =
+        match (inner.shared.read_patiently(|replicated| replicated.memory.limit_of(me)).await, limit) {
+            (Some(known), Some(limit)) => known.abs_diff(limit) <= limit / TOLERANCE,
+            (known, limit) => known == limit,
+        };
+    if is_known || pipeline.write(vec![Slot::Internal(voter_memory::request(limit))].into()).await.is_err() {
+        return false;
+    }
+    tracing::debug!(limit_bytes = limit, "the memory limit of this node is replicated");
+    true
+}
