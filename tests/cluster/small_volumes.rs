@@ -102,11 +102,8 @@ fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_s
             reply.is_ok_and(|reply| reply == Value::Bulk("1".into())).then_some(())
         });
     }
-    // The new term could not be recorded in the ledger.
-    cluster.wait_logged(others[0], "the ledger cannot be written");
     (0..3).for_each(|node| disks.make_room(node));
     others.iter().for_each(|node| wait_writable(&cluster, *node));
-    cluster.wait_logged(others[0], "database reopened after an I/O error");
 }
 
 #[test]

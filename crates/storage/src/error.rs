@@ -19,11 +19,11 @@ pub enum Error {
         source: io::Error,
     },
     /// There is no room. Nothing was written, and the call may succeed once there is room.
-    #[error("no room on the disk for {what} ({needed_bytes} bytes needed)")]
+    #[error("no room on the disk for {what}{}", if *.needed_bytes > 0 { format!(" ({} bytes needed)", .needed_bytes) } else { String::new() })]
     DiskFull {
         /// What did not fit.
         what: &'static str,
-        /// How much room it asked for.
+        /// How much room it asked for; 0 if that is not known.
         needed_bytes: u64,
     },
     /// An earlier write or sync failed, so what is on disk is unknown until a restart reads it.

@@ -26,6 +26,8 @@ struct Told {
     vote: Option<Vote>,
     snapshot: Option<LogId>,
     position: Option<LogId>,
+    /// The last write failed, and that was logged.
+    is_failing: bool,
 }
 
 /// Records votes at once and positions now and then, until `stop`; then the last position.
@@ -67,9 +69,13 @@ async fn record(ledger: &Ledger, now: &Metrics, told: &mut Told, due: bool) {
         Ok(Ok(())) => {
             told.vote = vote.or(told.vote);
             told.position = position.or(told.position);
-            told.snapshot = now.snapshot;
+            (told.snapshot, told.is_failing) = (now.snapshot, false);
         }
-        Ok(Err(error)) => tracing::warn!(%error, "the ledger cannot be written"),
+        Ok(Err(error)) => {
+            if !std::mem::replace(&mut told.is_failing, true) {
+                tracing::warn!(%error, "the ledger cannot be written; retrying. Check the free space and the disk");
+            }
+        }
         Err(_) => tracing::warn!("the ledger's writer was stopped"),
     }
 }

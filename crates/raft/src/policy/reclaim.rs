@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Bounds of the wait after a snapshot that did not fit. Within them it is ten times what the attempt took.
+/// Bounds of the wait after a snapshot that did not fit. Within them it is ten times what the attempt took, and
+/// doubles with each failure in a row. More free space ends it at once.
 const SNAPSHOT_BACKOFF_MIN: Duration = Duration::from_secs(1);
 const SNAPSHOT_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Between snapshots on a full disk: the data may have shrunk through expiry.
@@ -74,6 +75,8 @@ pub(super) struct Reclaimer {
     requested: Option<(Instant, u64)>,
     /// After a failed snapshot: no attempt before this time, unless more than this space is free.
     backoff: Option<(Instant, u64)>,
+    /// The length of the last backoff, and [`Usage::snapshots_written`] then.
+    last_backoff: (Duration, u64),
     snapshots_failed: u64,
 }
 
@@ -131,7 +134,10 @@ impl Reclaimer {
     fn update_backoff(&mut self, usage: &Usage, now: Instant) -> bool {
         if std::mem::replace(&mut self.snapshots_failed, usage.snapshots_failed) != usage.snapshots_failed {
             let (started, free_bytes) = self.requested.take().unwrap_or((now, usage.free_bytes));
-            let pause = ((now - started) * 10).clamp(SNAPSHOT_BACKOFF_MIN, SNAPSHOT_BACKOFF_MAX);
+            let (last, written) = self.last_backoff;
+            let doubled = if written == usage.snapshots_written { last * 2 } else { Duration::ZERO };
+            let pause = ((now - started) * 10).max(doubled).clamp(SNAPSHOT_BACKOFF_MIN, SNAPSHOT_BACKOFF_MAX);
+            self.last_backoff = (pause, usage.snapshots_written);
             self.backoff = Some((now + pause, free_bytes.saturating_add(usage.low_water_bytes / 8)));
         }
         self.backoff.take_if(|(until, free_bytes)| now >= *until || usage.free_bytes > *free_bytes);

@@ -1,0 +1,160 @@
+//! sled on a real volume that runs out of space. Only root can mount one; the tests are skipped for other users.
+
+mod support;
+
+use std::{
+    fs,
+    io::{self, Write},
+    path::Path,
+    process::Command,
+    sync::Arc,
+};
+
+use quorate_storage::{
+    DataDir, DataDirOptions, Disk, ErrorKind, Executor, File, LogEngineKind, NodeId, RealDisk,
+    disk::LockGuard,
+};
+use support::*;
+
+/// A tmpfs, unmounted at the end.
+struct Volume(tempfile::TempDir);
+
+impl Volume {
+    fn mount() -> Option<Self> {
+        let folder = tempfile::tempdir().unwrap();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
+            .arg(folder.path())
+            .output();
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            println!("skipped: a small volume can be mounted by root only");
+            return None;
+        }
+        Some(Self(folder))
+    }
+
+    fn disk(&self) -> RealDisk {
+        RealDisk::new(self.0.path().join("data")).unwrap()
+    }
+
+    fn fill(&self) {
+        let mut filler = fs::File::create(self.0.path().join("filler")).unwrap();
+        while filler.write_all(&[0; 1 << 16]).is_ok() {}
+    }
+
+    fn free(&self) {
+        fs::remove_file(self.0.path().join("filler")).unwrap();
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        let _shown_by_the_remaining_mount = Command::new("umount").arg("-l").arg(self.0.path()).status();
+    }
+}
+
+/// A disk whose limit does not show in its free space, as with a user quota.
+struct HiddenLimit(RealDisk);
+
+impl Disk for HiddenLimit {
+    fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
+        self.0.create(path)
+    }
+    fn open(&self, path: &str) -> io::Result<Arc<dyn File>> {
+        self.0.open(path)
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+    fn remove(&self, path: &str) -> io::Result<()> {
+        self.0.remove(path)
+    }
+    fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.0.list(folder)
+    }
+    fn sync_dir(&self, folder: &str) -> io::Result<()> {
+        self.0.sync_dir(folder)
+    }
+    fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
+        self.0.lock(path, content)
+    }
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(1 << 40)
+    }
+    fn folder(&self) -> Option<&Path> {
+        self.0.folder()
+    }
+}
+
+#[test]
+fn the_ledger_is_written_again_when_space_returns() {
+    let Some(volume) = Volume::mount() else { return };
+    let options = || DataDirOptions { log: small(), ..DataDirOptions::new(NodeId(1)) };
+    let dir = DataDir::open(Arc::new(volume.disk()), options()).unwrap();
+    save_vote(&dir.log, vote(1_000_000)).unwrap();
+    let mut term = 0;
+    for _ in 0..3 {
+        volume.fill();
+        let error = loop {
+            term += 1;
+            if let Err(error) = dir.ledger.record_vote(vote(term)) {
+                break error;
+            }
+        };
+        assert_eq!(error.kind(), ErrorKind::DiskFull, "{error}");
+        volume.free();
+        dir.ledger.record_vote(vote(term)).unwrap();
+    }
+    let identity = dir.identity;
+    assert_eq!(dir.ledger.identity().unwrap(), Some(identity), "it is the same ledger");
+    drop(dir);
+    let dir = DataDir::open(Arc::new(volume.disk()), options()).unwrap();
+    assert_eq!(dir.ledger.vote().unwrap(), Some(vote(term)));
+}
+
+#[test]
+fn the_sled_log_keeps_what_it_acknowledged_when_a_write_runs_out_of_space() {
+    let Some(volume) = Volume::mount() else { return };
+    let open = || open(Arc::new(HiddenLimit(volume.disk())), small(), LogEngineKind::Sled, Executor::Thread);
+    let (log, _) = open().unwrap();
+    let mut written = Vec::new();
+    for term in 1..=3 {
+        let mut write = |bytes| {
+            let entry = entry_of(term, written.len() as u64, bytes);
+            append(&log, vec![entry.clone()]).map(|()| written.push(entry))
+        };
+        write(100_000).unwrap();
+        volume.fill();
+        let error = std::iter::repeat_with(|| write(300_000)).find_map(Result::err).unwrap();
+        assert_eq!(error.kind(), ErrorKind::DiskFull, "{error}");
+        volume.free();
+        // Shorter than the entry that failed at this index.
+        write(10).unwrap();
+        save_vote(&log, vote(term)).unwrap();
+    }
+    drop(log);
+    let (log, recovered) = open().unwrap();
+    assert_eq!(recovered.state.vote, Some(vote(3)));
+    assert!(read_all(&log) == written);
+}
+
+#[test]
+fn the_sled_log_returns_the_space_of_purged_entries() {
+    let Some(volume) = Volume::mount() else { return };
+    let open = || open(Arc::new(volume.disk()), small(), LogEngineKind::Sled, Executor::Thread);
+    let (log, _) = open().unwrap();
+    save_vote(&log, vote(1)).unwrap();
+    let mut next = 0;
+    for _ in 0..4 {
+        let start = next;
+        while append(&log, vec![entry_of(1, next, 100_000)]).is_ok() {
+            next += 1;
+        }
+        assert!(next > start + 20, "only {} entries fit", next - start);
+        purge(&log, id(1, next - 3)).unwrap();
+    }
+    drop(log);
+    let (log, recovered) = open().unwrap();
+    assert_eq!(recovered.state.vote, Some(vote(1)));
+    assert!(read_all(&log) == [next - 2, next - 1].map(|index| entry_of(1, index, 100_000)));
+}
