@@ -23,6 +23,7 @@ use openraft::{
 use quorate_mutations::Mutation;
 use quorate_storage::{LogId, NodeId, Vote};
 use tokio::{sync::mpsc, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Shared, commit_notices, heartbeat,
@@ -125,8 +126,10 @@ impl Client {
         if self.appending.as_ref().is_none_or(|(link, _)| link.is_broken()) {
             self.appending = None;
             let made = self.transport.stream(self.target, Channel::Append).await.map_err(rpc_error)?;
-            self.shared.space.stream_opened(self.target, made.0.closer());
             self.appending = Some(made);
+        }
+        if let Some((link, _)) = &self.appending {
+            self.shared.space.stream_opened(self.target, link.closer());
         }
         self.streams = self.streams.wrapping_add(1);
         Ok(self.streams)
@@ -190,9 +193,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
             // openraft waits for its backoff while it makes a request, not before it calls us: to connect first
             // would be to connect to a dead peer again and again without a pause.
             let mut input = input;
-            let Some(first) = input.next().await else { return Ok(futures_util::stream::empty().boxed()) };
-            self.shared.outflow.open(&self.activity).await;
-            let stream = self.append_stream().await?;
+            // A stream holds back purges from here on, also while it waits to connect.
+            let closed = CancellationToken::new();
+            self.shared.space.stream_opened(self.target, closed.clone());
+            let opened = closed.run_until_cancelled(async {
+                let first = input.next().await?;
+                self.shared.outflow.open(&self.activity).await;
+                Some((first, self.append_stream().await))
+            });
+            let (first, stream) = match opened.await {
+                Some(Some((first, stream))) => (first, stream?),
+                Some(None) => return Ok(futures_util::stream::empty().boxed()),
+                None => return Err(rpc_error(CallError::Broken(format!("node {}", self.target)))),
+            };
             let notices = self.shared.commit_notices.follow(self.target);
             let pipeline = Pipeline {
                 client: self,

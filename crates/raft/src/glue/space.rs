@@ -28,7 +28,7 @@ pub(crate) struct Space {
     pub(crate) pending_purges: AtomicU64,
     /// Wakes the policy task.
     pub(crate) wake: Notify,
-    /// On the leader: closes the append connection to each follower.
+    /// On the leader: ends the append stream to each follower.
     streams: Mutex<BTreeMap<NodeId, CancellationToken>>,
     pub(crate) inbound: Inbound,
 }
@@ -72,12 +72,12 @@ impl Space {
         }
     }
 
-    /// Notes how to close the append connection to a follower.
+    /// Notes how to end the append stream to a follower.
     pub(crate) fn stream_opened(&self, follower: NodeId, close: CancellationToken) {
         self.streams.lock().insert(follower, close);
     }
 
-    /// Closes the append connection to a follower. openraft postpones a purge for as long as a stream needs the entries.
+    /// Ends the append stream to a follower. openraft postpones a purge for as long as a stream needs the entries.
     pub(crate) fn close_stream(&self, follower: NodeId) {
         if let Some(close) = self.streams.lock().remove(&follower) {
             close.cancel();

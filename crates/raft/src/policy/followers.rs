@@ -12,6 +12,8 @@ use crate::Metrics;
 
 /// How long a follower may be unresponsive, make no progress, or keep the leader's log waiting.
 const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a follower may be unresponsive once the log is exhausted.
+const EXHAUSTED_SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The progress of the followers that lack entries of the leader's snapshot.
 #[derive(Debug, Default)]
@@ -39,6 +41,7 @@ impl Followers {
         now: Instant,
     ) -> Purge {
         let before = std::mem::take(&mut self.behind);
+        let silence_max = if waited.is_some() { EXHAUSTED_SILENCE_TIMEOUT } else { FOLLOWER_TIMEOUT };
         let mut upto = covered;
         for (node, matched) in metrics.replication.iter().filter(|(node, _)| **node != metrics.node) {
             let matched = matched.map_or(0, |id| id.index);
@@ -49,7 +52,7 @@ impl Followers {
                 before.get(node).filter(|(known, _)| *known == matched).map_or(now, |(_, since)| *since);
             self.behind.insert(*node, (matched, since));
             let answered = metrics.last_answer.get(node).copied().flatten();
-            let is_responsive = answered.is_some_and(|ago| ago < FOLLOWER_TIMEOUT);
+            let is_responsive = answered.is_some_and(|ago| ago < silence_max);
             let is_too_slow = waited.is_some_and(|waited| waited.max(now - since) >= FOLLOWER_TIMEOUT);
             if is_responsive && !is_too_slow && !metrics.full_peers.contains(node) {
                 upto = upto.min(matched);

@@ -185,7 +185,7 @@ impl Watchdog {
 
     fn view(&self) -> View {
         let Self { raft, shared, transport, .. } = self;
-        let Metrics { committed, last_log, durable, replication, last_answer, .. } =
+        let Metrics { committed, last_log, durable, replication, last_answer, disk_full, full_peers, .. } =
             watching::gather(raft, shared);
         let (committed, durable) = (committed.map_or(0, |id| id.index), durable.map_or(0, |id| id.index));
         let mut view = View {
@@ -204,6 +204,12 @@ impl Watchdog {
             if has_entry || shared.outflow.is_flowing(voter, transport.idle_timeout() * 2) {
                 view.replicating.insert(voter);
             }
+        }
+        // If full disks leave no quorum, a successor could not even commit its first entry, and reads would stop too.
+        let with_space =
+            view.responsive.difference(&full_peers).copied().chain((!disk_full).then_some(shared.node));
+        if (disk_full || !full_peers.is_empty()) && !is_majority(&self.members(), &with_space.collect()) {
+            view.stuck_after = None;
         }
         view
     }

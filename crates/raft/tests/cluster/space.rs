@@ -105,6 +105,29 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_cannot_commit_because_all_disks_are_full_keeps_serving_reads() {
+    let cluster = Cluster::formed(3, quick()).await;
+    let leader = cluster.leader().await;
+    let (term, count) = (leader.raft.metrics().term, leader_count(&cluster).await + 48);
+    for disk in &cluster.disks {
+        disk.set_capacity(Some(0));
+    }
+    propose_large(leader, 48).await;
+    // Longer than the leader's watchdog and an election after it take.
+    let end = tokio::time::Instant::now() + quick().election_max * 8;
+    let mut reads = tokio::time::interval(quick().heartbeat);
+    while reads.tick().await < end {
+        leader.raft.read_index().await.expect("full disks take no reads away");
+    }
+    assert_eq!(leader.raft.metrics().term, term);
+    for disk in &cluster.disks {
+        disk.set_capacity(None);
+    }
+    cluster.agree(count).await;
+    cluster.shutdown().await;
+}
+
 /// The proposals that a leader has applied once it can serve reads.
 async fn leader_count(cluster: &Cluster) -> u64 {
     loop {
