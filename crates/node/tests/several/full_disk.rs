@@ -1,7 +1,10 @@
 //! A disk without room, and the node that has it.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::Duration;
+
+use quorate_storage::disk::sim::Operation;
 
 use crate::site::{Site, in_memory};
 
@@ -33,7 +36,10 @@ async fn a_node_whose_disk_has_no_room_for_a_vote_can_be_stopped() {
     while full.report().trouble != "the disk is full" {
         leader.client().set("key", &value).await.expect("the others have room");
     }
-    // The other one asks for a vote, which cannot be written.
+    // The other one asks for a vote, which cannot be written: as on a copy-on-write file system, overwrites fail too.
+    for skip in 0..5000 {
+        disk.fail(Operation::Write, skip, ErrorKind::StorageFull);
+    }
     let term = other.report().term;
     leader.kill().await;
     while other.report().term == term {
