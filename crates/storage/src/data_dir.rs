@@ -6,6 +6,7 @@
 //! log/          segments of the Raft log (or log-sled/)
 //! snapshots/    snapshots of the state machine
 //! ledger/       the second memory
+//! applying      there while a node runs, and after a crash
 //! ```
 //!
 //! A node opens it once at start. Invariant: nothing of it is read or written before the lock is held.
@@ -13,6 +14,7 @@
 use std::{io, sync::Arc};
 
 use crate::{
+    corrupt_tail::CorruptTail,
     disk::{Disk, LockGuard},
     error::Error,
     id::{LogId, NodeId},
@@ -22,7 +24,7 @@ use crate::{
     snapshot::SnapshotStore,
 };
 
-const LOCK_PATH: &str = "lock";
+pub(crate) const LOCK_PATH: &str = "lock";
 
 /// How to open a data directory.
 #[derive(Clone, Debug)]
@@ -67,6 +69,8 @@ pub struct DataDir {
     pub ledger: Ledger,
     /// Whether this node may vote with what it found.
     pub verdict: LedgerVerdict,
+    /// A corrupt last group whose entries or vote the log still lacks.
+    pub corrupt_tail: Option<CorruptTail>,
     disk: Arc<dyn Disk>,
     // Last, so that it is given back after everything else is closed.
     _lock: Box<dyn LockGuard>,
@@ -98,7 +102,14 @@ impl DataDir {
             None => (Ledger::off(), None),
         };
         let snapshot = snapshots.list().first().and_then(|info| info.manifest.last_log_id);
-        let verdict = match ledger.check(&recovered, snapshot)? {
+        let corrupt_tail = CorruptTail::load(disk.as_ref())?;
+        // A log that lacks only its corrupt last group was not rolled back: consensus fetches those entries again.
+        let mut reached = recovered.clone();
+        if let Some(tail) = &corrupt_tail {
+            reached.state.last = reached.state.last.max(tail.last);
+            reached.state.vote = reached.state.vote.max(tail.vote);
+        }
+        let verdict = match ledger.check(&reached, snapshot)? {
             LedgerVerdict::Fine => missing_snapshot(&recovered, snapshot)
                 .or(opened.filter(|_| !recovered.is_new).map(LedgerVerdict::Rebuilt))
                 .unwrap_or(LedgerVerdict::Fine),
@@ -111,7 +122,14 @@ impl DataDir {
             identity.save(disk.as_ref())?;
         }
         ledger.record_identity(&identity)?;
-        Ok(Self { identity, log, recovered, snapshots, ledger, verdict, disk, _lock: lock })
+        // The log saves its committed position only with the next group, so it never has that of the last write.
+        if let Some(position) = ledger.position()?
+            && Some(position) > recovered.state.committed
+            && log.log_id_at(position.index) == Some(position)
+        {
+            log.save_committed(position);
+        }
+        Ok(Self { identity, log, recovered, snapshots, ledger, verdict, corrupt_tail, disk, _lock: lock })
     }
 
     /// Makes the cluster's id durable, once it is formed or joined. The same id again is fine.

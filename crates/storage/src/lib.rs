@@ -11,7 +11,9 @@
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
 )]
 
+mod apply_trace;
 mod codec;
+mod corrupt_tail;
 mod crc;
 mod data_dir;
 pub mod disk;
@@ -29,7 +31,10 @@ mod rejoin;
 mod released;
 mod sled_store;
 mod snapshot;
+mod stopped_dir;
 
+pub use apply_trace::{ApplyTrace, Crash, Step};
+pub use corrupt_tail::CorruptTail;
 pub use crc::{Crc, crc32c};
 pub use data_dir::{DataDir, DataDirOptions};
 pub use disk::{Disk, File, RealDisk};
@@ -47,3 +52,4 @@ pub use snapshot::{
     BLOCK_BYTES_MAX, Manifest, SnapshotId, SnapshotInfo, SnapshotReader, SnapshotReceiver, SnapshotStore,
     SnapshotWriter,
 };
+pub use stopped_dir::StoppedDir;

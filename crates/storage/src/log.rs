@@ -32,6 +32,7 @@ use crate::{
 };
 
 mod engine;
+pub(crate) mod inspection;
 mod metrics;
 mod segments;
 mod sled_engine;
@@ -173,7 +174,7 @@ pub struct Recovered {
     pub state: LogState,
     /// Entries in it.
     pub entries: u64,
-    /// Bytes of an unfinished last group that were cut; it had never been reported as durable.
+    /// Bytes of an unfinished last group that were cut; see [`crate::CorruptTail`] for a corrupt one.
     pub torn_bytes: u64,
     /// Files read.
     pub segments: u64,

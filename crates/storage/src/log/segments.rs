@@ -23,8 +23,11 @@ mod format;
 mod index;
 mod maker;
 mod recovery;
+mod scanner;
+mod tail;
 
 pub use self::format::FORMAT_VERSION;
+pub(super) use self::recovery::inspect;
 
 use self::{
     format::{EncodedGroup, SEGMENT_HEADER_BYTES, record_bytes},

@@ -50,7 +50,7 @@ pub const FORMAT_VERSION: u32 = 1;
 /// Where the first record begins.
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 512;
 pub(super) const RECORD_HEADER_BYTES: usize = 24;
-const ENTRY_HEADER_BYTES: usize = 32;
+pub(super) const ENTRY_HEADER_BYTES: usize = 32;
 const MAGIC: &[u8; 8] = b"QRLOGSEG";
 const LAST_OF_GROUP: u8 = 1;
 /// Payloads up to this size are copied into the group's buffer; larger ones are written from where they are.
@@ -241,93 +241,92 @@ impl EncodedGroup {
     }
 }
 
+/// The header of a record, as it was read: nothing in it is checked.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordHeader {
+    pub(super) crc: u32,
+    pub(super) body_bytes: u32,
+    pub(super) salt: u32,
+    pub(super) kind: u8,
+    pub(super) is_last_of_group: bool,
+    pub(super) group: u64,
+}
+
+impl RecordHeader {
+    /// `None` if `bytes` is shorter than a header.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        Some(Self {
+            crc: u32_at(bytes, 0)?,
+            body_bytes: u32_at(bytes, 4)?,
+            salt: u32_at(bytes, 8)?,
+            kind: *bytes.get(12)?,
+            is_last_of_group: bytes.get(13)? & LAST_OF_GROUP != 0,
+            group: u64_at(bytes, 16)?,
+        })
+    }
+
+    /// Bytes of the whole record, with its padding.
+    pub(super) fn record_bytes(&self) -> u64 {
+        padded(RECORD_HEADER_BYTES as u64 + u64::from(self.body_bytes))
+    }
+}
+
 /// A record whose checksum is right.
 #[derive(Clone, Debug)]
 pub(super) struct Parsed {
     kind: u8,
-    pub(super) is_last_of_group: bool,
-    pub(super) group: u64,
     body: Range<usize>,
-    /// Where the next record begins.
-    pub(super) end: usize,
 }
 
 impl Parsed {
     /// The record at `offset`, if there is a whole and right one of this segment.
     pub(super) fn at(bytes: &[u8], offset: usize, salt: u32) -> Option<Self> {
-        if u32_at(bytes, offset.checked_add(8)?)? != salt {
-            return None;
-        }
-        let body_bytes = usize::try_from(u32_at(bytes, offset + 4)?).ok()?;
-        let start = offset.checked_add(RECORD_HEADER_BYTES)?;
-        let body = start..start.checked_add(body_bytes)?;
+        let header = RecordHeader::decode(bytes.get(offset..)?).filter(|header| header.salt == salt)?;
+        let start = offset + RECORD_HEADER_BYTES;
+        let body = start..start.checked_add(usize::try_from(header.body_bytes).ok()?)?;
         let checked = bytes.get(offset + 4..body.end)?;
-        if crc32c(checked) != u32_at(bytes, offset)? && !Mutation::TornRecord.is_on() {
-            return None;
-        }
-        let flags = *bytes.get(offset + 13)?;
-        Some(Self {
-            kind: *bytes.get(offset + 12)?,
-            is_last_of_group: flags & LAST_OF_GROUP != 0,
-            group: u64_at(bytes, offset + 16)?,
-            end: body.end.next_multiple_of(8),
-            body,
-        })
+        (crc32c(checked) == header.crc || Mutation::TornRecord.is_on())
+            .then_some(Self { kind: header.kind, body })
     }
 
     /// What the record says; payloads are slices of `bytes`, which is what it was parsed from.
     ///
     /// # Errors
-    /// [`Error::Version`] for a kind that a later version added, [`Error::Corrupt`] for a body of the wrong shape,
-    /// which only a faulty writer can make.
+    /// As [`decode_body`].
     pub(super) fn decode(&self, bytes: &Bytes, file: &str, base: u64) -> Result<Record, Error> {
-        let malformed = || {
-            let offset = base + (self.body.start - RECORD_HEADER_BYTES) as u64;
-            Error::corrupt(file, offset, "a record has a right checksum and a wrong shape")
-        };
-        let body = bytes.get(self.body.clone()).ok_or_else(malformed)?;
-        let record = match self.kind {
-            KIND_ENTRY => log_id_at(body, 0).zip(body.get(24)).and_then(|(id, kind)| {
-                let payload = self.body.start.checked_add(ENTRY_HEADER_BYTES)?..self.body.end;
-                (payload.start <= payload.end)
-                    .then(|| Record::Entry(Entry { id, kind: *kind, payload: bytes.slice(payload) }))
-            }),
-            KIND_VOTE => log_id_at(body, 0)
-                .map(|fields| Record::Vote(Vote { leader: fields.leader, committed: fields.index != 0 })),
-            KIND_COMMITTED => log_id_at(body, 0).map(Record::Committed),
-            KIND_TRUNCATE => {
-                let last = log_id_at(body, 8);
-                u64_at(body, 0)
-                    .zip(last)
-                    .map(|(is_some, last)| Record::Truncate((is_some != 0).then_some(last)))
-            }
-            KIND_PURGE => log_id_at(body, 0).map(Record::Purge),
-            kind => {
-                return Err(Error::Version {
-                    file: format!("{file} (record kind {kind})"),
-                    found: FORMAT_VERSION + 1,
-                    supported: FORMAT_VERSION,
-                });
-            }
-        };
-        record.ok_or_else(malformed)
+        let offset = base + (self.body.start - RECORD_HEADER_BYTES) as u64;
+        decode_body(self.kind, &bytes.slice(self.body.clone()), file, offset)
     }
 }
 
-/// Every whole record of this segment at or after `offset`, whatever lies between them: where it starts, and itself.
-pub(super) fn scan(bytes: &[u8], offset: usize, salt: u32) -> impl Iterator<Item = (usize, Parsed)> + '_ {
-    let mut next = offset.next_multiple_of(8);
-    std::iter::from_fn(move || {
-        while next < bytes.len() {
-            let here = next;
-            if let Some(parsed) = Parsed::at(bytes, here, salt) {
-                next = parsed.end;
-                return Some((here, parsed));
-            }
-            next += 8;
+/// What the body of the record at `offset` of `file` says.
+///
+/// # Errors
+/// [`Error::Version`] for a kind that a later version added, [`Error::Corrupt`] for a body of the wrong shape,
+/// which only a faulty writer can make.
+pub(super) fn decode_body(kind: u8, body: &Bytes, file: &str, offset: u64) -> Result<Record, Error> {
+    let record = match kind {
+        KIND_ENTRY => log_id_at(body, 0).zip(body.get(24)).and_then(|(id, kind)| {
+            (body.len() >= ENTRY_HEADER_BYTES)
+                .then(|| Record::Entry(Entry { id, kind: *kind, payload: body.slice(ENTRY_HEADER_BYTES..) }))
+        }),
+        KIND_VOTE => log_id_at(body, 0)
+            .map(|fields| Record::Vote(Vote { leader: fields.leader, committed: fields.index != 0 })),
+        KIND_COMMITTED => log_id_at(body, 0).map(Record::Committed),
+        KIND_TRUNCATE => {
+            let last = log_id_at(body, 8);
+            u64_at(body, 0).zip(last).map(|(is_some, last)| Record::Truncate((is_some != 0).then_some(last)))
         }
-        None
-    })
+        KIND_PURGE => log_id_at(body, 0).map(Record::Purge),
+        kind => {
+            return Err(Error::Version {
+                file: format!("{file} (record kind {kind})"),
+                found: FORMAT_VERSION + 1,
+                supported: FORMAT_VERSION,
+            });
+        }
+    };
+    record.ok_or_else(|| Error::corrupt(file, offset, "a record has a right checksum and a wrong shape"))
 }
 
 fn put_log_id(bytes: &mut Vec<u8>, id: &LogId) {

@@ -4,26 +4,31 @@
 //! the last whole group *g*, whole records of *g+1* may lie beside torn ones: the power went before its sync returned,
 //! nobody was told that it is durable, and it is cut. A record of *g+2* or later anywhere after the end means that
 //! something durable is missing before it: that is damage, and is reported.
-//! (A damaged *last* group looks like a torn one. The ledger's checkpoints are there to notice that.)
+//! An incomplete *last* group is cut whether it is torn or corrupt. [`super::tail`] tells which, and a corrupt one is
+//! recorded as a [`CorruptTail`].
 //!
 //! Nothing is written before all segments were judged. Then the last whole group is written once more: its sync may have
 //! failed, or never begun, and what was read may be in the kernel's memory alone. So may the names of the files.
 
-use std::{io::IoSlice, sync::Arc};
+use std::{io::IoSlice, ops::Range, sync::Arc};
 
-use bytes::Bytes;
+use parking_lot::RwLock;
+use quorate_mutations::Mutation;
 
 use super::{
     FOLDER,
-    format::{Parsed, SEGMENT_HEADER_BYTES, SegmentHeader, scan},
-    index::{Index, Segment},
+    format::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES},
+    index::{Index, Segment, SegmentReader},
+    scanner::{BUFFER_BYTES, Scanned, Scanner},
     segment_number, segment_path,
+    tail::Tail,
 };
 use crate::{
-    disk::{Disk, read_all},
+    corrupt_tail::CorruptTail,
+    disk::Disk,
     error::Error,
     id::LogId,
-    log::{Record, engine::Recovery},
+    log::{Record, engine::Recovery, inspection::Inspection},
 };
 
 /// The segments as found, and what to go on with.
@@ -38,35 +43,44 @@ pub(super) struct Found {
     pub(super) retired: Vec<Segment>,
 }
 
-struct Loaded {
-    segment: Segment,
-    bytes: Bytes,
-}
-
 /// Where a segment's whole groups end.
 struct End {
-    offset: usize,
+    offset: u64,
     /// Where the first torn record begins.
-    torn_at: usize,
+    torn_at: u64,
+}
+
+/// Splits the segments among `names` into those that a purge left over, and the consecutive ones that hold the log.
+fn strays_and_chain(names: &[String]) -> (Vec<u64>, Vec<u64>) {
+    let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
+    // Purged segments go oldest first, but a crash may undo some removals and not others: what lies before a gap is
+    // left over from a purge, or else the check for a missing beginning fails.
+    let chain_start =
+        numbers.windows(2).rposition(|pair| !matches!(pair, [a, b] if a + 1 == *b)).map_or(0, |gap| gap + 1);
+    let chain = numbers.split_off(chain_start);
+    (numbers, chain)
+}
+
+/// Reads the log as [`recover`] does, up to any corruption, and writes nothing.
+pub(in crate::log) fn inspect(disk: &dyn Disk) -> Result<Inspection, Error> {
+    let (_, chain) = strays_and_chain(&disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))?);
+    let mut replay = Replay::new(&chain);
+    let damage = match replay.run(disk, &chain).and_then(|()| replay.check_beginning(&chain)) {
+        Ok(()) => None,
+        Err(error @ Error::Corrupt { .. }) => Some(error),
+        Err(error) => return Err(error),
+    };
+    let reader = Arc::new(SegmentReader { index: Arc::new(RwLock::new(replay.index)) });
+    Ok(Inspection { recovery: replay.recovery, reader, corrupt_tail: replay.corrupt_tail, damage })
 }
 
 pub(super) fn recover(disk: &dyn Disk) -> Result<Found, Error> {
     let names = disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))?;
-    let mut numbers = Vec::new();
-    for name in names {
-        if name.ends_with(".tmp") {
-            let path = format!("{FOLDER}/{name}");
-            disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
-        } else {
-            numbers.extend(segment_number(&name));
-        }
+    for name in names.iter().filter(|name| name.ends_with(".tmp")) {
+        let path = format!("{FOLDER}/{name}");
+        disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
     }
-    // Purged segments go oldest first, but a crash may undo some removals and not others: what lies before a gap is
-    // left over from a purge, or else the check for a missing beginning below fails.
-    let chain_start =
-        numbers.windows(2).rposition(|pair| !matches!(pair, [a, b] if a + 1 == *b)).map_or(0, |gap| gap + 1);
-    let chain = numbers.split_off(chain_start);
-    let strays = numbers;
+    let (strays, chain) = strays_and_chain(&names);
     let mut replay = Replay::new(&chain);
     replay.run(disk, &chain)?;
     replay.check_beginning(&chain)?;
@@ -78,25 +92,6 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<Found, Error> {
         found.retired.insert(0, Segment::new(number, path, file, 0, file_bytes));
     }
     Ok(found)
-}
-
-fn load(disk: &dyn Disk, number: u64) -> Result<Loaded, Error> {
-    let path = segment_path(number);
-    let io = |error| Error::io("read", path.as_str(), error);
-    let file = disk.open(&path).map_err(io)?;
-    let bytes = Bytes::from(read_all(file.as_ref()).map_err(io)?);
-    let header = SegmentHeader::decode(&path, &bytes)?;
-    if header.number != number {
-        return Err(Error::corrupt(
-            path,
-            16,
-            format!("the segment says that it is number {}", header.number),
-        ));
-    }
-    if header.file_bytes != bytes.len() as u64 {
-        return Err(Error::corrupt(path, bytes.len() as u64, "the segment is cut off"));
-    }
-    Ok(Loaded { segment: Segment::new(number, path, file, header.salt, header.file_bytes), bytes })
 }
 
 struct Replay {
@@ -112,15 +107,9 @@ struct Replay {
     after: Vec<Segment>,
     /// Records of a cut group that must not be found again.
     wipes: Vec<Wipe>,
-    last_group: Option<LastGroup>,
-}
-
-/// The last whole group, as it was read.
-struct LastGroup {
-    file: Arc<dyn crate::disk::File>,
-    path: String,
-    start: u64,
-    bytes: Bytes,
+    /// Segment number and extent of the last whole group.
+    last_group: Option<(u64, Range<u64>)>,
+    corrupt_tail: Option<CorruptTail>,
 }
 
 struct Wipe {
@@ -143,37 +132,32 @@ impl Replay {
             after: Vec::new(),
             wipes: Vec::new(),
             last_group: None,
+            corrupt_tail: None,
         }
     }
 
     fn run(&mut self, disk: &dyn Disk, chain: &[u64]) -> Result<(), Error> {
         let mut numbers = chain.iter().copied();
         let Some(first) = numbers.next() else { return Ok(()) };
-        let mut current = load(disk, first)?;
+        let mut current = Scanner::open(disk, first)?;
         loop {
-            let (segment, bytes) = (current.segment, current.bytes);
-            let (path, salt) = (segment.path.clone(), segment.salt);
-            self.index.segments.push_back(segment);
-            let end = self.replay_segment(&path, salt, &bytes)?;
-            if let Some(segment) = self.index.segments.back_mut() {
-                segment.end = end.offset as u64;
-            }
-            let next = numbers.next().map(|number| load(disk, number)).transpose()?;
-            if let Some(next) = next {
-                let first = Parsed::at(&next.bytes, SEGMENT_HEADER_BYTES as usize, next.segment.salt);
-                let follows = first.is_some_and(|first| first.group == self.next_group());
-                if follows {
-                    self.refuse_later_records(&path, &end, salt, &bytes, &path)?;
-                    current = next;
+            self.index.segments.push_back(current.segment.clone());
+            let end = self.replay_segment(&mut current)?;
+            let mut next = numbers.next().map(|number| Scanner::open(disk, number)).transpose()?;
+            if let Some(mut following) = next.take() {
+                let first = following.record_at(SEGMENT_HEADER_BYTES)?;
+                if first.is_some_and(|first| first.header.group == self.next_group()) {
+                    self.refuse_later_records(&mut current, end.offset, &end)?;
+                    current = following;
                     continue;
                 }
-                self.judge_tail(&path, &end, salt, &bytes)?;
-                self.judge_after(next, &end)?;
-            } else {
-                self.judge_tail(&path, &end, salt, &bytes)?;
+                next = Some(following);
             }
-            for number in numbers {
-                self.judge_after(load(disk, number)?, &end)?;
+            self.check_tail(&mut current, end.offset, &end)?;
+            for after in next.map(Ok).into_iter().chain(numbers.map(|number| Scanner::open(disk, number))) {
+                let mut after = after?;
+                self.check_tail(&mut after, SEGMENT_HEADER_BYTES, &end)?;
+                self.after.push(after.segment);
             }
             return Ok(());
         }
@@ -184,40 +168,35 @@ impl Replay {
     }
 
     /// Applies the whole groups of a segment.
-    fn replay_segment(&mut self, path: &str, salt: u32, bytes: &Bytes) -> Result<End, Error> {
-        let mut end = End { offset: SEGMENT_HEADER_BYTES as usize, torn_at: SEGMENT_HEADER_BYTES as usize };
-        let mut group: Vec<(usize, Parsed)> = Vec::new();
-        while let Some(parsed) = Parsed::at(bytes, end.torn_at, salt) {
-            let number = group
-                .first()
-                .map_or_else(|| self.group.map(|group| group + 1), |(_, first)| Some(first.group));
-            if number.is_some_and(|number| number != parsed.group) {
+    fn replay_segment(&mut self, scanner: &mut Scanner) -> Result<End, Error> {
+        let mut end = End { offset: SEGMENT_HEADER_BYTES, torn_at: SEGMENT_HEADER_BYTES };
+        let mut group: Vec<Scanned> = Vec::new();
+        while let Some(record) = scanner.record_at(end.torn_at)? {
+            let number =
+                group.first().map(|first| first.header.group).or(self.group.map(|_| self.next_group()));
+            if number.is_some_and(|number| number != record.header.group) {
                 break;
             }
-            let (is_last, next, number) = (parsed.is_last_of_group, parsed.end, parsed.group);
-            group.push((end.torn_at, parsed));
-            end.torn_at = next;
-            if is_last {
-                let start = group.first().map_or(end.offset, |(start, _)| *start);
-                self.last_group = self
-                    .index
-                    .segments
-                    .back()
-                    .map(|segment| LastGroup::of(segment, bytes.slice(start..next), start));
-                for (offset, parsed) in group.drain(..) {
-                    let record = parsed.decode(bytes, path, 0)?;
-                    self.apply(record, offset as u64, path)?;
+            group.push(record);
+            end.torn_at = record.end();
+            if record.header.is_last_of_group {
+                if let Some(segment) = self.index.segments.back_mut() {
+                    segment.end = record.end();
                 }
-                self.group = Some(number);
-                end.offset = next;
+                for record in group.drain(..) {
+                    self.apply(&record, &scanner.segment.path)?;
+                }
+                self.last_group = Some((scanner.segment.number, end.offset..record.end()));
+                self.group = Some(record.header.group);
+                end.offset = record.end();
             }
         }
         Ok(end)
     }
 
-    fn apply(&mut self, record: Record, offset: u64, path: &str) -> Result<(), Error> {
-        let view = &mut self.recovery.view;
-        match record {
+    fn apply(&mut self, scanned: &Scanned, path: &str) -> Result<(), Error> {
+        let (view, offset) = (&mut self.recovery.view, scanned.start);
+        match scanned.decode(path)? {
             Record::Entry(entry) => {
                 let index = entry.id.index;
                 if let Some(expected) = view.next_index().filter(|expected| *expected != index) {
@@ -228,7 +207,7 @@ impl Replay {
                     // The entries between were in segments that a later purge or truncation gave up.
                     self.missing_before = index;
                 }
-                view.push(&entry);
+                view.push_sized(entry.id, entry.bytes() as u64 + scanned.payload_bytes());
                 self.index.push(index, offset);
             }
             Record::Vote(vote) => self.recovery.vote = Some(vote),
@@ -249,52 +228,48 @@ impl Replay {
         Ok(())
     }
 
-    /// Fails if a record of a group after the next one lies beyond the end.
-    fn refuse_later_records(
-        &self,
-        path: &str,
-        end: &End,
-        salt: u32,
-        bytes: &Bytes,
-        file: &str,
-    ) -> Result<usize, Error> {
-        let mut last = end.offset;
-        for (offset, parsed) in scan(bytes, end.offset, salt) {
+    /// Fails if a record of a group after the next one lies at or beyond `start`. Returns where the records of the next
+    /// group end.
+    fn refuse_later_records(&self, scanner: &mut Scanner, start: u64, end: &End) -> Result<u64, Error> {
+        let (mut at, mut last) = (start, start);
+        while let Some(record) = scanner.next_record(at)? {
             // With no group known there is nothing that could be torn.
-            if self.group.is_none() || parsed.group > self.next_group() {
+            if self.group.is_none() || record.header.group > self.next_group() {
                 let reason = format!(
-                    "group {} is missing, group {} is at {offset} of {file}",
+                    "group {} is missing, group {} is at {} of {}",
                     self.next_group(),
-                    parsed.group
+                    record.header.group,
+                    record.start,
+                    scanner.segment.path
                 );
-                return Err(Error::corrupt(path, end.torn_at as u64, reason));
+                let path = self.index.segments.back().map_or("", |segment| &segment.path);
+                return Err(Error::corrupt(path, end.torn_at, reason));
             }
-            if parsed.group == self.next_group() {
-                last = parsed.end.min(bytes.len());
+            at = record.end();
+            if record.header.group == self.next_group() {
+                last = at.min(scanner.segment.file_bytes);
             }
         }
         Ok(last)
     }
 
-    /// The log ends in the last replayed segment: makes sure that nothing durable follows, and notes what to wipe.
-    fn judge_tail(&mut self, path: &str, end: &End, salt: u32, bytes: &Bytes) -> Result<(), Error> {
-        let stale_end = self.refuse_later_records(path, end, salt, bytes, path)?;
-        let torn_end = stale_end.max(end.torn_at).min(bytes.len());
-        if let Some(segment) = self.index.segments.back() {
-            self.wipes.extend(Wipe::of(segment, end.offset, torn_end));
+    /// The log ends at `start` of this segment, or in an earlier one. Makes sure that nothing durable follows, tells a
+    /// corrupt group from a torn one, and notes what to wipe.
+    fn check_tail(&mut self, scanner: &mut Scanner, start: u64, end: &End) -> Result<(), Error> {
+        let mut wipe_end = self.refuse_later_records(scanner, start, end)?;
+        if !scanner.is_recycled()? {
+            // The next torn write here is recognised by the zeros that it leaves.
+            wipe_end = scanner.used_end(wipe_end..u64::MAX)?;
         }
-        Ok(())
-    }
-
-    /// The same for a segment after the one in which the log ends.
-    fn judge_after(&mut self, loaded: Loaded, end: &End) -> Result<(), Error> {
-        let start = SEGMENT_HEADER_BYTES as usize;
-        let here = End { offset: start, torn_at: end.torn_at };
-        let path = self.index.segments.back().map_or_else(String::new, |segment| segment.path.clone());
-        let (segment, bytes) = (loaded.segment, loaded.bytes);
-        let stale_end = self.refuse_later_records(&path, &here, segment.salt, &bytes, &segment.path)?;
-        self.wipes.extend(Wipe::of(&segment, start, stale_end));
-        self.after.push(segment);
+        if self.corrupt_tail.is_none() && !Mutation::CorruptAsTorn.is_on() {
+            let mut tail = Tail { scanner, start, group: self.next_group() };
+            self.corrupt_tail = tail.corruption(self.recovery.view.last(), self.recovery.vote)?;
+            // In a recycled segment nothing else would remove the header of a corrupt record.
+            if let Some(corrupt) = &self.corrupt_tail {
+                wipe_end = wipe_end.max(corrupt.offset + RECORD_HEADER_BYTES as u64);
+            }
+        }
+        self.wipes.extend(Wipe::of(&scanner.segment, start, wipe_end));
         Ok(())
     }
 
@@ -312,9 +287,17 @@ impl Replay {
     }
 
     fn finish(mut self, disk: &dyn Disk) -> Result<Found, Error> {
-        if let Some(group) = &self.last_group {
-            group.write_again()?;
+        if let Some((number, group)) = self.last_group {
+            write_again(disk, number, group)?;
         }
+        if let Some(CorruptTail { file, offset, .. }) = &self.corrupt_tail {
+            tracing::error!(
+                file,
+                offset,
+                "the last group of the log is corrupt and is dropped; check the disk"
+            );
+        }
+        CorruptTail::update(disk, self.corrupt_tail, self.recovery.view.last(), self.recovery.vote)?;
         if !self.index.segments.is_empty() {
             disk.sync_dir(FOLDER).map_err(|error| Error::io("sync", FOLDER, error))?;
         }
@@ -340,24 +323,29 @@ impl Replay {
     }
 }
 
-impl LastGroup {
-    fn of(segment: &Segment, bytes: Bytes, start: usize) -> Self {
-        Self { file: Arc::clone(&segment.file), path: segment.path.clone(), start: start as u64, bytes }
+/// Makes a group durable. A sync alone would not: after one that failed, the kernel takes its pages for written.
+fn write_again(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
+    let mut scanner = Scanner::open(disk, number)?;
+    let segment = scanner.segment.clone();
+    let io = |error| Error::io("write and sync", segment.path.as_str(), error);
+    for start in group.clone().step_by(BUFFER_BYTES as usize) {
+        segment.file.write_at(start, &[IoSlice::new(scanner.bytes(start..group.end)?)]).map_err(io)?;
     }
-
-    /// Makes the group durable. A sync alone would not: after one that failed, the kernel takes its pages for written.
-    fn write_again(&self) -> Result<(), Error> {
-        let written = self.file.write_at(self.start, &[IoSlice::new(&self.bytes)]);
-        written
-            .and_then(|()| self.file.sync_data())
-            .map_err(|error| Error::io("write and sync", self.path.as_str(), error))
+    segment.file.sync_data().map_err(io)?;
+    // The kernel may have dropped such pages since they were checked. The next start then finds the group torn.
+    let (mut scanner, mut at) = (Scanner::of(segment.clone()), group.start);
+    while at < group.end {
+        let changed =
+            || io(std::io::Error::other("the last group changed while it was read; start the node again"));
+        at = scanner.record_at(at)?.ok_or_else(changed)?.end();
     }
+    Ok(())
 }
 
 impl Wipe {
-    fn of(segment: &Segment, start: usize, end: usize) -> Option<Self> {
-        let bytes = end.checked_sub(start).filter(|bytes| *bytes > 0)? as u64;
-        Some(Self { file: Arc::clone(&segment.file), path: segment.path.clone(), start: start as u64, bytes })
+    fn of(segment: &Segment, start: u64, end: u64) -> Option<Self> {
+        let bytes = end.checked_sub(start).filter(|bytes| *bytes > 0)?;
+        Some(Self { file: Arc::clone(&segment.file), path: segment.path.clone(), start, bytes })
     }
 
     /// Overwrites the records of the cut group, whose number will be given again.

@@ -1,0 +1,92 @@
+//! What a corrupt last group of the log may have held: the file `log/corrupt-tail`.
+//!
+//! Recovery drops such a group, and later groups overwrite it. The node must still know of it after another restart, until
+//! it has received those entries again. A frame of [`codec`](crate::codec) with magic `QRTAILCO`.
+//!
+//! Invariant: the file is durable before the corrupt group is overwritten.
+
+use std::io;
+
+use crate::{
+    codec::{self, Kind, LogIdV1, VoteV1},
+    disk::{self, Disk},
+    error::Error,
+    id::{LogId, Vote},
+};
+
+const PATH: &str = "log/corrupt-tail";
+const KIND: Kind = Kind { magic: b"QRTAILCO", version: 1 };
+
+type StoredV1 = (String, u64, Option<LogIdV1>, Option<VoteV1>);
+
+/// A last group of the log that was written completely and is corrupt now. The node may have acknowledged it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CorruptTail {
+    /// The segment, relative to the data directory.
+    pub file: String,
+    /// Where the first corrupt record begins.
+    pub offset: u64,
+    /// With that group the log ended here at most.
+    pub last: Option<LogId>,
+    /// The vote with that group, as far as it can be read.
+    pub vote: Option<Vote>,
+}
+
+impl CorruptTail {
+    pub(crate) fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
+        match disk.open(PATH).and_then(|file| disk::read_all(file.as_ref())) {
+            Ok(bytes) => Self::decode(&bytes).map(Some),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::io("read", PATH, error)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        let (file, offset, last, vote): StoredV1 = codec::decode(KIND, bytes, PATH)?;
+        Ok(Self { file, offset, last: last.map(codec::log_id_from_v1), vote: vote.map(codec::vote_from_v1) })
+    }
+
+    /// Brings the file up to date at a start: adds what was `found` now, and removes the file once the log, which has
+    /// `last` and `vote`, lacks nothing of it.
+    pub(crate) fn update(
+        disk: &dyn Disk,
+        found: Option<Self>,
+        last: Option<LogId>,
+        vote: Option<Vote>,
+    ) -> Result<(), Error> {
+        let is_open = |tail: &Self| tail.last > last || tail.vote > vote;
+        match (found.filter(is_open), Self::load(disk)?) {
+            (Some(found), earlier) => {
+                let last = found.last.max(earlier.as_ref().and_then(|earlier| earlier.last));
+                let vote = found.vote.max(earlier.and_then(|earlier| earlier.vote));
+                let stored: StoredV1 =
+                    (found.file, found.offset, last.map(codec::log_id_to_v1), vote.map(codec::vote_to_v1));
+                disk::replace(disk, PATH, &codec::encode(KIND, &stored)?)
+                    .map_err(|error| Error::io("write", PATH, error))
+            }
+            (None, Some(earlier)) if !is_open(&earlier) => {
+                disk.remove(PATH).map_err(|error| Error::io("remove", PATH, error))
+            }
+            (None, _) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::sim::SimDisk;
+
+    #[test]
+    fn the_stored_format_is_pinned() {
+        let disk = SimDisk::new(1);
+        let tail = CorruptTail { file: "f".into(), offset: 9, last: Some(LogId::new(3, 2, 7)), vote: None };
+        CorruptTail::update(&disk, Some(tail.clone()), None, None).unwrap();
+        let word = u64::to_le_bytes;
+        let body = [&word(1)[..], b"f", &word(9), &[1], &word(3), &word(2), &word(7), &[0]].concat();
+        let stored = disk.content(PATH).unwrap();
+        assert_eq!((&stored[..12], &stored[20..]), (&b"QRTAILCO\x01\0\0\0"[..], &body[..]));
+        assert_eq!(CorruptTail::load(&disk).unwrap(), Some(tail));
+    }
+}
