@@ -1,1 +1,353 @@
 //! Recovery keeps what the disks hold, within the memory that serving needs.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+
+use quorate_testkit::process::COMES_UP;
+use quorate_testkit::{Client, Cluster, until};
+use serde_json::{Value as Json, json};
+
+use crate::{QUORATE, calm};
+
+const WAITS_FOR_ENTRY: &str = "votes for no node that lacks it";
+const GOES_ON_WITHOUT: &str = "no voter has an intact copy";
+
+fn set(cluster: &Cluster, node: usize, key: &str, value: &str) {
+    assert_eq!(cluster.client(node).text(&["SET", key, value]).as_deref(), Some("OK"));
+}
+
+fn get(cluster: &Cluster, node: usize, key: &str) -> Option<String> {
+    cluster.client(node).text(&["GET", key])
+}
+
+fn reported(cluster: &Cluster, node: usize, field: &str) -> u64 {
+    cluster.nodes[node].get("/v1/node").expect("a report")[field].as_u64().expect("a number")
+}
+
+/// Changes the first segment of a stopped node. `change` gets its bytes from the last occurrence of `value` on, and their
+/// offset.
+fn change_log(cluster: &Cluster, node: usize, value: &str, change: impl FnOnce(&mut [u8], usize)) {
+    let segment = cluster.nodes[node].data.join("log/0000000000000001.log");
+    let mut bytes = fs::read(&segment).expect("a segment");
+    let written = &bytes[..bytes.len().min(256 << 10)];
+    let at = written.windows(value.len()).rposition(|window| window == value.as_bytes()).expect("the write");
+    change(&mut bytes[at..], at);
+    fs::write(&segment, bytes).expect("it is written");
+}
+
+fn flip_bit(cluster: &Cluster, node: usize, value: &str) {
+    change_log(cluster, node, value, |bytes, _| bytes[0] ^= 1);
+}
+
+/// Three stopped nodes: the leader and a follower, whose logs end with the write of `value`, and a node without it.
+fn written_to_two(value: &str) -> (Cluster, [usize; 3]) {
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let leader = cluster.leader();
+    let (follower, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    set(&cluster, behind, "before", "v");
+    cluster.kill(behind);
+    set(&cluster, leader, "last", value);
+    cluster.kill_all();
+    (cluster, [leader, follower, behind])
+}
+
+#[test]
+fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
+    let (mut cluster, [leader, follower, behind]) = written_to_two("acknowledged");
+    flip_bit(&cluster, follower, "acknowledged");
+    cluster.spawn(behind);
+    cluster.spawn(follower);
+    cluster.wait_logged(follower, WAITS_FOR_ENTRY);
+    // The record is overwritten by now, and the node must still know of it.
+    cluster.kill(follower);
+    cluster.spawn(follower);
+    // Both stand for election meanwhile.
+    let since = reported_uptime(&cluster, follower);
+    until("two election timeouts pass", COMES_UP, || {
+        (reported_uptime(&cluster, follower) > since + 3).then_some(())
+    });
+    cluster.spawn(leader);
+    cluster.wait_ready();
+    assert_eq!(get(&cluster, behind, "last").as_deref(), Some("acknowledged"));
+    cluster.wait_logged(follower, "the log has passed the corrupt record");
+}
+
+fn reported_uptime(cluster: &Cluster, node: usize) -> u64 {
+    until("the node reports", COMES_UP, || {
+        cluster.nodes[node].get("/v1/node").ok()?["uptime_seconds"].as_u64()
+    })
+}
+
+#[test]
+fn a_node_with_a_corrupt_last_record_votes_for_a_node_that_has_it() {
+    let (mut cluster, [leader, follower, _]) = written_to_two("acknowledged");
+    flip_bit(&cluster, leader, "acknowledged");
+    cluster.spawn(leader);
+    cluster.spawn(follower);
+    cluster.wait_ready();
+    assert_eq!(get(&cluster, leader, "last").as_deref(), Some("acknowledged"));
+}
+
+#[test]
+fn a_record_that_is_corrupt_on_every_disk_is_given_up() {
+    let (mut cluster, [leader, follower, behind]) = written_to_two("acknowledged");
+    flip_bit(&cluster, leader, "acknowledged");
+    flip_bit(&cluster, follower, "acknowledged");
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.wait_ready();
+    assert_eq!(
+        (get(&cluster, behind, "before").as_deref(), get(&cluster, behind, "last")),
+        (Some("v"), None)
+    );
+    assert!(cluster.has_logged(leader, GOES_ON_WITHOUT) || cluster.has_logged(follower, GOES_ON_WITHOUT));
+}
+
+#[test]
+fn a_single_node_starts_with_a_corrupt_last_record() {
+    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    set(&cluster, 0, "before", "v");
+    set(&cluster, 0, "last", "acknowledged");
+    cluster.kill(0);
+    flip_bit(&cluster, 0, "acknowledged");
+    cluster.spawn(0);
+    cluster.wait_ready();
+    cluster.wait_logged(0, "the last group of the log is corrupt");
+    assert_eq!(get(&cluster, 0, "before").as_deref(), Some("v"));
+}
+
+#[test]
+fn a_torn_write_does_not_make_a_majority_wait() {
+    let value = format!("torn{}", "x".repeat(2000));
+    let (mut cluster, [_, follower, behind]) = written_to_two(&value);
+    change_log(&cluster, follower, "tornx", |bytes, at| {
+        bytes[at.next_multiple_of(512) - at..][..512].fill(0)
+    });
+    // It never saw this write complete.
+    fs::remove_dir_all(cluster.nodes[follower].data.join("ledger")).expect("a ledger");
+    cluster.spawn(follower);
+    cluster.spawn(behind);
+    cluster.wait_ready();
+    assert_eq!(get(&cluster, follower, "before").as_deref(), Some("v"));
+    assert!(!cluster.has_logged(follower, "corrupt"));
+}
+
+fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Output {
+    let mut command = cluster.program();
+    command.arg("recover").args([&cluster.nodes[node].data, file]).args(more).output().expect("it runs")
+}
+
+fn printed(output: &Output) -> Json {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+/// A new cluster of one node, restored from `file`.
+fn restored(file: &Path) -> Cluster {
+    let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
+    printed(
+        &cluster
+            .program()
+            .arg("restore")
+            .arg(file)
+            .arg("--json")
+            .args(cluster.flags(0))
+            .output()
+            .expect("it runs"),
+    );
+    cluster.spawn(0);
+    cluster.wait_ready();
+    cluster
+}
+
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(directory).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            found.extend(files(&path));
+        }
+        found.insert(path.clone(), fs::read(&path).unwrap_or_default());
+    }
+    found
+}
+
+#[test]
+fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
+    for engine in ["wal", "sled"] {
+        let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-engine", engine]));
+        let (survivor, file) = (cluster.follower(), cluster.folder().join("backup"));
+        set(&cluster, survivor, "in the snapshot", "1");
+        cluster.nodes[survivor].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
+        let running = recover(&cluster, survivor, &file, &[]);
+        assert_eq!(running.status.code(), Some(3));
+        assert!(String::from_utf8_lossy(&running.stderr).contains("stop the node first"));
+
+        let mut client = cluster.client(survivor);
+        assert_eq!(client.integer(&["EVAL", "return redis.call('INCR', 'last')", "0"]), 1);
+        client.call(&["WAITAOF", "1", "0", "0"]).expect("it is on this disk");
+        cluster.kill_all();
+        let data = &cluster.nodes[survivor].data;
+        let before = files(data);
+        assert_eq!(recover(&cluster, survivor, &data.join("snapshots/backup"), &[]).status.code(), Some(2));
+        let report = printed(&recover(&cluster, survivor, &file, &["--json"]));
+        assert!(before == files(data), "{engine}: the directory is only read");
+        assert_eq!((&report["keys"], &report["index"]), (&json!(2), &report["last"]), "{report}");
+        assert_eq!(fs::metadata(&file).expect("a backup").permissions().mode() & 0o777, 0o600);
+        assert_eq!(recover(&cluster, survivor, &file, &[]).status.code(), Some(2), "the file exists");
+        assert_eq!(get(&restored(&file), 0, "last").as_deref(), Some("1"), "{engine}");
+    }
+}
+
+#[test]
+fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
+    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    for key in ["first", "second", "third", "fourth"] {
+        set(&cluster, 0, key, "v");
+    }
+    cluster.kill(0);
+    flip_bit(&cluster, 0, "second");
+    let file = cluster.folder().join("backup");
+    let failed = recover(&cluster, 0, &file, &[]);
+    let message = String::from_utf8_lossy(&failed.stderr);
+    assert!(failed.status.code() == Some(1) && !file.exists(), "{message}");
+    let report =
+        printed(&recover(&cluster, 0, &file, &["--json", "--before", &number_after(&message, "--before ")]));
+    assert_eq!((&report["keys"], &report["corrupt_end"]), (&json!(1), &json!(true)));
+}
+
+fn number_after(text: &str, words: &str) -> String {
+    let (_, rest) = text.rsplit_once(words).unwrap_or_else(|| panic!("no {words:?} in {text}"));
+    rest.chars().take_while(char::is_ascii_digit).collect()
+}
+
+/// A node under a limit that it does not know of: an allocation of 512 MiB aborts it.
+struct Limited(Child);
+
+impl Limited {
+    fn start(cluster: &Cluster, log: &Path) -> Limited {
+        let (serve, log) = (cluster.command(0), File::options().create(true).append(true).open(log));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "ulimit -c 0; ulimit -d 500000; exec \"$@\"", "sh"]).env_clear();
+        shell
+            .arg(serve.get_program())
+            .args(serve.get_args())
+            .stdin(Stdio::null())
+            .stderr(log.expect("a log"));
+        Limited(shell.spawn().expect("it starts"))
+    }
+
+    fn dies(mut self) {
+        let status = until("the node dies", COMES_UP, || self.0.try_wait().expect("our child"));
+        assert_eq!(status.code(), None, "it is ended by a signal");
+    }
+}
+
+impl Drop for Limited {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
+    let cluster = Cluster::prepare(QUORATE, 1, &calm(&["--threads", "1", "--process-memory-max", "8gb"]));
+    let log = cluster.folder().join("limited.log");
+    let node = Limited::start(&cluster, &log);
+    until("it serves", COMES_UP, || cluster.nodes[0].get("/readyz").ok());
+    set(&cluster, 0, "before", "v");
+    assert!(cluster.client(0).call(&["SETBIT", "fatal", "4294967295", "1"]).is_err());
+    node.dies();
+    for _ in 0..3 {
+        Limited::start(&cluster, &log).dies();
+    }
+    let logged = fs::read_to_string(&log).expect("a log");
+    let index = number_after(&logged, "died while applying entry ");
+    assert!(logged.contains(&format!("FILE --before {index}`")), "{logged}");
+
+    let file = cluster.folder().join("backup");
+    let report = printed(&recover(&cluster, 0, &file, &["--before", &index, "--json"]));
+    assert_eq!(report["index"].as_u64().map(|last| (last + 1).to_string()), Some(index));
+    let new = restored(&file);
+    assert_eq!((get(&new, 0, "before").as_deref(), new.client(0).integer(&["DBSIZE"])), (Some("v"), 1));
+}
+
+#[test]
+fn sigterm_ends_a_node_that_replays_its_log() {
+    let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
+    let mut client = cluster.client(0);
+    for _ in 0..4 {
+        client
+            .call(&["EVAL", "for i = 1, 5000 do redis.call('SET', 'key:' .. i, i) end", "0"])
+            .expect("a reply");
+    }
+    cluster.stop(0);
+    for (round, phase) in ["", "recovering the data", "recovering the data"].into_iter().enumerate() {
+        let log = cluster.folder().join(format!("start-{round}.log"));
+        cluster.spawn_logging_to(0, File::create(&log).expect("a log"));
+        let has_begun =
+            || fs::read_to_string(&log).is_ok_and(|text| !text.is_empty() && text.contains(phase));
+        until("the start has begun", COMES_UP, || has_begun().then_some(()));
+        cluster.stop(0);
+    }
+    cluster.spawn(0);
+    cluster.wait_ready();
+    assert_eq!(cluster.client(0).integer(&["DBSIZE"]), 5000);
+}
+
+fn peak_mib(cluster: &Cluster, node: usize) -> u64 {
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", reported(cluster, node, "pid"))).expect("it runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
+    line.trim_end_matches("kB").trim().parse::<u64>().expect("kilobytes") >> 10
+}
+
+fn restart(cluster: &mut Cluster, node: usize) {
+    cluster.stop(node);
+    cluster.spawn(node);
+    cluster.wait_ready();
+}
+
+fn set_mib(client: &mut Client, key: &str) {
+    client.call_bytes(&[b"SET", key.as_bytes(), &vec![b'v'; 1 << 20]]).expect("a reply");
+}
+
+#[test]
+fn a_restart_holds_neither_a_segment_nor_many_entries_in_memory() {
+    let mut cluster = Cluster::start(QUORATE, 1, &calm(&["--segment-bytes", "64mb"]));
+    let first = peak_mib(&cluster, 0);
+    let mut client = cluster.client(0);
+    (0..60).for_each(|_| set_mib(&mut client, "key"));
+    restart(&mut cluster, 0);
+    let second = peak_mib(&cluster, 0);
+    assert!(second < first + 40, "{first} MiB for the first start, {second} MiB for a restart");
+}
+
+#[test]
+fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
+    const DATA_MIB: u64 = 64;
+    let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-kept-bytes-max", "64kb"]));
+    let (leader, node) = (cluster.leader(), cluster.follower());
+    let mut client = cluster.client(leader);
+    // Short requests make the data, so that it is not in the log as well.
+    for key in 0..DATA_MIB {
+        client.integer(&["SETRANGE", &format!("key:{key}"), "1048575", "v"]);
+    }
+    set(&cluster, node, "applied", "v");
+    cluster.nodes[node].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
+    restart(&mut cluster, node);
+    let (usual, last) = (peak_mib(&cluster, node), reported(&cluster, node, "last_log"));
+    cluster.stop(node);
+    (0..4).for_each(|_| set_mib(&mut client, "page"));
+    cluster.nodes[leader].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
+    until("the log is purged", COMES_UP, || {
+        (reported(&cluster, leader, "first_log") > last + 2).then_some(())
+    });
+    restart(&mut cluster, node);
+    cluster.wait_logged(node, "receiving a snapshot");
+    let peak = peak_mib(&cluster, node);
+    assert!(peak < usual + DATA_MIB / 2, "{usual} MiB for a start, {peak} MiB to catch up");
+    assert_eq!(cluster.client(node).integer(&["DBSIZE"]), DATA_MIB as i64 + 2);
+}

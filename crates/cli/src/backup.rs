@@ -99,13 +99,7 @@ fn cluster_id(text: &str) -> Result<u128, String> {
 
 /// Makes a backup and checks it.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
-    if args.file.exists() && !args.force {
-        return Err(usage(format!("{} is there already; --force replaces it", args.file.display())));
-    }
-    if fs::metadata(&args.file).is_ok_and(|found| !found.is_file()) {
-        // A new file in the place of a device or a pipe would take it from everybody who uses it.
-        return Err(usage(format!("{} is no regular file, and is not replaced by one", args.file.display())));
-    }
+    check_target(&args.file, args.force)?;
     let token = args.token_file.as_deref().map(|path| Secret::read("token-file", path)).transpose();
     let token = token.map_err(|error| usage(error.to_string()))?;
     let part = with_ending(&args.file, ".part");
@@ -126,6 +120,18 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     };
     publish(&part, &args.file).with_context(|| format!("cannot write {}", args.file.display()))?;
     tell(args.json, &args.file, &contents, Value::Null);
+    Ok(())
+}
+
+/// Checks that a backup may be written under this name.
+pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
+    if file.exists() && !force {
+        return Err(usage(format!("{} is there already; --force replaces it", file.display())));
+    }
+    if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
+        // A new file in the place of a device or a pipe would take it from everybody who uses it.
+        return Err(usage(format!("{} is no regular file, and is not replaced by one", file.display())));
+    }
     Ok(())
 }
 
@@ -161,7 +167,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     };
     let restored = restore.from_file(&args.file).map_err(|e| unusable(&args.file, e))?;
     let cluster = format!("{:032x}", restored.cluster);
-    tell(args.json, &args.file, &restored.contents, json!(cluster));
+    tell(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
     if !args.json {
         output::line(&format!(
             "node {number} of the new cluster {cluster} is in {}",
@@ -174,7 +180,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn tell(as_json: bool, file: &Path, contents: &Contents, cluster: Value) {
+/// Prints what a backup holds. The fields of `more` are added to the JSON.
+pub(crate) fn tell(as_json: bool, file: &Path, contents: &Contents, more: Value) {
     let Contents { id, index, time_ms, bytes, state } = contents;
     if as_json {
         let mut told = json!({ "id": id, "index": index, "time_ms": time_ms, "bytes": bytes });
@@ -182,8 +189,8 @@ fn tell(as_json: bool, file: &Path, contents: &Contents, cluster: Value) {
             told["keys"] = json!(state.keys);
             told["users"] = json!(state.users);
         }
-        if !cluster.is_null() {
-            told["cluster"] = cluster;
+        for (name, value) in more.as_object().into_iter().flatten() {
+            told[name] = value.clone();
         }
         output::line(&told.to_string());
         return;
@@ -334,13 +341,13 @@ impl Progress {
 }
 
 /// Gives a whole file its name, durably.
-fn publish(part: &Path, file: &Path) -> io::Result<()> {
+pub(crate) fn publish(part: &Path, file: &Path) -> io::Result<()> {
     fs::rename(part, file)?;
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-fn with_ending(file: &Path, ending: &str) -> PathBuf {
+pub(crate) fn with_ending(file: &Path, ending: &str) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(ending);
     name.into()

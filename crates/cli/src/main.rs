@@ -26,6 +26,7 @@ mod memory;
 mod password;
 #[cfg(test)]
 mod promises;
+mod recover;
 mod resp;
 mod serve;
 mod servers;
@@ -73,6 +74,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Make a node of a new cluster from a backup; the node must not run, and its data directory must be empty.
     Restore(Box<backup::RestoreArgs>),
+    /// Make a backup from the data directory of a stopped node, optionally only up to a log entry.
+    Recover(recover::RecoverArgs),
     /// Check a backup: every checksum, and that every value can be read.
     Verify(backup::VerifyArgs),
     /// Ask one node whether it serves clients. Exits with 4 and the reason if it does not.
@@ -106,6 +109,7 @@ fn main() -> ExitCode {
         Command::Export(args) => export::run(&args),
         Command::Backup(args) => backup::backup(&args),
         Command::Restore(args) => backup::restore(&args),
+        Command::Recover(args) => recover::run(&args),
         Command::Verify(args) => backup::verify(&args),
         Command::Health(args) => health::run(&args),
         Command::Completions { shell } => {
@@ -197,6 +201,7 @@ mod tests {
             "import dump.rdb --dry-run",
             "import --from redis://:p@a:1 --to b:1 --cut-over-when-lag-below 1000 --no-fence",
             "export dump.rdb --from redis://:p@a:1 --json",
+            "recover data backup --before 7 --force --json",
             "completions zsh",
             "man pages",
             "version --json",
@@ -219,6 +224,8 @@ mod tests {
             "bench --profile P1 --mix set",
             "bench --size x",
             "export dump.rdb",
+            "recover data",
+            "recover data backup --before x",
             "chaos --load x",
             "chaos --faults kill",
             "chaos --start 3 --faults x",

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_storage::LogId;
+use quorate_storage::{Entry, LogId};
 
-use crate::Members;
+use crate::{Error, Members, types};
 
 /// The replicated state machine, implemented by the node.
 ///
@@ -54,6 +54,15 @@ pub struct Committed {
     pub id: LogId,
     /// What it carries.
     pub payload: Payload,
+}
+
+/// For those who read a log without consensus.
+impl TryFrom<Entry> for Committed {
+    type Error = Error;
+
+    fn try_from(entry: Entry) -> Result<Self, Error> {
+        types::o_entry(entry).map(crate::glue::machine::committed)
+    }
 }
 
 /// What an entry carries.

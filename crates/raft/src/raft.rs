@@ -41,6 +41,7 @@ use crate::{
 };
 
 pub(crate) mod membership;
+mod missing;
 mod pulse;
 pub(crate) mod reading;
 pub(crate) mod succession;
@@ -61,6 +62,8 @@ pub struct Components<M> {
     /// The last entry that others know to be [committed](Raft::committed). This node may have lost it with a part of its disk:
     /// it elects nobody without it.
     pub remembered: Option<LogId>,
+    /// The last entry that a corrupt last group of the log may have held; see [`Raft::missing_entry`].
+    pub missing: Option<LogId>,
 }
 
 /// Cheap handle to consensus on this node. It goes on until [`Raft::shutdown`].
@@ -89,9 +92,13 @@ impl Raft {
         options: RaftOptions,
         components: Components<M>,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        let Components { log, snapshots, machine, transport, executor, remembered } = components;
+        let Components { log, snapshots, machine, transport, executor, remembered, missing } = components;
         let machine: Machine = Arc::new(Mutex::new(machine));
-        Self::boxed(node, options, Components { log, snapshots, machine, transport, executor, remembered })
+        Self::boxed(
+            node,
+            options,
+            Components { log, snapshots, machine, transport, executor, remembered, missing },
+        )
     }
 
     fn boxed(
@@ -104,13 +111,15 @@ impl Raft {
 
     async fn run(node: NodeId, options: RaftOptions, components: Components<Machine>) -> Result<Self, Error> {
         options.check()?;
-        let Components { log, snapshots, machine, transport, executor, remembered } = components;
+        let Components { log, snapshots, machine, transport, executor, remembered, missing } = components;
         repair(&log, &snapshots).await?;
         let config = config(&options)?;
         let shared = Arc::new(Shared::new(node, options, log, snapshots, executor, remembered));
+        *shared.missing.lock() = missing.filter(|missing| Some(*missing) > shared.log.state().last);
         let network = Network { shared: Arc::clone(&shared), transport: transport.clone() };
         let store = LogStore(Arc::clone(&shared));
-        let machine = MachineStore::new(Arc::clone(&shared), machine);
+        let mut machine = MachineStore::new(Arc::clone(&shared), machine);
+        machine.restore().await.map_err(Error::Stopped)?;
         let stop = CancellationToken::new();
         let essential = transport.essential().until(&stop, &TaskTracker::new());
         let starting = ORaft::new(node.0, Arc::new(config), network, store, machine);
@@ -164,6 +173,13 @@ impl Raft {
             "snapshots",
             policy::run(raft.clone(), Arc::clone(&shared), transport.rounds(), stop.clone()),
         );
+        let resolving = missing::resolve(Arc::clone(&shared), transport.clone(), members_watch.clone());
+        if missing.is_some() {
+            let stop = stop.clone();
+            essential.spawn_once("missing entry", async move {
+                stop.run_until_cancelled(resolving).await;
+            });
+        }
         transport.set_raft(Some(Arc::new(Service::new(raft.clone(), Arc::clone(&shared)))));
         Ok(Self {
             raft,

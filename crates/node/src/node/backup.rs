@@ -40,6 +40,10 @@ use crate::requests::group::Failure;
 use crate::state::machine::{self, Replicated};
 use crate::state::voter_memory::VoterMemory;
 
+mod recover;
+
+pub use self::recover::{RecoverError, Recovered, Recovery};
+
 /// What is in a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {

@@ -8,6 +8,7 @@
 //!
 //! Called once, by the node's start.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use quorate_raft::{
     Components as RaftComponents, LeaderId, LogId, NodeId, PeerIdentity, Raft, RaftOptions, Vote,
 };
 use quorate_storage::{
-    DataDir, DataDirOptions, Disk, Executor, Identity, Log, LogOptions, RealDisk, WhenFull,
+    ApplyTrace, DataDir, DataDirOptions, Disk, Executor, Identity, Log, LogOptions, RealDisk, WhenFull,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -44,6 +45,7 @@ use crate::requests::upkeep;
 use crate::state::first_password;
 use crate::state::machine::{Machine, SharedState};
 use crate::state::reclaim::Reclaimer;
+use crate::state::traced::{Traced, Tracer};
 
 /// How often a recovery says how far it is.
 const TELL_PROGRESS: Duration = Duration::from_secs(5);
@@ -61,8 +63,10 @@ fn identity_of(directory: &DataDir) -> PeerIdentity {
 fn mine_of(directory: &DataDir) -> directory_check::Mine {
     let log = directory.log.state();
     let covered = directory.snapshots.list().into_iter().filter_map(|info| info.manifest.last_log_id).max();
+    // A corrupt last group is fetched again, which needs no new identity.
+    let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.last);
     directory_check::Mine {
-        last: log.last.max(covered).unwrap_or_default(),
+        last: log.last.max(covered).max(corrupt).unwrap_or_default(),
         term: log.vote.map_or(0, |vote| vote.leader.term),
     }
 }
@@ -164,7 +168,8 @@ impl Startup {
                 }
             };
             let Some(why) = recalled.lost else {
-                remember_vote(&directory, recalled.vote).await.map_err(Error::Storage)?;
+                let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.vote).unwrap_or_default();
+                remember_vote(&directory, recalled.vote.max(corrupt.leader)).await.map_err(Error::Storage)?;
                 self.inner.peers.transport().set_identity(identity_of(&directory));
                 return Ok((directory, recalled.remembered));
             };
@@ -256,6 +261,7 @@ impl Startup {
             inner.divergence.clone(),
             inner.options.feature_level,
         );
+        let machine = Traced::new(machine, self.tracer(&disk, &directory.log).await);
         let components = RaftComponents {
             log: directory.log.clone(),
             snapshots: directory.snapshots.clone(),
@@ -263,15 +269,16 @@ impl Startup {
             transport: inner.peers.transport().clone(),
             executor: self.executor,
             remembered,
+            missing: directory.corrupt_tail.as_ref().and_then(|tail| tail.last),
         };
         addresses::list(&inner.options.membership, inner.peers.transport());
         let telling = tell_progress(inner.clone(), shared.clone(), directory.log.clone());
-        // A task of its own: applying what the log holds leaves this one no time.
-        let teller = tokio::spawn(telling);
-        let started = Raft::start(me, raft_options(&inner.options), components).await;
-        teller.abort();
-        // Nothing is told any more once it has ended; being aborted is how it ends.
-        let _aborted = teller.await;
+        let started = tokio::select! {
+            biased;
+            started = Raft::start(me, raft_options(&inner.options), components) => started,
+            never = telling => match never {},
+        };
+        // No `.await` from here until `running` is set: a stop would cancel this task, and nobody would end consensus.
         let raft = started.map_err(raft_error)?;
         let time = AgreedTime::new(inner.clock.clone(), shared.clock());
         let (leader, proposals) = Leader::new(time, inner.peers.clone());
@@ -377,6 +384,23 @@ impl Startup {
         Ok(())
     }
 
+    /// Marks the data directory as in use until a graceful shutdown, and reports where the last run died.
+    async fn tracer(&mut self, disk: &Arc<dyn Disk>, log: &Log) -> Option<Tracer> {
+        if self.disk.is_some() {
+            return None;
+        }
+        let (trace, inner) = (Arc::new(ApplyTrace::open(disk.clone())), self.inner.clone());
+        let ending = trace.clone();
+        self.inner.tasks.spawn(async move {
+            inner.stop.cancelled().await;
+            if !matches!(*inner.phase.borrow(), Phase::Failed(_)) {
+                ending.finish();
+            }
+        });
+        let last = log.state().last.map_or(0, |last| last.index);
+        Some(Tracer::start(trace, self.inner.shared.clone(), &self.inner.options.data_dir, last).await)
+    }
+
     /// The node with the lowest number writes the first membership; every node waits until it is a member.
     async fn form_or_wait(&mut self, raft: &Raft) -> Result<(), Error> {
         let inner = self.inner.clone();
@@ -411,7 +435,7 @@ impl Startup {
 
 /// Says how far the recovery is, for as long as it takes: a snapshot to read, then entries to apply, up to
 /// `snapshot_log_bytes` of them and more where the last snapshot failed.
-async fn tell_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) {
+async fn tell_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> Infallible {
     loop {
         tokio::time::sleep(TELL_PROGRESS).await;
         let (applied, last) = (shared.applied(), log.state().last.map_or(0, |last| last.index));

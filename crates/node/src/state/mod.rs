@@ -12,4 +12,5 @@ pub(crate) mod machine;
 pub(crate) mod reading;
 pub(crate) mod reclaim;
 pub(crate) mod shared;
+pub(crate) mod traced;
 pub(crate) mod voter_memory;

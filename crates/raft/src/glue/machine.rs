@@ -1,6 +1,6 @@
 //! openraft's state machine over the node's, and snapshots of it.
 //!
-//! The machine is not durable: at start openraft installs the latest snapshot through here and applies what the log
+//! The machine is not durable: at start [`MachineStore::restore`] installs the latest snapshot and applies what the log
 //! knows to be committed. A capture is taken on the apply path in O(1) and written by another task. A snapshot is
 //! finished in the store (synced, renamed, folder synced) before openraft hears of it, so a purge never comes too early.
 
@@ -25,6 +25,10 @@ use crate::{
 
 /// Entries that the machine is given at once.
 const CHUNK_ENTRIES_MAX: usize = 1024;
+/// A chunk takes no further entry once it holds this many bytes.
+const CHUNK_BYTES_MAX: usize = 4 << 20;
+/// Entries that a start applies before other tasks run, such as the one that stops the node.
+const REPLAY_ENTRIES_MAX: u64 = 64;
 
 /// A finished snapshot, open for reading. Without one where openraft must be given something that it then ignores.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
@@ -64,16 +68,46 @@ impl MachineStore {
             return Err(Fault::new(format!("entry {id} cannot be applied after {applied}")));
         }
         self.applied = Some(entry.log_id);
-        let payload = match entry.payload {
-            EntryPayload::Blank => Payload::Blank,
-            EntryPayload::Normal(Data(bytes)) => Payload::Data(bytes),
-            EntryPayload::Membership(membership) => {
-                let members = types::members(&membership);
-                self.membership = OStoredMembership::new(Some(entry.log_id), membership);
-                Payload::Members(members)
+        if let EntryPayload::Membership(membership) = &entry.payload {
+            self.membership = OStoredMembership::new(Some(entry.log_id), membership.clone());
+        }
+        Ok(committed(entry))
+    }
+
+    /// Installs the latest snapshot and applies the entries that the log knows to be committed. openraft would do the same,
+    /// but it reads a fixed number of entries of any size at once, and cannot be cancelled meanwhile.
+    ///
+    /// # Errors
+    /// Corruption, or a fault of the machine.
+    pub(crate) async fn restore(&mut self) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        let fault = |error: io::Error| shared.fault.lock().clone().unwrap_or_else(|| Fault::new(error));
+        if let Some(reader) = shared.snapshots.latest().map_err(Fault::new)? {
+            let Snapshot { meta, snapshot } = open_snapshot(reader).map_err(fault)?;
+            if meta.last_log_id.is_some() {
+                self.install_snapshot(&meta, snapshot).await.map_err(fault)?;
             }
-        };
-        Ok(Committed { id, payload })
+        }
+        let end = shared.log.state().committed.map_or(0, |committed| committed.index + 1);
+        loop {
+            let next = self.applied.map_or(0, |applied| applied.index + 1);
+            if next >= end {
+                return Ok(());
+            }
+            let entries = shared
+                .log
+                .read(next..end.min(next + REPLAY_ENTRIES_MAX), CHUNK_BYTES_MAX)
+                .map_err(Fault::new)?;
+            if entries.first().is_none_or(|first| first.id.index != next) {
+                return Err(Fault::new(format!(
+                    "entry {next} is committed, but neither in the log nor in a snapshot"
+                )));
+            }
+            let entries =
+                entries.into_iter().map(|entry| Ok((types::o_entry(entry).map_err(io::Error::other)?, None)));
+            self.apply(futures_util::stream::iter(entries)).await.map_err(fault)?;
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Keeps the reason for the metrics, and wraps it for openraft.
@@ -113,13 +147,19 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let mut entries = entries.fuse();
         let mut is_all_data = true;
         while let Some(first) = entries.next().await {
-            let (mut committed, mut responders) = (Vec::new(), Vec::new());
+            let (mut committed, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
             let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
             for item in std::iter::once(first).chain(ready).take(CHUNK_ENTRIES_MAX) {
                 let (entry, responder) =
                     item.inspect_err(|error| self.shared.fault(Fault::new(error.to_string())))?;
+                if let EntryPayload::Normal(Data(data)) = &entry.payload {
+                    bytes += data.len();
+                }
                 committed.push(self.committed(entry).map_err(|fault| self.fault(fault))?);
                 responders.extend(responder);
+                if bytes >= CHUNK_BYTES_MAX {
+                    break;
+                }
             }
             is_all_data &= committed.iter().all(|entry| matches!(entry.payload, Payload::Data(_)));
             let last = committed.last().map(|entry| entry.id);
@@ -178,6 +218,16 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let reader = self.shared.snapshots.latest().map_err(io::Error::other)?;
         reader.map(open_snapshot).transpose()
     }
+}
+
+/// An entry as the machine takes it.
+pub(crate) fn committed(entry: OEntry) -> Committed {
+    let payload = match entry.payload {
+        EntryPayload::Blank => Payload::Blank,
+        EntryPayload::Normal(Data(bytes)) => Payload::Data(bytes),
+        EntryPayload::Membership(membership) => Payload::Members(types::members(&membership)),
+    };
+    Committed { id: types::log_id(&entry.log_id), payload }
 }
 
 /// Goes behind the tasks that are ready. tokio's `yield_now` would also ask the kernel for events.

@@ -69,6 +69,8 @@ pub(crate) struct Shared {
     pub(crate) readers: readers::Readers,
     /// Others knew this entry to be committed when this node started. Its vote is for nobody whose log ends before.
     pub(crate) remembered: Option<LogId>,
+    /// The same for an entry that this node may have lost with a corrupt record ([`crate::Raft::missing_entry`]).
+    pub(crate) missing: Mutex<Option<LogId>>,
     /// The vote of the last leader whose process this node has found gone.
     pub(crate) gone: watch::Sender<Option<Vote>>,
 }
@@ -126,6 +128,7 @@ impl Shared {
             applied: Mutex::default(),
             readers: readers::Readers::default(),
             remembered,
+            missing: Mutex::default(),
             gone: watch::Sender::default(),
         }
     }
@@ -198,9 +201,9 @@ impl Shared {
         }
     }
 
-    /// Whether a candidate whose log ends here may lead, by what others remembered when this node started.
+    /// Whether a candidate whose log ends here may lead: it has every entry that this node may have lost.
     pub(crate) fn may_lead(&self, last: Option<LogId>) -> bool {
-        last >= self.remembered || Mutation::RememberedIgnored.is_on()
+        (last >= self.remembered || Mutation::RememberedIgnored.is_on()) && last >= *self.missing.lock()
     }
 
     /// Whether the log has this entry, or had it before it was purged.

@@ -271,6 +271,7 @@ impl Cluster {
             transport: transport.clone(),
             executor: Executor::Thread,
             remembered: self.remembered,
+            missing: None,
         };
         let raft = Raft::start(NodeId(id), self.options.clone(), components).await.expect("Raft starts");
         self.nodes[at] = Some(Node { id: NodeId(id), raft, transport, log, counter });

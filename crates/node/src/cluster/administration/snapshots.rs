@@ -31,7 +31,19 @@ impl Cluster {
 
     pub(super) async fn snapshot(&self) -> Result<Done, Refusal> {
         let last = self.take_snapshot().await.map_err(failed)?;
-        Ok(done(format!("node {} has a snapshot up to entry {}", self.me.0, last.index), vec![self.me.0]))
+        let mut message = format!("node {} has a snapshot up to entry {}", self.me.0, last.index);
+        // With a quorum the rest of the log is merely newer than the request.
+        let end = self.raft.durable();
+        if end > last.index
+            && self.raft.committed().is_none_or(|committed| committed.index < end)
+            && !self.local.report().ready
+        {
+            message = format!(
+                "{message}; its log continues to entry {end}, which may hold acknowledged writes. To get those too, stop \
+                 the node and run `quorate recover` on its data directory"
+            );
+        }
+        Ok(done(message, vec![self.me.0]))
     }
 
     pub(super) async fn snapshot_all(&self) -> Result<Done, Refusal> {
