@@ -17,14 +17,10 @@ const WITH_SENTINEL: [&str; 4] = ["--sentinel-bind", "127.0.0.1:0", "--roles", "
 #[test]
 fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
     let mut cluster = Cluster::start(QUORATE, 5, &calm(&WITH_SENTINEL));
-    wait_tolerated(&cluster, 0, 2);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut sentinel = sentinel(&cluster, follower);
     let dying: Vec<_> = (0..5).filter(|i| ![leader, follower].contains(i)).collect();
-    for (i, tolerated) in dying.iter().zip([1, 0, 0]) {
-        cluster.kill(*i);
-        wait_tolerated(&cluster, follower, tolerated);
-    }
+    dying.iter().for_each(|i| cluster.kill(*i));
     for node in [follower, leader] {
         wait_not_ready(&cluster, node, "a majority of the voters must run");
     }
@@ -35,8 +31,13 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
         master_port(&mut sentinel).is_none().then_some(())
     });
 
-    cluster.spawn(dying[0]);
-    cluster.wait_ready();
+    assert_eq!(status(&cluster, follower)["failures_tolerated"], 0);
+
+    for (i, tolerated) in dying.into_iter().zip(0..) {
+        cluster.spawn(i);
+        cluster.wait_ready();
+        wait_tolerated(&cluster, follower, tolerated);
+    }
     cluster.wait_logged(follower, "ready again");
 }
 
