@@ -73,6 +73,14 @@ async fn ask(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Ans
     }
 }
 
+/// A load balancer's health check, which must not notice the election.
+async fn check_readiness(node: Node, number: u32, answers: Arc<Mutex<Answers>>) {
+    while node.readiness().is_ok() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    answers.lock().errors.push(format!("node {number} is not ready"));
+}
+
 type Slot = Arc<Mutex<Option<Node>>>;
 
 fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<Answers>>) -> Slot {
@@ -90,6 +98,7 @@ fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<
                 .expect("it starts");
             *slot.lock() = Some(node.clone());
             node.serving().await.expect("it serves");
+            tokio::spawn(check_readiness(node.clone(), number, answers.clone()));
             for kind in ["write", "read"] {
                 tokio::spawn(ask(node.clone(), number, kind, answers.clone()));
             }

@@ -166,7 +166,7 @@ impl Contact {
             durable: metrics.durable.map_or(0, |id| id.index),
             committed: metrics.committed.map_or(0, |id| id.index),
             applied: shared.applied(),
-            oldest_batch: None,
+            oldest_batch: self.pipeline.oldest_batch(),
             can_forward: !self.pipeline.disconnected(),
         }
     }

@@ -379,9 +379,15 @@ impl Pipeline {
         self.trouble.notify_one();
     }
 
+    /// When the oldest batch was sealed that this node has not applied yet.
+    pub(crate) fn oldest_batch(&self) -> Option<Instant> {
+        // Health checks run on other tasks, and must still reply after an assertion on the queues has failed.
+        self.inner.lock().ok()?.open.front().map(|open| open.sealed)
+    }
+
     /// Whether the driver has to find a carrier.
     pub(crate) fn disconnected(&self) -> bool {
-        self.lock().carrier.is_none()
+        self.inner.lock().ok().is_none_or(|inner| inner.carrier.is_none())
     }
 
     /// Waits until a carrier breaks or a batch is refused.

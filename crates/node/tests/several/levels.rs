@@ -7,8 +7,8 @@ use quorate::{Components, Node, Phase, level};
 
 use crate::site::{Site, in_memory};
 
-/// So many entries go by while nothing is to happen: ticks of an idle cluster, in which the leader looks after its
-/// members several times.
+/// So many entries go by while nothing is to happen, at a pace at which the leader looks after its members several
+/// times. An idle cluster makes only one a minute.
 const ENTRIES: u64 = 16;
 
 async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
@@ -22,6 +22,11 @@ async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
 
 async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
+}
+
+async fn write_slowly(node: &Node) {
+    node.client().set("key", "value").await.expect("it is set");
+    tokio::time::sleep(Duration::from_millis(250)).await;
 }
 
 async fn levels(nodes: &[&Node]) -> Vec<u32> {
@@ -58,7 +63,7 @@ async fn the_oldest_program_holds_the_level_back_until_it_is_replaced() {
     }
     let from = one.report().applied;
     while [&one, &two, &old].iter().any(|node| node.report().applied < from + ENTRIES) {
-        pause().await;
+        write_slowly(&one).await;
     }
     assert_eq!(levels(&[&one, &two, &old]).await, [level::LEVEL - 1; 3]);
 
@@ -66,7 +71,7 @@ async fn the_oldest_program_holds_the_level_back_until_it_is_replaced() {
     old.stop().await;
     let from = one.report().applied;
     while one.report().applied < from + ENTRIES {
-        pause().await;
+        write_slowly(&one).await;
     }
     assert_eq!(levels(&[&one, &two]).await, [level::LEVEL - 1; 2]);
 
