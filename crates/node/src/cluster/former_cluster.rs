@@ -34,9 +34,13 @@ pub(crate) fn is_listening(number: u32, all: &BTreeMap<u32, String>, peers: &Pee
 /// A member that `all` lists counts only while it keeps connecting, because formation asks it anyway, and it may have
 /// lost its disk since. Any other counts until this node restarts: it may only be restarting or partitioned.
 pub(crate) fn members(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> BTreeSet<NodeId> {
-    let invitations = peers.invitations.lock();
-    let unlisted = invitations.keys().filter(|from| **from != number && !all.contains_key(from));
-    unlisted.map(|from| rules::first_id(*from)).collect()
+    let visits = peers.transport().visits().into_iter();
+    let is_listed = |node| all.contains_key(&rules::number_of(node));
+    visits
+        .filter(|visit| rules::number_of(visit.wanted) == number)
+        .filter(|visit| !is_listed(visit.from) || visit.at.elapsed() < LISTEN_TIMEOUT)
+        .map(|visit| visit.from)
+        .collect()
 }
 
 /// Invites the node that has rejected a connection for `member`, in case it is that member without its data.

@@ -32,10 +32,9 @@ const PING_TIMEOUT: Duration = Duration::from_millis(300);
 /// Marks peers as dead whose connections have all closed and that reply to no ping.
 pub(crate) async fn detect(inner: Arc<Inner>, raft: Raft) {
     let (peers, me) = (&inner.peers, inner.peers.transport().identity().node);
-    let mut departures = peers.transport().rounds().every(CHECK_INTERVAL);
+    let mut departures = peers.transport().departures();
     let detecting = async {
-        loop {
-            departures.tick().await;
+        while departures.changed().await.is_ok() {
             let others = raft.members().nodes.into_keys().filter(|node| *node != me);
             join_all(others.map(|node| check(peers, node))).await;
         }

@@ -89,7 +89,8 @@ impl Transport {
     }
 
     /// Tells whenever the last connection of any node has ended.
-    pub(crate) fn departures(&self) -> watch::Receiver<()> {
+    #[must_use]
+    pub fn departures(&self) -> watch::Receiver<()> {
         self.inner.incarnations.0.departures.subscribe()
     }
 

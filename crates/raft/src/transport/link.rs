@@ -81,6 +81,9 @@ impl Target {
         if self.node.0 == 0 || (answered.cluster, answered.node) == (self.from.cluster, self.node) {
             return Ok(());
         }
+        if answered.cluster == 0 {
+            return Err(Failure::Rejected("the node there is starting, or has lost its data".to_owned()));
+        }
         let other = if answered.cluster == self.from.cluster { "" } else { " of another cluster" };
         Err(Failure::Rejected(format!("node {}{other} answers there", answered.node)))
     }

@@ -26,7 +26,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, outlet::Outlet, secure};
+use super::{Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, outlet::Outlet, secure, visits};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
     handshake::{self, Failure, Hello},
@@ -141,6 +141,10 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         }
         Err(_) => return Err(io::ErrorKind::TimedOut.into()),
     };
+    if visits::is_visit(&me, &hello) {
+        inner.visits.record(&hello);
+        return Ok(());
+    }
     let peer = Peer { identity: hello.from, addr, version };
     let _connected = inner.incarnations.connected(hello.from, addr.ip());
     let (reader, writer) = stream.into_inner();
@@ -171,6 +175,10 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
 fn judge(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
     let channel =
         Channel::from_byte(hello.channel).ok_or_else(|| format!("channel {} is unknown", hello.channel))?;
+    if visits::is_visit(me, hello) {
+        // The connection is closed right after the handshake.
+        return Ok(channel);
+    }
     if hello.to.0 != 0 && hello.to != me.node {
         return Err(format!("this is node {}, not {}", me.node, hello.to));
     }

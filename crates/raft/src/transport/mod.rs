@@ -44,12 +44,14 @@ mod outlet;
 mod probe;
 mod secrets;
 mod secure;
+mod visits;
 
 pub use self::{
     forward::{ForwardAnswers, ForwardSender},
     listener::ForwardAnswer,
     net::{Connection, Listener, Net, TcpNet},
     secrets::Secrets,
+    visits::Visit,
 };
 pub(crate) use self::{
     link::Link,
@@ -225,6 +227,7 @@ struct Inner {
     /// Ordered, so that a simulation closes connections in the same order each time.
     links: Mutex<BTreeMap<(NodeId, Channel), Arc<Slot>>>,
     incarnations: incarnations::Incarnations,
+    visits: visits::Visits,
     /// Notified when an incoming [`Channel::Forward`] connection times out.
     forward_timeouts: watch::Sender<()>,
     /// Room for incoming connections.
@@ -344,6 +347,7 @@ impl Transport {
             state: RwLock::new(state),
             links: Mutex::default(),
             incarnations: incarnations::Incarnations::default(),
+            visits: visits::Visits::default(),
             forward_timeouts: watch::Sender::default(),
             closed,
             deaf: CancellationToken::new(),

@@ -179,6 +179,31 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
 }
 
 #[tokio::test]
+async fn a_node_without_identity_remembers_members_that_know_the_secret() {
+    let with = |secret: &str| {
+        let options = TransportOptions::default();
+        options.secrets.add(secret.as_bytes().to_vec());
+        options
+    };
+    let (blank, _) = node(PeerIdentity::default(), with("the secret")).await;
+    for (id, secret) in [(2, "another secret"), (3, "the secret")] {
+        let (member, _) = node(identity(id), with(secret)).await;
+        member.told(NodeId(1), &blank.local_addr().to_string());
+        let answer = member.call(NodeId(1), Channel::Control, 70, "hi".into(), PATIENCE).await;
+        assert!(matches!(answer, Err(CallError::Rejected { .. })), "{answer:?}");
+    }
+    let recorded = async {
+        while blank.visits().is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, recorded).await.expect("the visit is recorded");
+    let visits: Vec<_> = blank.visits().iter().map(|visit| (visit.from, visit.wanted)).collect();
+    assert_eq!(visits, [(NodeId(3), NodeId(1))]);
+    assert!(!blank.is_connected(NodeId(3)));
+}
+
+#[tokio::test]
 async fn connections_come_back_after_a_restart_at_another_address() {
     let (one, two, _) = pair().await;
     let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), PATIENCE);
