@@ -133,6 +133,11 @@ impl Net for SimNet {
         })
     }
 
+    fn resolve(&self, name: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        let resolver = Arc::clone(&self.resolver);
+        Box::pin(async move { Ok(vec![resolver.resolve(&name).await?.to_string()]) })
+    }
+
     fn bind(&self, addr: SocketAddr, _only_v6: bool) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
         Box::pin(async move { Ok(Box::new(sockets::Listener::bind(addr.port())) as Box<dyn Listener>) })
     }
