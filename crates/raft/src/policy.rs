@@ -17,7 +17,7 @@ use std::{
 
 use openraft::{async_runtime::WatchReceiver as _, errors::Fatal};
 use quorate_mutations::Mutation;
-use quorate_storage::{LogState, SnapshotInfo};
+use quorate_storage::{LogState, NodeId, SnapshotInfo};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -119,7 +119,9 @@ impl Policy {
         match self.full {
             // Only to a node that has written what this one could not, and after peers have had time to report a full
             // disk: a leader that has begun a transfer leads no more, not even for readers.
-            Some((since, last)) if now - since >= shared.options.election_max => {
+            Some((since, last))
+                if now - since >= shared.options.election_max && self.can_others_commit(last) =>
+            {
                 hand_over(&self.raft, &shared, last).await;
             }
             None if is_tick && !votes => {
@@ -131,6 +133,20 @@ impl Policy {
         let is_busy =
             usage.is_exhausted() || usage.is_short() && is_reclaiming || log.unsynced_bytes > unmeasured_max;
         Ok(if is_full { Some(FULL_INTERVAL) } else { is_busy.then_some(RECLAIM_INTERVAL) })
+    }
+
+    /// Whether a quorum of other voters has free space and the entry at `index`. Without one a successor could not commit
+    /// its first entry, and so could not serve reads.
+    fn can_others_commit(&self, index: u64) -> bool {
+        let metrics = watching::gather(&self.raft, &self.shared);
+        let can_write = |node: &NodeId| {
+            let matched = metrics.replication.get(node).copied().flatten();
+            *node != metrics.node
+                && !metrics.full_peers.contains(node)
+                && matched.is_some_and(|id| id.index >= index)
+        };
+        let voters: Vec<NodeId> = self.raft.voter_ids().map(NodeId).collect();
+        voters.iter().filter(|voter| can_write(voter)).count() > voters.len() / 2
     }
 
     /// Whether a purge that openraft postponed while this node led is still open. Only a new snapshot resumes it.

@@ -106,12 +106,13 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_cannot_commit_because_all_disks_are_full_keeps_serving_reads() {
+async fn a_leader_that_cannot_commit_because_most_disks_are_full_keeps_serving_reads() {
     let cluster = Cluster::formed(3, quick()).await;
     let leader = cluster.leader().await;
     let (term, count) = (leader.raft.metrics().term, leader_count(&cluster).await + 48);
-    for disk in &cluster.disks {
-        disk.set_capacity(Some(0));
+    // The third node could take over, but could not commit its first entry.
+    for node in [leader.id.0, leader.id.0 % 3 + 1] {
+        cluster.disks[node as usize - 1].set_capacity(Some(0));
     }
     propose_large(leader, 48).await;
     // Longer than the leader's watchdog and an election after it take.
