@@ -75,6 +75,10 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
     let cluster = capped(3);
     let mut client = cluster.client(cluster.follower());
     fill(&mut client);
+    let info = call(&mut client, "INFO quorate");
+    assert!(
+        info.as_str().is_some_and(|text| text.contains(&format!("quorate_memory_ceiling:{}", 168 * MIB)))
+    );
     call(&mut client, &format!("SETRANGE medium {} x", MIB - 1));
     call(&mut client, "SETRANGE short 9999 x");
     for (key, before) in [("SADD set", ""), ("HSET hash", "f "), ("ZADD zset", "1 ")] {

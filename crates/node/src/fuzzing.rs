@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn any_head_of_a_snapshot() {
-        let valid = kept::records("fixtures/v1/head.txt").into_iter().map(|(_, bytes)| bytes);
+        let files = ["fixtures/v1/head.txt", "fixtures/v1/head-limits.txt"];
+        let valid = files.into_iter().flat_map(kept::records).map(|(_, bytes)| bytes);
         Parser::new("node-head", head, valid.collect()).refuses_cuts().fuzz(3000);
     }
 

@@ -1,6 +1,7 @@
 //! What commands do beyond their replies, and what holds over many calls: one file per topic.
 
 mod budget;
+mod ceiling;
 mod chance;
 mod events;
 mod hand_overs;

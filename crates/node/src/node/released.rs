@@ -84,6 +84,15 @@ fn the_head_of_a_snapshot_is_that_of_the_released_version() {
     assert_eq!((read.level, read.seeded), (3, true));
 }
 
+#[test]
+fn the_head_of_a_snapshot_has_the_memory_limits_from_level_4_on() {
+    let mut replicated = Replicated { level: 4, seeded: true, ..Replicated::new() };
+    replicated.memory.set_limit(NodeId(1), 400 << 20);
+    replicated.memory.set_limit(NodeId(1002), 8 << 30);
+    let kept = kept::check("fixtures/v1/head-limits.txt", &[("head", machine::encode_head(&replicated))]);
+    assert_eq!(machine::decode_head(&kept[0]).expect("the released format").memory, replicated.memory);
+}
+
 /// All layers of a snapshot together: what is read from a released one is written as it was.
 #[test]
 fn a_backup_is_written_again_as_it_was() {

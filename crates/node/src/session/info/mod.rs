@@ -21,6 +21,8 @@ struct Facts<'a> {
     tunables: &'a Tunables,
     node: NodeFacts,
     data_bytes: u64,
+    /// The cluster's memory ceiling, once one is replicated.
+    ceiling_bytes: Option<usize>,
     /// Requests that wait, of all nodes' clients.
     waiters: usize,
     hand_overs: usize,
@@ -72,15 +74,21 @@ impl<B: Backend> Session<B> {
             let bytes = state.keyspace.memory_bytes() as u64;
             let awaited = DbIndex::all().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
             let waiting = (state.waiters.len(), state.hand_overs.len(), awaited);
-            (bytes, waiting, databases, subscriptions, state.scripts.clone())
+            ((bytes, state.memory.ceiling()), waiting, databases, subscriptions, state.scripts.clone())
         };
-        let (data_bytes, (waiters, hand_overs, awaited_keys), databases, subscriptions, scripts) =
-            self.take_settings(databases);
+        let (
+            (data_bytes, ceiling_bytes),
+            (waiters, hand_overs, awaited_keys),
+            databases,
+            subscriptions,
+            scripts,
+        ) = self.take_settings(databases);
         let facts = Facts {
             front: self.backend.front(),
             tunables: &self.tunables,
             node: self.backend.facts(),
             data_bytes,
+            ceiling_bytes,
             waiters,
             hand_overs,
             awaited_keys,

@@ -156,6 +156,7 @@ pub(super) fn quorate(facts: &Facts<'_>, text: &mut String) {
     line(text, "quorate_committed", node.committed);
     line(text, "quorate_applied", node.applied);
     line(text, "quorate_snapshot", node.snapshot);
+    line(text, "quorate_memory_ceiling", facts.ceiling_bytes.unwrap_or(0));
     line(text, "quorate_waiters", facts.waiters);
     line(text, "quorate_hand_overs", facts.hand_overs);
 }
