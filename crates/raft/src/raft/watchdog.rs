@@ -185,8 +185,17 @@ impl Watchdog {
 
     fn view(&self) -> View {
         let Self { raft, shared, transport, .. } = self;
-        let Metrics { committed, last_log, durable, replication, last_answer, disk_full, full_peers, .. } =
-            watching::gather(raft, shared);
+        let Metrics {
+            term,
+            committed,
+            last_log,
+            durable,
+            replication,
+            last_answer,
+            disk_full,
+            full_peers,
+            ..
+        } = watching::gather(raft, shared);
         let (committed, durable) = (committed.map_or(0, |id| id.index), durable.map_or(0, |id| id.index));
         let mut view = View {
             stuck_after: (last_log > Some(committed)).then_some(committed),
@@ -199,7 +208,9 @@ impl Watchdog {
             if since.is_some_and(|since| since <= shared.options.election_max * RESPONSIVE_FACTOR) {
                 view.responsive.insert(voter);
             }
-            let has_entry = replication.get(&voter).copied().flatten().is_some_and(|id| id.index > committed);
+            // An entry of an earlier term commits only together with one of this term (Raft, section 5.4.2).
+            let matched = replication.get(&voter).copied().flatten();
+            let has_entry = matched.is_some_and(|id| id.index > committed && id.leader.term == term);
             // A connection that stalls again and again breaks within every such window.
             if has_entry || shared.outflow.is_flowing(voter, transport.idle_timeout() * 2) {
                 view.replicating.insert(voter);
