@@ -65,8 +65,6 @@ pub(crate) struct Scenario {
 
 /// The theme of a seed, if it is a liveness run.
 pub(crate) fn theme(seed: u64) -> Option<Theme> {
-    // Opt-in until the product passes them.
-    std::env::var_os("QUORATE_LIVENESS")?;
     seed.is_multiple_of(SEED_STRIDE).then(|| THEMES[(seed / SEED_STRIDE) as usize % THEMES.len()])
 }
 
