@@ -157,8 +157,8 @@ impl Contact {
     fn position(&self) -> Position {
         let Source { raft, peers, shared, .. } = &self.source;
         let metrics = raft.metrics();
-        let is_reachable =
-            |leader: &_| *leader == metrics.node || peers.heard_within(*leader, self.timeout / 2);
+        let replies = |node| peers.heard_within(node, self.timeout / 2) && !peers.is_dead(node);
+        let is_reachable = |leader: &_| *leader == metrics.node || replies(*leader);
         Position {
             term: metrics.term,
             leader: metrics.leader.filter(is_reachable).map(|leader| leader.0),

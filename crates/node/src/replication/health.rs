@@ -47,7 +47,9 @@ pub enum NotReady {
     #[error("no leader is reachable; a majority of the voters must run and reach each other")]
     NoLeader,
     /// The leader is reachable, but no quorum confirms it.
-    #[error("the leader, node {leader}, has no quorum; a majority of the voters must run and reach it")]
+    #[error(
+        "the leader, node {leader}, has no quorum; a majority of the voters must run, reach it and fsync in time"
+    )]
     NoQuorum {
         /// The leader's id.
         leader: u64,
@@ -70,7 +72,9 @@ pub enum NotReady {
         bottleneck: Bottleneck,
     },
     /// The writes of this node's own clients do not get into the log.
-    #[error("writes of this node do not reach the log in time; check its network connection to the leader")]
+    #[error(
+        "writes of this node do not reach the log in time; check its link to the leader, and the voters' disks"
+    )]
     WritesStalled,
     /// The node lost its disk and has rejoined under a new id, which does not vote yet.
     #[error(
@@ -198,7 +202,7 @@ impl Health {
         let disconnected_since = self.disconnected_since.filter(|_| !position.can_forward);
         let mut waiting = position.oldest_batch.into_iter().chain(disconnected_since);
         if waiting.any(|since| now - since > self.timeout) {
-            return Err(NotReady::WritesStalled);
+            return Err(position.leader.map_or(NotReady::NoLeader, |_| NotReady::WritesStalled));
         }
         Ok(())
     }
@@ -346,5 +350,7 @@ mod tests {
         for results in [open, disconnected] {
             assert_eq!(results[5..7], [Ok(()), Err(NotReady::WritesStalled)]);
         }
+        let results = run(7, |_, _| (Some(7), 7, Position { can_forward: false, leader: None, ..at(7) }));
+        assert_eq!(results[6], Err(NotReady::NoLeader));
     }
 }
