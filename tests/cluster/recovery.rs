@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use quorate_resp::Value;
 use quorate_testkit::process::COMES_UP;
 use quorate_testkit::{Client, Cluster, until};
 use serde_json::{Value as Json, json};
@@ -216,6 +217,18 @@ fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
     let report =
         printed(&recover(&cluster, 0, &file, &["--json", "--before", &number_after(&message, "--before ")]));
     assert_eq!((&report["keys"], &report["corrupt_end"]), (&json!(1), &json!(true)));
+}
+
+#[test]
+fn a_write_that_the_memory_ceiling_rejected_is_not_recovered() {
+    let mut cluster = Cluster::start(QUORATE, 1, &calm(&["--process-memory-max", "400mb"]));
+    set(&cluster, 0, "before", "v");
+    cluster.nodes[0].request("POST", "/v1/snapshots", Some(json!({}))).expect("a snapshot");
+    let reply = cluster.client(0).call(&["SETBIT", "rejected", "4000000000", "1"]).expect("a reply");
+    assert!(matches!(reply, Value::Error(_)), "{reply:?}");
+    cluster.kill(0);
+    let report = printed(&recover(&cluster, 0, &cluster.folder().join("backup"), &["--json"]));
+    assert_eq!((&report["keys"], &report["index"]), (&json!(1), &report["last"]));
 }
 
 fn number_after(text: &str, words: &str) -> String {

@@ -1,8 +1,8 @@
 """check.py BINARY [SET…]: whether BINARY opens what earlier versions have stored. Exits with 1 if anything differs.
 
-A SET is a folder with data.tar.xz; without any, all beside this program are looked at. Of each the nodes are started, the
-backup is restored into a new cluster, and the export is imported into that. In the end one thing of each kind is changed,
-and the comparison must see it.
+A SET is a folder with data.tar.xz; without any, all beside this program are looked at. Of each the data is recovered from
+the stopped directories, the nodes are started, the backup is restored into a new cluster, and the export is imported into
+that. In the end one thing of each kind is changed, and the comparison must see it.
 """
 
 import json
@@ -44,6 +44,7 @@ def check(binary: str, found: pathlib.Path) -> list:
     try:
         subprocess.run(["tar", "-xJf", found.absolute() / "data.tar.xz", "-C", work], check=True)
         return [
+            *(f"recover: {wrong}" for wrong in of_recovered(binary, work, told, expected)),
             *(f"nodes: {wrong}" for wrong in of_nodes(binary, work, told, expected)),
             *(f"backup: {wrong}" for wrong in of_backup(binary, work, told, expected)),
         ]
@@ -92,17 +93,38 @@ def of_nodes(binary: str, work: pathlib.Path, told: dict, expected: list):
             node.end()
 
 
+def restore(binary: str, backup: pathlib.Path, directory: pathlib.Path) -> Node:
+    """A cluster of one node, made from a backup and not started yet."""
+    directory.mkdir()
+    member = ["--node", "1", "--peers", f"1=127.0.0.1:{PEER + 1}"]
+    secret = directory / "secret"
+    secret.write_text(SECRET)
+    secret.chmod(0o600)
+    run(binary, "restore", backup, *member, "--data-dir", directory / "node-1", "--secret-file", secret)
+    return Node(binary, directory / "node-1", 1, *member)
+
+
+def of_recovered(binary: str, work: pathlib.Path, told: dict, expected: list):
+    """The directory with the longest log holds every acknowledged write."""
+    backups = {}
+    for number in (1, 2, 4):
+        backup = work / f"recovered-{number}"
+        report = subprocess.check_output([binary, "recover", work / f"node-{number}", backup, "--json"])
+        backups[json.loads(report)["index"]] = backup
+    node = restore(binary, backups[max(backups)], work / "recovered")
+    try:
+        node.start()
+        node.ready()
+        with Client(1, told["password"]) as client:
+            yield from compare(client, expected)
+    finally:
+        node.end()
+
+
 def of_backup(binary: str, work: pathlib.Path, told: dict, expected: list):
     """The backup becomes a cluster of one node, which then takes the export in place of its keys."""
     expected = [row for row in expected if not row[5].startswith("at least")]
-    restored = work / "restored" / "node-1"
-    restored.parent.mkdir()
-    member = ["--node", "1", "--peers", f"1=127.0.0.1:{PEER + 1}"]
-    secret = work / "restored" / "secret"
-    secret.write_text(SECRET)
-    secret.chmod(0o600)
-    run(binary, "restore", work / "backup", *member, "--data-dir", restored, "--secret-file", secret)
-    node = Node(binary, restored, 1, *member)
+    node = restore(binary, work / "backup", work / "restored")
     try:
         node.start()
         node.ready()

@@ -61,5 +61,6 @@ pub use self::{
     },
     wire::handshake::VERSION_MAX as PROTOCOL_VERSION,
     wire::membership::VERSION as MEMBERSHIP_VERSION,
+    wire::membership::decode_stored as decode_snapshot_membership,
     wire::membership::encode_stored as snapshot_membership,
 };

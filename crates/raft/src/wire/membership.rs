@@ -110,7 +110,10 @@ pub fn encode_stored(log_id: Option<LogId>, members: &Members) -> Vec<u8> {
 }
 
 /// Reads the membership of a snapshot.
-pub(crate) fn decode_stored(bytes: &[u8]) -> Result<(Option<LogId>, Members), Error> {
+///
+/// # Errors
+/// The bytes are malformed, or of an unknown version.
+pub fn decode_stored(bytes: &[u8]) -> Result<(Option<LogId>, Members), Error> {
     match codec::split_version(WHAT, bytes)? {
         (VERSION, rest) => {
             let stored = codec::decode::<StoredV1>(WHAT, rest)?;

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_commands::Settings;
-use quorate_raft::{Committed, Fault, LogId, Members, NodeId, Payload, StateMachine, snapshot_membership};
+use quorate_raft::{
+    Committed, Fault, LogId, NodeId, Payload, StateMachine, decode_snapshot_membership, snapshot_membership,
+};
 use quorate_storage::{RealDisk, SnapshotReader, SnapshotStore, Step, StoppedDir};
 
 use super::{Contents, contents};
@@ -31,6 +33,9 @@ pub enum RecoverError {
     /// A node runs on the directory.
     #[error("{0}; stop the node first")]
     Running(quorate_storage::Error),
+    /// The directory has no identity file.
+    #[error("not a data directory: it has no file named identity")]
+    NotDataDirectory,
     /// The directory cannot be read, or the backup cannot be written.
     #[error(transparent)]
     Storage(quorate_storage::Error),
@@ -67,6 +72,7 @@ impl RecoverError {
     fn storage(error: quorate_storage::Error) -> Self {
         match error {
             quorate_storage::Error::Locked { .. } => Self::Running(error),
+            quorate_storage::Error::Foreign { .. } => Self::NotDataDirectory,
             error => Self::Storage(error),
         }
     }
@@ -146,10 +152,10 @@ impl Recovery {
         if let Some(mut snapshot) = snapshot {
             last = position(&snapshot);
             membership = snapshot.info().manifest.membership.to_vec();
+            // The memory ceiling depends on the voters, and with it the outcome of later entries.
+            let (_, members) = decode_snapshot_membership(&membership).map_err(RecoverError::state)?;
             let mut blocks = std::iter::from_fn(|| snapshot.next_block().map_err(Fault::new).transpose());
-            machine
-                .install(last.unwrap_or_default(), &Members::default(), &mut blocks)
-                .map_err(RecoverError::state)?;
+            machine.install(last.unwrap_or_default(), &members, &mut blocks).map_err(RecoverError::state)?;
         }
         // A crash can leave a received snapshot next to a log of another leader, which was never committed.
         let continues = last.is_none_or(|last| self.directory.log_id_at(last.index) == Some(last));
