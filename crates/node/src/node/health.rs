@@ -65,7 +65,13 @@ impl Inner {
         }
         if !self.is_settled.load(Ordering::Acquire) {
             if !running.contact.has_quorum() {
-                return Err(waiting());
+                let corrupt = running.raft.missing_entry().map(|entry| {
+                    format!(
+                        "waiting for a leader that has entry {}, which is corrupt on this node",
+                        entry.index
+                    )
+                });
+                return Err(corrupt.map_or_else(waiting, NotReady::Starting));
             }
             running.contact.check()?;
             return Err(NotReady::Starting("catching up with the leader".into()));
