@@ -75,6 +75,9 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
     let cluster = capped(3);
     let mut client = cluster.client(cluster.follower());
     fill(&mut client);
+    // The log's cache is full, as it is in any node that has served for a while.
+    let value = "x".repeat(MIB as usize);
+    (0..70).for_each(|_| drop(client.call(&["SET", "medium", &value]).expect("a reply")));
     let info = call(&mut client, "INFO quorate");
     assert!(
         info.as_str().is_some_and(|text| text.contains(&format!("quorate_memory_ceiling:{}", 168 * MIB)))
@@ -111,7 +114,7 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
     }
     let restored = client.call_bytes(&[&b"RESTORE"[..], b"new", b"0", &compressed_payload()]);
     assert!(is_oom(&restored.expect("a reply")));
-    let large_request = client.call(&["SET", "new", &"x".repeat(40 * MIB as usize)]);
+    let large_request = client.call(&["SET", "new", &"x".repeat(24 * MIB as usize)]);
     assert!(is_oom(&large_request.expect("a reply")));
     assert_within_cap(&cluster, "large requests");
     for node in 0..3 {

@@ -130,14 +130,14 @@ impl NodeMemory {
         self.free_bytes.store(state.free_bytes(), Relaxed);
     }
 
-    /// The largest request that a connection may receive.
+    /// The largest request that a connection may receive. Its buffer is copied when it grows.
     pub(crate) fn request_bytes_max(&self) -> usize {
-        self.free_bytes.load(Relaxed)
+        self.free_bytes.load(Relaxed) / 2
     }
 
     /// Whether writes of this size fit into memory on their way through the log.
     pub(crate) fn fits_log(&self, bytes: usize) -> bool {
-        bytes <= self.request_bytes_max() / REQUEST_COPIES
+        bytes <= self.free_bytes.load(Relaxed) / REQUEST_COPIES
     }
 
     /// The largest reply to a read, behind `written_bytes` of earlier replies in the same buffer.

@@ -8,6 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_storage::LogOptions;
+
 use crate::host::memory;
 use crate::membership::level::MEMORY_CEILING;
 use crate::node::Inner;
@@ -23,6 +25,12 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const OTHER_VOTERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// A limit that differs by less than this fraction is not reported: the memory of a virtual machine fluctuates.
 const TOLERANCE: u64 = 128;
+
+/// How much of the log stays in memory. The ceiling does not count it, so a small node keeps 1/32 of its limit at most.
+pub(crate) fn log_cache_bytes(inner: &Inner) -> usize {
+    let share = limit(inner).and_then(|bytes| usize::try_from(bytes / 32).ok());
+    LogOptions::default().recent_bytes_max.min(share.unwrap_or(usize::MAX))
+}
 
 /// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
 pub(crate) async fn report_at_start(inner: &Inner) {
@@ -57,9 +65,7 @@ pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
 
 /// Reports the limit if the cluster has another one for this node; whether a report was applied.
 async fn report(inner: &Inner, pipeline: &Pipeline) -> bool {
-    let setting = inner.options.process_memory_max;
-    let limit =
-        if inner.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) };
+    let limit = limit(inner);
     inner.front.memory.set_limit(limit.filter(|_| !inner.is_simulated));
     if inner.shared.level() < MEMORY_CEILING {
         return false;
@@ -75,4 +81,10 @@ async fn report(inner: &Inner, pipeline: &Pipeline) -> bool {
     }
     tracing::debug!(limit_bytes = limit, "the memory limit of this node is replicated");
     true
+}
+
+/// The memory limit of this node. A simulated node has only its setting.
+fn limit(inner: &Inner) -> Option<u64> {
+    let setting = inner.options.process_memory_max;
+    if inner.is_simulated { Some(setting).filter(|bytes| *bytes > 0) } else { memory::limit(setting) }
 }

@@ -205,6 +205,7 @@ impl Startup {
             log: LogOptions {
                 segment_bytes: self.inner.options.segment_bytes,
                 when_full: WhenFull::Wait,
+                recent_bytes_max: memory_limit::log_cache_bytes(&self.inner),
                 // On a disk that was handed in, nothing may be random but by the seeds that came with it.
                 salt_seed: self.disk.is_some().then(|| (self.seeds)()),
                 ..LogOptions::default()

@@ -241,6 +241,10 @@ impl<B: Backend> Session<B> {
                 }
                 continue;
             };
+            if value.heap_bytes() > self.backend.front().memory.request_bytes_max() {
+                migration.failed(Error::MemoryCeiling);
+                continue;
+            }
             let ttl = expires.map_or(0, |at| Shown::new(self.backend.time(), now).left(at));
             migration.request(&wanted, &value, ttl, &mut requests);
             wanted.expires = expires;
