@@ -26,6 +26,10 @@ const TORN_WITHIN: Duration = Duration::from_millis(100);
 /// A node that starts has heard from another one after this, if nothing is wrong between them.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(150);
 
+/// A node whose replies will be late can still send for so long, and then receives only replies for so long.
+const LAST_REQUESTS: Duration = Duration::from_millis(30);
+const ONLY_REPLIES: Duration = Duration::from_millis(200);
+
 /// What is to be put right.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Repair {
@@ -169,6 +173,7 @@ impl Run {
                     self.order(Call::Remove { nodes: vec![id], force: true });
                 }
             }
+            Fault::LateReplies { victim, length } => self.delay_replies(self.number(victim), length),
             Fault::LargePacketLoss { victim, inbound, outbound, length } => {
                 let number = self.number(victim);
                 let is_hit = |ends: [u32; 2]| {
@@ -255,6 +260,18 @@ impl Run {
 
     fn cut(&mut self, length: Duration, is_hit: impl Fn([u32; 2]) -> bool) {
         self.spoil(length, is_hit, |way, until| way.cut_until = way.cut_until.max(until));
+    }
+
+    fn delay_replies(&mut self, number: u32, length: Duration) {
+        for other in (1..=self.nodes).filter(|other| *other != number) {
+            // One peer after another, so that the node sends more between their replies.
+            let (is_inbound, late) =
+                (|ends| ends == [other, number], ONLY_REPLIES * other / (self.nodes + 1));
+            self.spoil(length + late, is_inbound, |way, until| way.held_until = until);
+            self.spoil(length + ONLY_REPLIES, is_inbound, |way, until| way.requests_held_until = until);
+            let cut = Fault::Deafen { from: number, to: Victim::Node(other), length: length + ONLY_REPLIES };
+            self.later(LAST_REQUESTS, Repair::Then(cut));
+        }
     }
 
     /// An older image of its disk takes the place of what is there when it starts again.

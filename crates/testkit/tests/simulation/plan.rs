@@ -88,6 +88,8 @@ pub(crate) enum Fault {
     Remove { victim: Victim },
 
     // Only liveness runs draw the following.
+    /// A node is cut off just after it has sent requests. The replies arrive after so long, before any other message.
+    LateReplies { victim: Victim, length: Duration },
     /// Large packets are lost between a node and the other nodes.
     LargePacketLoss { victim: Victim, inbound: bool, outbound: bool, length: Duration },
     /// Every round trip between nodes takes about so long: those of one node, or all.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use super::DRAIN;
 use super::scenario::{FOREVER, Scenario};
 use crate::plan::{Death, Fault, Victim};
 use crate::run::Run;
@@ -14,8 +15,6 @@ use crate::world::between;
 
 /// The value of the write, by which its record is found.
 const MARKER: &str = "the last acknowledged write";
-/// Requests of background clients are over after this.
-const DRAIN: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Run {

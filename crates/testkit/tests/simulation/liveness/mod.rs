@@ -9,6 +9,7 @@
 
 mod clients;
 mod corruption;
+mod late_replies;
 pub(crate) mod scenario;
 
 use std::sync::Arc;
@@ -25,6 +26,8 @@ use crate::world::between;
 
 /// Every node has connected to every other one after this.
 const WARM_UP: Duration = Duration::from_millis(1_200);
+/// Requests of background clients are over after this.
+const DRAIN: Duration = Duration::from_millis(100);
 /// Background clients stop after this. They add little to a long outage but CPU time.
 const BACKGROUND_LOAD_MAX: Duration = Duration::from_secs(2);
 
@@ -50,7 +53,9 @@ impl Run {
         self.note(format_args!("liveness: {:?}, {:?}", scenario.theme, scenario.quotas));
         let transient = scenario.transient_faults();
         let is_calm = transient.is_empty();
-        if is_calm {
+        if is_calm && scenario.has_late_replies() {
+            self.confirm_replaced_leader(scenario)?;
+        } else if is_calm {
             self.pass(WARM_UP)?;
         }
         transient.into_iter().try_for_each(|planned| self.strike(planned))?;

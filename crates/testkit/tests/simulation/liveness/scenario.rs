@@ -113,6 +113,11 @@ impl Scenario {
         plan::draw(&self.seeds, self.nodes, false).into_iter().filter(fits).take(2).collect()
     }
 
+    /// Whether a run without transient faults begins with late replies to a replaced leader.
+    pub(crate) fn has_late_replies(&self) -> bool {
+        self.theme == Theme::StrandedFollower
+    }
+
     /// The nodes that get a permanent fault. The others are the healthy majority.
     pub(crate) fn minority(&self, leader: u32) -> Vec<u32> {
         let (seeds, most) = (&self.seeds, u64::from(self.nodes / 2));

@@ -56,6 +56,8 @@ pub(crate) struct Way {
     pub(crate) cut_until: Duration,
     /// Until then nothing arrives, and then all of it at once.
     pub(crate) held_until: Duration,
+    /// The same for the connections that the sender has made: only its replies arrive.
+    pub(crate) requests_held_until: Duration,
     /// Until then a message takes up to so long.
     pub(crate) slow: (Duration, Duration),
     /// Until then so many of a thousand messages are lost.
@@ -72,7 +74,8 @@ impl Way {
     /// From when on nothing is wrong with it.
     pub(crate) fn sound_from(&self) -> Duration {
         let loses_until = self.cut_until.max(self.lossy.0).max(self.drops_large_until);
-        loses_until.max(self.held_until).max(self.slow.0).max(self.latency.0).max(self.lags_until)
+        let holds_until = self.held_until.max(self.requests_held_until);
+        loses_until.max(holds_until).max(self.slow.0).max(self.latency.0).max(self.lags_until)
     }
 }
 
@@ -238,10 +241,10 @@ impl Network {
     }
 
     fn next_arrival(&mut self, pipe: usize) -> Option<Segment> {
-        let (now, pipe) = (now(), &mut self.pipes[pipe]);
+        let (now, is_request, pipe) = (now(), pipe.is_multiple_of(2), &mut self.pipes[pipe]);
         let (due, segment) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
         let way = &self.ways[pipe.from as usize][pipe.to as usize];
-        if now < way.held_until.max(pipe.stands_until) {
+        if now < way.held_until.max(pipe.stands_until) || (is_request && now < way.requests_held_until) {
             return None;
         }
         let is_large = matches!(segment, Segment::Data(bytes) if bytes.len() > SMALL_PACKET_BYTES_MAX);
