@@ -130,13 +130,7 @@ pub(crate) async fn first_members(
     cluster: u128,
     addresses: &Addresses,
 ) -> Option<BTreeMap<NodeId, NodeInfo>> {
-    let form = Form { cluster: format!("{cluster:032x}") };
     let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
-    let told =
-        join_all(others.iter().map(|(_, address)| peers.ask::<()>(address, FORM, &form, ASK_MAX))).await;
-    if told.iter().any(Result::is_err) {
-        return None;
-    }
     let discover = Discover { number: Some(number) };
     let answers = join_all(
         others.iter().map(|(_, address)| peers.ask::<Discovered>(address, DISCOVER, &discover, ASK_MAX)),
@@ -145,14 +139,18 @@ pub(crate) async fn first_members(
     let mut members = BTreeMap::new();
     let mine = NodeInfo { number, ..administration::info(addresses) };
     members.insert(rules::first_id(number), mine);
-    for ((other, address), answer) in others.into_iter().zip(answers) {
-        // If the cluster has begun, this node has joined it, though it has the lowest number.
-        let answer = answer.ok().filter(|answer| !answer.formed)?;
+    for (&(other, address), answer) in others.iter().zip(answers) {
+        // If the cluster has formed, this node has joined it, though it has the lowest number. A FORM would then give a
+        // blank peer an identity that is not a member, and that peer would wait for ever.
+        let answer = answer.ok().filter(|answer| !answer.formed && !answer.undecided)?;
         let mut info = NodeInfo { number: *other, ..administration::info(&answer.addresses) };
         info.peer.clone_from(address);
         members.insert(rules::first_id(*other), info);
     }
-    Some(members)
+    let form = Form { cluster: format!("{cluster:032x}") };
+    let told =
+        join_all(others.iter().map(|(_, address)| peers.ask::<()>(address, FORM, &form, ASK_MAX))).await;
+    told.iter().all(Result::is_ok).then_some(members)
 }
 
 /// Whether this node is the one that forms the cluster.
@@ -288,6 +286,38 @@ mod tests {
 
     use super::*;
     use crate::{Components, Node, NodeOptions};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_node_that_has_joined_gives_no_identity_to_a_blank_peer() {
+        let held: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
+        let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
+        let mut all: BTreeMap<u32, String> = (1..).zip(addresses).collect();
+        drop(held);
+        let start = async |number: u32, membership| {
+            let options = NodeOptions::new("", membership, all[&number].clone());
+            let disk = Arc::new(SimDisk::new(number.into()));
+            Node::start(options, Components { disk: Some(disk), ..Components::real() }).await.expect("a node")
+        };
+        let listing = |number, listed: &[u32]| Membership::Static {
+            number,
+            peers: listed.iter().map(|listed| (*listed, all[listed].clone())).collect(),
+        };
+        // Node 3 stays blank, because node 4 never starts.
+        let three = start(3, listing(3, &[3, 4])).await;
+        let two = start(2, listing(2, &[2])).await;
+        let one = start(1, Membership::Join { through: vec![all[&2].clone()], number: Some(1) }).await;
+        let serving = tokio::time::timeout(Duration::from_secs(60), one.serving()).await;
+        serving.expect("it joins").expect("it serves");
+
+        all.remove(&4);
+        let peers = &one.inner.peers;
+        let cluster = peers.transport().identity().cluster;
+        assert!(first_members(1, &all, peers, cluster, &Addresses::default()).await.is_none());
+        assert_eq!(three.inner.peers.transport().identity().cluster, 0);
+        for node in [one, two, three] {
+            node.kill().await;
+        }
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_cluster_that_was_begun_by_a_node_that_lost_its_disk_is_formed_all_the_same() {

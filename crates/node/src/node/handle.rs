@@ -507,7 +507,9 @@ impl Inner {
 
     /// Says what the start waits for.
     pub(crate) fn starting(&self, why: String) {
-        tracing::info!("{why}");
+        if !matches!(&*self.phase.borrow(), Phase::Starting(known) if *known == why) {
+            tracing::info!("{why}");
+        }
         self.enter(Phase::Starting(why));
     }
 }
