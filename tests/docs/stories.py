@@ -184,6 +184,15 @@ protected-mode = "no"
         said = reader.everywhere(hosts, commands.replace("5e0c…", cluster))
         cluster = cluster or next(iter(re.findall(r"\b[0-9a-f]{32}\b", said[0])), "")
     reader.everywhere(THREE, f"{SERVING}; redis-cli GET greeting | grep -x hello")
+    reader.run("Memory ceiling", a)
+
+
+def failover(reader: Reader):
+    (settings,) = reader.take("Failover and timeouts")
+    reader.at = str(settings)
+    here = reader.site["here"]
+    here.write("/root/timeouts.toml", settings.text)
+    here.sh("quorate serve --config /root/timeouts.toml --peers 1=127.0.0.1:16379 --node 1 --print-config")
 
 
 DATA = """
@@ -277,6 +286,7 @@ def chaos(reader: Reader):
 STORIES = {
     "README.md": readme,
     "docs/chaos.md": chaos,
+    "docs/failover.md": failover,
     "docs/hsts.md": hsts,
     "docs/migration.md": migration,
     "docs/operations.md": operations,
