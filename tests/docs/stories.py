@@ -192,7 +192,8 @@ def failover(reader: Reader):
     reader.at = str(settings)
     here = reader.site["here"]
     here.write("/root/timeouts.toml", settings.text)
-    here.sh("quorate serve --config /root/timeouts.toml --peers 1=127.0.0.1:16379 --node 1 --print-config")
+    alone = "--node 1 --peers 1=127.0.0.1:16379 --peer-bind 127.0.0.1:16379"
+    here.sh(f"quorate serve --config /root/timeouts.toml {alone} --print-config")
 
 
 DATA = """
