@@ -156,7 +156,7 @@ settings! {
         BATCHES_IN_FLIGHT_MAX: Number = "batches-in-flight-max", 8, Count.from(1);
         /// Threads for connections; 0 is one per core, less the one that consensus has for itself, and at least one.
         THREADS: Number = "threads", 0, Count.from(0);
-        /// Memory that the process may take; 0 goes by its control group's limit and the machine's memory. Beyond 90 %
+        /// Memory that the process may take; 0 goes by its cgroup's limit and the machine's memory. Beyond 90 %
         /// commands that add data are refused. The cluster's memory ceiling follows from the limits of the voters.
         PROCESS_MEMORY_MAX: Number = "process-memory-max", 0, Bytes.from(0);
     }

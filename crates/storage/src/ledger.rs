@@ -4,7 +4,7 @@
 //! compared with it. A log that is *older* was rolled back (a restored image, a lost disk), and its node must not vote
 //! with a forgotten vote. It also keeps what people ask for later: snapshots, memberships, an audit trail.
 //!
-//! It lives in sled, through [`SledStore`], and may be lost: a ledger that is missing, damaged or behind is made anew.
+//! It lives in sled, through [`SledStore`], and may be lost: a ledger that is missing, corrupt or behind is recreated.
 //! After an I/O error, the next write reopens the database.
 //! Invariant: it is written *after* the log or the file that it mirrors is durable, so it can never be ahead of them
 //! unless they went back.
