@@ -32,7 +32,7 @@
 //! Called by: the leader's look after the membership.
 
 /// The highest level that this program knows.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 
 /// That of a cluster whose members have not all said yet what they know.
 pub(crate) const NEW: u32 = 0;
