@@ -21,10 +21,10 @@ const GROUPS: [(&str, &str); 16] = [
     ("stream", "Streams"),
     ("bitmap", "Bitmaps"),
     ("hyperloglog", "HyperLogLog"),
-    ("geo", "Geographic indexes"),
-    ("pubsub", "Messages"),
+    ("geo", "Geospatial indexes"),
+    ("pubsub", "Pub/Sub"),
     ("transactions", "Transactions"),
-    ("scripting", "Scripts"),
+    ("scripting", "Scripts and functions"),
     ("cluster", "Redis Cluster"),
 ];
 
@@ -65,13 +65,19 @@ fn replace_between(page: &str, part: &str, text: &str) -> String {
 fn commands_page() -> String {
     let mut page = String::from(
         "# Commands\n\n\
-         Generated from the command table in `crates/commands/src/table/`; a test fails when this page is stale.\n\n\
-         Replies and error texts are those of Redis 7.2. A command of Redis that is not supported answers \
-         `ERR command '…' is not supported by Quorate yet`, and is left out of `COMMAND`. What Redis 8 and Valkey 9 added \
-         answers as it does there, once every node of the cluster runs a version that knows it; where the two have \
-         different commands for one thing, both are here.\n\n\
-         *Where*: `log` commands go through the log and are applied on every node; `any` commands read from the node \
-         that is asked, behind a read barrier; `node` commands are answered by the connection's node.\n",
+         Quorate implements the commands of Redis 7.2, with the same replies and error texts. \
+         [Differences from Redis](differences.md) lists the exceptions.\n\n\
+         Commands marked with a later version behave as in Redis 7.4, Redis 8 or Valkey 9. They are available once every \
+         node runs a version that supports them. Where Redis and Valkey have different commands for one purpose, Quorate \
+         has both. An unsupported command fails with `ERR command '…' is not supported by Quorate yet` and is absent from \
+         `COMMAND`.\n\n\
+         The *since* column gives the Redis or Valkey version that introduced the command. The *path* column says how \
+         Quorate executes it:\n\n\
+         | path | execution |\n|---|---|\n\
+         | write | Committed to the Raft log, then applied on every node. |\n\
+         | read | Served from the receiving node's data, according to the [read mode](consistency.md#read-modes). |\n\
+         | node | Handled by the receiving node. Some of these, such as `EXEC` and `SUBSCRIBE`, also use the log. |\n\n\
+         <!-- Generated from crates/commands/src/table/ by crates/commands/tests/docs.rs. Do not edit. -->\n",
     );
     for (group, title) in GROUPS {
         let of_group: Vec<&Command> = commands().filter(|command| command.group.name() == group).collect();
@@ -79,7 +85,7 @@ fn commands_page() -> String {
             of_group.into_iter().partition(|command| command.is_supported());
         write!(page, "\n## {title}\n").expect("a string takes everything");
         if !supported.is_empty() {
-            page.push_str("\n| command | since | where | cost | what it does |\n|---|---|---|---|---|\n");
+            page.push_str("\n| command | since | path | complexity | description |\n|---|---|---|---|---|\n");
             for command in &supported {
                 let subcommands = command.subcommands.iter().filter(|sub| sub.is_supported());
                 let runs_itself = !matches!(command.route, Route::Container);
@@ -92,10 +98,10 @@ fn commands_page() -> String {
         let missing: Vec<&Command> =
             missing.into_iter().chain(subcommands.filter(|sub| !sub.is_supported())).collect();
         if !missing.is_empty() {
-            page.push_str("\n| not supported | since | why |\n|---|---|---|\n");
+            page.push_str("\n| not supported | since | reason |\n|---|---|---|\n");
             for command in missing {
                 let (name, since) = (words(command), command.since);
-                let why = command.refusal.unwrap_or("still to come");
+                let why = command.refusal.unwrap_or("not implemented yet");
                 writeln!(page, "| `{name}` | {since} | {why} |").expect("a string takes everything");
             }
         }
@@ -105,14 +111,14 @@ fn commands_page() -> String {
 
 fn command_row(page: &mut String, command: &Command) {
     let place = match command.route {
-        Route::Read(_) => "any",
-        Route::Write(_) => "log",
+        Route::Read(_) => "read",
+        Route::Write(_) => "write",
         Route::Session(_) => "node",
         Route::Container | Route::Unsupported => unreachable!("only commands that run are listed"),
     };
     let usage = [words(command), syntax(command.arguments)].join(" ").trim_end().replace('|', "\\|");
     let deprecated = match command.deprecated {
-        Some((since, instead)) => format!(" Deprecated since {since}: use {instead}."),
+        Some((since, instead)) => format!(" Deprecated since {since} in favour of {instead}."),
         None => String::new(),
     };
     let Command { since, summary, .. } = command;
@@ -127,12 +133,12 @@ fn words(command: &Command) -> String {
 }
 
 fn settings_table(scope: Scope) -> String {
-    let mut table = String::from("| setting | values | default | |\n|---|---|---|---|\n");
+    let mut table = String::from("| setting | type | default | description |\n|---|---|---|---|\n");
     for setting in settings().iter().filter(|setting| setting.scope == scope) {
         let alias = setting.alias.map(|alias| format!(" (also `{alias}`)")).unwrap_or_default();
         let default =
             if setting.default.is_empty() { String::new() } else { format!("`{}`", setting.default) };
-        let kept = if setting.used { "" } else { " *Kept for clients; no effect.*" };
+        let kept = if setting.used { "" } else { " *No effect.*" };
         let (name, unit, doc) = (setting.name, setting.kind.unit(), setting.doc);
         writeln!(table, "| `{name}`{alias} | {unit} | {default} | {doc}{kept} |")
             .expect("a string takes everything");

@@ -94,7 +94,7 @@ impl Cost {
         let constant = if self.work == Work::Constant { ", with a large constant" } else { "" };
         let of_what = match &counted[..] {
             [] => String::new(),
-            [only] => format!(" in the {only}"),
+            [only] => format!(" for N {only}"),
             [first @ .., last] => {
                 let first: Vec<String> =
                     first.iter().zip(LETTERS).map(|(what, n)| format!("{n} {what}")).collect();

@@ -18,7 +18,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(0, i64::MAX),
         "0",
-        "Memory limit of the data; beyond it, keys are evicted, or commands that add data refused. 0: no limit.",
+        "Memory limit for data. Above it, keys are evicted or commands that add data are rejected. 0: no limit.",
     ),
     Setting::new(
         "maxmemory-policy",
@@ -34,59 +34,53 @@ pub(super) const SETTINGS: &[Setting] = &[
             "noeviction",
         ]),
         "noeviction",
-        "Which keys are evicted at the memory limit: all or those with an expiry, and which of them first.",
+        "Eviction policy at the memory limit.",
     ),
     Setting::new(
         "maxmemory-samples",
         Cluster,
         Integer(1, INT_MAX),
         "5",
-        "Keys to look at for each that is evicted, at most 64.",
+        "Keys sampled per eviction. Values above 64 count as 64.",
     ),
-    Setting::new(
-        "maxmemory-eviction-tenacity",
-        Cluster,
-        Integer(0, 100),
-        "10",
-        "How hard to try to keep to the memory limit.",
-    )
-    .kept(),
-    Setting::new("maxmemory-clients", Cluster, MemoryOrPercent, "0", "Memory limit of all clients' buffers.")
+    Setting::new("maxmemory-eviction-tenacity", Cluster, Integer(0, 100), "10", "Effort spent on eviction.")
+        .kept(),
+    Setting::new("maxmemory-clients", Cluster, MemoryOrPercent, "0", "Memory limit for all client buffers.")
         .kept(),
     Setting::new(
         "notify-keyspace-events",
         Cluster,
         Events,
         "",
-        "Which keyspace events are published; see the commands' documentation.",
+        "Classes of keyspace notifications to publish, with the same letters as in Redis.",
     ),
     Setting::new(
         "proto-max-bulk-len",
         Cluster,
         Memory(1 << 20, i64::MAX),
         "512mb",
-        "Longest argument and longest string.",
+        "Maximum size of an argument or a string value.",
     ),
     Setting::new(
         "client-query-buffer-limit",
         Cluster,
         Memory(1 << 20, i64::MAX),
         "1gb",
-        "Longest request of one client that is not yet complete, and most that it may queue and watch for a transaction.",
+        "Per-client limit on an incomplete request, and on a transaction's queued commands and watched keys.",
     ),
     Setting::new(
         "client-output-buffer-limit",
         Cluster,
         OutputLimits,
         "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
-        "When a client that does not read its replies is disconnected.",
+        "Limits on unread replies, per client class, above which the client is disconnected.",
     ),
     Setting::new(
         "maxclients",
         Cluster,
         Integer(1, 4_294_967_295),
         "10000",
-        "Most connections of clients, for each node.",
+        "Maximum client connections per node.",
     ),
     Setting::new(
         "timeout",
@@ -100,22 +94,22 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, INT_MAX),
         "300",
-        "Seconds between TCP keep-alive probes of clients. 0: none.",
+        "Seconds between TCP keepalive probes to clients. 0: off.",
     ),
     Setting::new(
         "requirepass",
         Cluster,
         Secret,
         "",
-        "Password of the default user; empty: none. Shown only when asked for by this name.",
+        "Password of the default user; empty: none. `CONFIG GET` shows it only by its exact name.",
     ),
     Setting::new(
         "first-auth-placed",
         Cluster,
         Switch,
         "no",
-        "Whether the password of a node's requirepass-file has been put in place, which happens once. No: the next start \
-         of a node with such a file does it, unless there is a password.",
+        "Whether `requirepass-file` has been applied, which happens once. While this is `no`, the next node that \
+         starts with that file sets the password, unless one is already set.",
     ),
     Setting::new("masterauth", Cluster, Secret, "", "Password for a Redis master.").kept(),
     Setting::new("masteruser", Cluster, Secret, "", "User for a Redis master.").kept(),
@@ -124,36 +118,36 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(-1, i64::MAX),
         "10000",
-        "Microseconds from which a command is noted in the slow log. -1: none, 0: all.",
+        "Slow log threshold in microseconds. -1: off; 0: log every command.",
     ),
-    Setting::new("slowlog-max-len", Cluster, Integer(0, i64::MAX), "128", "Most entries of the slow log."),
+    Setting::new("slowlog-max-len", Cluster, Integer(0, i64::MAX), "128", "Maximum entries in the slow log."),
     Setting::new(
         "latency-monitor-threshold",
         Cluster,
         Integer(0, i64::MAX),
         "0",
-        "Milliseconds from which a command, or expiring or evicting keys at once, counts as a delay (`LATENCY LATEST` and its kin). 0: none.",
+        "Milliseconds from which a command, expiry cycle or eviction cycle is a latency spike (`LATENCY LATEST`). 0: off.",
     ),
     Setting::new(
         "latency-tracking",
         Cluster,
         Switch,
         "yes",
-        "Whether the times of calls are collected (`INFO latencystats`, `LATENCY HISTOGRAM`).",
+        "Collect per-command latency (`INFO latencystats`, `LATENCY HISTOGRAM`).",
     ),
     Setting::new(
         "latency-tracking-info-percentiles",
         Cluster,
         Percentiles,
         "50 99 99.9",
-        "Percentiles of the times of calls that `INFO latencystats` shows.",
+        "Latency percentiles shown by `INFO latencystats`.",
     ),
     Setting::new(
         "hash-max-listpack-entries",
         Cluster,
         Integer(0, i64::MAX),
         "512",
-        "Most fields of a hash in the compact form.",
+        "Maximum fields in a listpack-encoded hash.",
     )
     .alias("hash-max-ziplist-entries"),
     Setting::new(
@@ -161,7 +155,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(0, i64::MAX),
         "64",
-        "Longest field or value of a hash in the compact form.",
+        "Maximum size of a field or value in a listpack-encoded hash.",
     )
     .alias("hash-max-ziplist-value"),
     Setting::new(
@@ -169,7 +163,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(INT_MIN, INT_MAX),
         "-2",
-        "Size of a list's nodes: elements, or a class of bytes if negative.",
+        "Size of a list node: a number of elements, or a size class if negative.",
     )
     .alias("list-max-ziplist-size"),
     Setting::new(
@@ -177,7 +171,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, INT_MAX),
         "0",
-        "Nodes at either end of a list that are not compressed.",
+        "Uncompressed nodes at each end of a list.",
     )
     .kept(),
     Setting::new(
@@ -185,28 +179,28 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, i64::MAX),
         "512",
-        "Most members of a set of integers in the compact form.",
+        "Maximum members in an intset-encoded set.",
     ),
     Setting::new(
         "set-max-listpack-entries",
         Cluster,
         Integer(0, i64::MAX),
         "128",
-        "Most members of a set in the compact form.",
+        "Maximum members in a listpack-encoded set.",
     ),
     Setting::new(
         "set-max-listpack-value",
         Cluster,
         Memory(0, i64::MAX),
         "64",
-        "Longest member of a set in the compact form.",
+        "Maximum size of a member in a listpack-encoded set.",
     ),
     Setting::new(
         "zset-max-listpack-entries",
         Cluster,
         Integer(0, i64::MAX),
         "128",
-        "Most members of a sorted set in the compact form.",
+        "Maximum members in a listpack-encoded sorted set.",
     )
     .alias("zset-max-ziplist-entries"),
     Setting::new(
@@ -214,7 +208,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(0, i64::MAX),
         "64",
-        "Longest member of a sorted set in the compact form.",
+        "Maximum size of a member in a listpack-encoded sorted set.",
     )
     .alias("zset-max-ziplist-value"),
     Setting::new(
@@ -222,28 +216,28 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(0, i64::MAX),
         "3000",
-        "Longest HyperLogLog in the sparse form.",
+        "Maximum size of a sparse HyperLogLog.",
     ),
     Setting::new(
         "stream-node-max-bytes",
         Cluster,
         Memory(0, i64::MAX),
         "4096",
-        "Size of a stream's nodes. 0: no limit but that of the node itself, 1mb.",
+        "Maximum size of a stream node. 0: the built-in limit of 1mb.",
     ),
     Setting::new(
         "stream-node-max-entries",
         Cluster,
         Integer(0, i64::MAX),
         "100",
-        "Most entries of a stream's node. 0: no limit.",
+        "Maximum entries in a stream node. 0: no limit.",
     ),
     Setting::new(
         "busy-reply-threshold",
         Cluster,
         Integer(0, i64::MAX),
         "5000",
-        "Milliseconds after which Redis calls a script busy. Scripts are counted in instructions here.",
+        "Milliseconds after which Redis reports a script as busy. Quorate counts instructions instead.",
     )
     .alias("lua-time-limit")
     .kept(),
@@ -252,7 +246,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free removed values in the background; always so here.",
+        "Free evicted values in the background. Quorate always does.",
     )
     .kept(),
     Setting::new(
@@ -260,7 +254,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free expired values in the background; always so here.",
+        "Free expired values in the background. Quorate always does.",
     )
     .kept(),
     Setting::new(
@@ -268,7 +262,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Free replaced values in the background; always so here.",
+        "Free replaced values in the background. Quorate always does.",
     )
     .kept(),
     Setting::new(
@@ -276,7 +270,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Let DEL free values in the background; always so here.",
+        "Make `DEL` free values in the background. Quorate always does.",
     )
     .kept(),
     Setting::new(
@@ -284,7 +278,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Let FLUSHALL free values in the background; always so here.",
+        "Make `FLUSHALL` free values in the background. Quorate always does.",
     )
     .kept(),
     Setting::new(
@@ -292,7 +286,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(1, 10),
         "1",
-        "How hard to look for expired keys. They are found by an index here.",
+        "Effort spent searching for expired keys. Quorate uses an expiry index.",
     )
     .kept(),
     Setting::new(
@@ -300,42 +294,35 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, INT_MAX),
         "10",
-        "How fast the counter of a key's use saturates.",
+        "Logarithmic factor of the LFU counter; higher values saturate later.",
     ),
     Setting::new(
         "lfu-decay-time",
         Cluster,
         Integer(0, INT_MAX),
         "1",
-        "Minutes after which the counter of a key's use falls.",
+        "Minutes after which a key's LFU counter decays.",
     ),
-    Setting::new("hz", Cluster, Integer(0, INT_MAX), "10", "How often Redis' background work runs.").kept(),
-    Setting::new("dynamic-hz", Cluster, Switch, "yes", "Whether hz follows the number of clients.").kept(),
-    Setting::new("activerehashing", Cluster, Switch, "yes", "Whether tables grow in the background.").kept(),
-    Setting::new("activedefrag", Cluster, Switch, "no", "Whether memory is compacted in the background.")
-        .kept(),
+    Setting::new("hz", Cluster, Integer(0, INT_MAX), "10", "Frequency of Redis' background tasks.").kept(),
+    Setting::new("dynamic-hz", Cluster, Switch, "yes", "Scale `hz` with the number of clients.").kept(),
+    Setting::new("activerehashing", Cluster, Switch, "yes", "Rehash tables in the background.").kept(),
+    Setting::new("activedefrag", Cluster, Switch, "no", "Defragment memory in the background.").kept(),
     Setting::new(
         "save",
         Cluster,
         SavePoints,
         "",
-        "When Redis takes snapshots. Here the log is always durable and snapshots follow its size.",
+        "RDB save points. Quorate's log is always durable, and its size triggers snapshots.",
     )
     .kept(),
-    Setting::new(
-        "appendonly",
-        Cluster,
-        Switch,
-        "no",
-        "Whether Redis keeps a log of commands. Here there always is one.",
-    )
-    .kept(),
+    Setting::new("appendonly", Cluster, Switch, "no", "Enable the AOF. Quorate always writes its Raft log.")
+        .kept(),
     Setting::new(
         "appendfsync",
         Cluster,
         Choice(&["everysec", "always", "no"]),
         "everysec",
-        "When Redis syncs its log. Here always, before the reply.",
+        "AOF fsync policy. Quorate always fsyncs before it replies.",
     )
     .kept(),
     Setting::new(
@@ -343,7 +330,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "no",
-        "Whether Redis leaves out syncs during a snapshot. Never here.",
+        "Skip fsync during a snapshot. Quorate never does.",
     )
     .kept(),
     Setting::new(
@@ -351,7 +338,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, INT_MAX),
         "100",
-        "Growth of Redis' log that starts a rewrite.",
+        "AOF growth that triggers a rewrite.",
     )
     .kept(),
     Setting::new(
@@ -359,31 +346,36 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(0, i64::MAX),
         "64mb",
-        "Least size of Redis' log for a rewrite.",
+        "Minimum AOF size for a rewrite.",
     )
     .kept(),
-    Setting::new("aof-use-rdb-preamble", Cluster, Switch, "yes", "Form of Redis' log.").kept(),
-    Setting::new("aof-load-truncated", Cluster, Switch, "yes", "Whether Redis loads a log that was cut.")
-        .kept(),
-    Setting::new("aof-rewrite-incremental-fsync", Cluster, Switch, "yes", "How Redis writes its log.").kept(),
-    Setting::new("aof-timestamp-enabled", Cluster, Switch, "no", "Whether Redis' log has times.").kept(),
-    Setting::new("rdbcompression", Cluster, Switch, "yes", "Whether Redis' snapshots are compressed.").kept(),
-    Setting::new("rdb-save-incremental-fsync", Cluster, Switch, "yes", "How Redis writes its snapshots.")
-        .kept(),
+    Setting::new("aof-use-rdb-preamble", Cluster, Switch, "yes", "Start the AOF in RDB format.").kept(),
+    Setting::new("aof-load-truncated", Cluster, Switch, "yes", "Load a truncated AOF.").kept(),
     Setting::new(
-        "rdb-del-sync-files",
+        "aof-rewrite-incremental-fsync",
         Cluster,
         Switch,
-        "no",
-        "Whether Redis removes snapshots made for replicas.",
+        "yes",
+        "Incremental fsync during an AOF rewrite.",
     )
     .kept(),
+    Setting::new("aof-timestamp-enabled", Cluster, Switch, "no", "Write timestamps to the AOF.").kept(),
+    Setting::new("rdbcompression", Cluster, Switch, "yes", "Compress RDB files.").kept(),
+    Setting::new(
+        "rdb-save-incremental-fsync",
+        Cluster,
+        Switch,
+        "yes",
+        "Incremental fsync during an RDB save.",
+    )
+    .kept(),
+    Setting::new("rdb-del-sync-files", Cluster, Switch, "no", "Delete RDB files made for replicas.").kept(),
     Setting::new(
         "stop-writes-on-bgsave-error",
         Cluster,
         Switch,
         "yes",
-        "Whether Redis refuses writes after a failed snapshot.",
+        "Reject writes after a failed RDB save.",
     )
     .kept(),
     Setting::new(
@@ -391,7 +383,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Choice(&["no", "yes", "clients"]),
         "no",
-        "How RESTORE checks its input.",
+        "Depth of `RESTORE` payload validation.",
     )
     .kept(),
     Setting::new(
@@ -399,7 +391,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, i64::MAX),
         "1000000",
-        "Most keys that are tracked for clients' caches.",
+        "Maximum keys tracked for client-side caching.",
     )
     .kept(),
     Setting::new(
@@ -407,21 +399,21 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, i64::MAX),
         "128",
-        "Most entries of the log of what was denied, for each node.",
+        "Maximum entries in each node's `ACL LOG`.",
     ),
     Setting::new(
         "acl-pubsub-default",
         Cluster,
         Choice(&["allchannels", "resetchannels"]),
         "resetchannels",
-        "Channels of a new user.",
+        "Pub/Sub channel permissions of a new user.",
     ),
     Setting::new(
         "min-replicas-to-write",
         Cluster,
         Integer(0, INT_MAX),
         "0",
-        "Replicas that Redis needs to accept writes. Here always a majority.",
+        "Replicas that Redis needs to accept writes. Quorate always needs a quorum.",
     )
     .alias("min-slaves-to-write")
     .kept(),
@@ -430,7 +422,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, INT_MAX),
         "10",
-        "Seconds after which Redis no longer counts a replica.",
+        "Lag in seconds above which Redis does not count a replica.",
     )
     .alias("min-slaves-max-lag")
     .kept(),
@@ -439,49 +431,44 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Memory(1, i64::MAX),
         "1mb",
-        "What a stock replica was sent last and may ask for again when its connection has broken.",
+        "Backlog kept for the partial resync of a Redis replica.",
     ),
     Setting::new(
         "repl-backlog-ttl",
         Cluster,
         Integer(0, i64::MAX),
         "3600",
-        "Seconds that a stock replica may be away and then go on where it was; 0: any time.",
+        "Seconds for which a disconnected Redis replica can resync partially. 0: no limit.",
     ),
-    Setting::new(
-        "repl-timeout",
-        Cluster,
-        Integer(1, INT_MAX),
-        "60",
-        "Seconds after which Redis gives up a replication link.",
-    )
-    .kept(),
+    Setting::new("repl-timeout", Cluster, Integer(1, INT_MAX), "60", "Replication timeout in seconds.")
+        .kept(),
     Setting::new(
         "repl-ping-replica-period",
         Cluster,
         Integer(1, INT_MAX),
         "10",
-        "Seconds between Redis' pings of replicas.",
+        "Seconds between pings to replicas.",
     )
     .alias("repl-ping-slave-period")
     .kept(),
-    Setting::new("repl-diskless-sync", Cluster, Switch, "yes", "How Redis sends snapshots to replicas.")
+    Setting::new("repl-diskless-sync", Cluster, Switch, "yes", "Send RDB data to replicas without a file.")
         .kept(),
     Setting::new(
         "repl-diskless-sync-delay",
         Cluster,
         Integer(0, INT_MAX),
         "5",
-        "Seconds that Redis waits for more replicas.",
+        "Seconds to wait for more replicas.",
     )
     .kept(),
-    Setting::new("repl-disable-tcp-nodelay", Cluster, Switch, "no", "How Redis sends to replicas.").kept(),
+    Setting::new("repl-disable-tcp-nodelay", Cluster, Switch, "no", "Disable TCP_NODELAY to replicas.")
+        .kept(),
     Setting::new(
         "replica-serve-stale-data",
         Cluster,
         Switch,
         "yes",
-        "Whether a cut-off Redis replica answers. A node without quorum never does.",
+        "Let a disconnected Redis replica serve reads. Quorate uses `read-mode`.",
     )
     .alias("slave-serve-stale-data")
     .kept(),
@@ -490,7 +477,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Switch,
         "yes",
-        "Whether a Redis replica refuses writes. Every node takes them here.",
+        "Make Redis replicas reject writes. Every Quorate node accepts writes.",
     )
     .alias("slave-read-only")
     .kept(),
@@ -503,55 +490,28 @@ pub(super) const SETTINGS: &[Setting] = &[
     )
     .alias("slave-priority")
     .kept(),
-    Setting::new("replica-lazy-flush", Cluster, Switch, "no", "How a Redis replica empties itself.")
+    Setting::new("replica-lazy-flush", Cluster, Switch, "no", "Flush a Redis replica in the background.")
         .alias("slave-lazy-flush")
         .kept(),
-    Setting::new(
-        "replica-ignore-maxmemory",
-        Cluster,
-        Switch,
-        "yes",
-        "Whether a Redis replica removes keys itself.",
-    )
-    .alias("slave-ignore-maxmemory")
-    .kept(),
+    Setting::new("replica-ignore-maxmemory", Cluster, Switch, "yes", "Disable eviction on a Redis replica.")
+        .alias("slave-ignore-maxmemory")
+        .kept(),
     Setting::new(
         "shutdown-timeout",
         Cluster,
         Integer(0, INT_MAX),
         "10",
-        "Seconds that Redis waits for replicas when it stops.",
+        "Seconds that Redis waits for replicas at shutdown.",
     )
     .kept(),
-    Setting::new(
-        "crash-log-enabled",
-        Cluster,
-        Switch,
-        "yes",
-        "Whether Redis writes a report when it crashes.",
-    )
-    .kept(),
-    Setting::new(
-        "crash-memcheck-enabled",
-        Cluster,
-        Switch,
-        "yes",
-        "Whether Redis tests memory when it crashes.",
-    )
-    .kept(),
-    Setting::new(
-        "jemalloc-bg-thread",
-        Cluster,
-        Switch,
-        "yes",
-        "Whether the allocator works in the background.",
-    )
-    .kept(),
+    Setting::new("crash-log-enabled", Cluster, Switch, "yes", "Write a crash report.").kept(),
+    Setting::new("crash-memcheck-enabled", Cluster, Switch, "yes", "Test memory after a crash.").kept(),
+    Setting::new("jemalloc-bg-thread", Cluster, Switch, "yes", "Enable jemalloc's background thread.").kept(),
     Setting::new(
         "protected-mode",
         Cluster,
         Switch,
         "yes",
-        "Refuse clients from other hosts while there is no password.",
+        "Refuse connections from other hosts while no password is set.",
     ),
 ];

@@ -38,7 +38,7 @@ const ACL: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Hidden::From(2),
         since: "6.0.0",
-        summary: "Removes users and ends their connections.",
+        summary: "Deletes users and closes their connections on all nodes.",
         arguments: &[Argument::new("username", String).multiple()],
         route: Route::Write(acl::deluser),
         ..ROW
@@ -50,7 +50,7 @@ const ACL: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Hidden::From(2),
         since: "7.0.0",
-        summary: "Tells whether a user could run a command.",
+        summary: "Checks whether a user is allowed to run a command.",
         arguments: &[
             Argument::new("username", String),
             Argument::new("command", String),
@@ -65,7 +65,7 @@ const ACL: &[Command] = &[
         arity: -2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Makes up a password.",
+        summary: "Generates a random password.",
         arguments: &[Argument::new("bits", Integer).optional()],
         route: Route::Session(AclGenpass),
         ..ROW
@@ -88,7 +88,7 @@ const ACL: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "6.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -109,7 +109,7 @@ const ACL: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Refused: users are replicated, there is no file to read them from.",
+        summary: "Rejected: users are replicated, and there is no ACL file.",
         route: Route::Read(acl::load),
         ..ROW
     },
@@ -119,7 +119,7 @@ const ACL: &[Command] = &[
         arity: -2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Lists what was denied lately on this node.",
+        summary: "Lists recent denials and failed logins on this node.",
         arguments: &[Argument::one_of(
             "operation",
             &[Argument::new("count", Integer), Argument::word("reset", "RESET")],
@@ -134,7 +134,7 @@ const ACL: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Answers OK: what was acknowledged is on disk already.",
+        summary: "Replies OK: user changes are already durable.",
         route: Route::Read(acl::save),
         ..ROW
     },
@@ -145,7 +145,7 @@ const ACL: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Hidden::From(2),
         since: "6.0.0",
-        summary: "Makes or changes a user.",
+        summary: "Creates or modifies a user on all nodes.",
         arguments: &[Argument::new("username", String), Argument::new("rule", String).optional().multiple()],
         route: Route::Write(acl::setuser),
         ..ROW

@@ -119,7 +119,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(2, &[Ow, Update]), KeySpec::range(3, -1, 1, &[Ro, Access])],
         since: "2.6.0",
         cost: Cost::of(Found("bytes of all strings")).with(Work::Values),
-        summary: "Combines strings bit by bit.",
+        summary: "Stores the result of a bitwise operation on strings.",
         arguments: &[
             Argument::one_of(
                 "operation",

@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Used with Redis Cluster: accepts a slot that is being imported; refused here.",
+        summary: "Rejected: Redis Cluster is not supported.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "cluster",
         arity: -2,
         since: "3.0.0",
-        summary: "Redis Cluster; refused here.",
+        summary: "Rejected: Redis Cluster is not supported.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Loading, Stale, Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Used with Redis Cluster: allows reads on a replica; refused here.",
+        summary: "Rejected: Redis Cluster is not supported.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Loading, Stale, Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Used with Redis Cluster: forbids reads on a replica; refused here.",
+        summary: "Rejected: Redis Cluster is not supported.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },

@@ -53,7 +53,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
         hidden: Hidden::Credentials,
         since: "6.0.0",
-        summary: "Chooses the protocol and greets the server.",
+        summary: "Selects the protocol version and returns server properties.",
         arguments: &[Argument::block(
             "arguments",
             &[
@@ -75,7 +75,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "ping",
         flags: Flags::of(&[Fast]),
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        summary: "Answers, to show that the connection lives.",
+        summary: "Replies with PONG or the message, to test the connection.",
         arguments: &[Argument::new("message", String).optional()],
         while_subscribed: true,
         in_scripts: Some(scripting::session::ping),
@@ -86,7 +86,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "quit",
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
         deprecated: Some(("7.2.0", "closing the connection")),
-        summary: "Ends the connection.",
+        summary: "Closes the connection.",
         in_multi: InMulti::Ends,
         while_subscribed: true,
         route: Route::Session(Quit),
@@ -97,7 +97,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
         since: "6.2.0",
-        summary: "Sets the connection back to its beginning.",
+        summary: "Restores the connection's initial state.",
         in_multi: InMulti::Ends,
         while_subscribed: true,
         route: Route::Session(Reset),
@@ -107,7 +107,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "select",
         arity: 2,
         flags: Flags::of(&[Loading, Stale, Fast]),
-        summary: "Chooses the connection's database.",
+        summary: "Selects the connection's database.",
         arguments: &[Argument::new("index", Integer)],
         is_early: true,
         in_scripts: Some(scripting::session::select),
@@ -123,7 +123,7 @@ const CLIENT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Switches tracking for the next command.",
+        summary: "Turns key tracking on or off for the next command.",
         arguments: &[Argument::one_of("mode", &[Argument::word("yes", "YES"), Argument::word("no", "NO")])],
         route: Route::in_place(InPlace::ClientCaching),
         ..ROW
@@ -145,7 +145,7 @@ const CLIENT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Returns where invalidation messages go.",
+        summary: "Returns the ID of the client that receives invalidation messages.",
         route: Route::in_place(InPlace::ClientGetredir),
         ..ROW
     },
@@ -155,7 +155,7 @@ const CLIENT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "5.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -166,7 +166,7 @@ const CLIENT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "5.0.0",
-        summary: "Returns the connection's number.",
+        summary: "Returns the connection's cluster-wide client ID.",
         is_early: true,
         route: Route::in_place(InPlace::ClientId),
         ..ROW
@@ -178,7 +178,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale]),
         tips: &["nondeterministic_output"],
         since: "6.2.0",
-        summary: "Describes the connection.",
+        summary: "Returns the connection's attributes and statistics.",
         route: Route::Session(ClientInfo),
         ..ROW
     },
@@ -189,7 +189,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.4.0",
         cost: Cost::of(Found("connections")),
-        summary: "Ends connections.",
+        summary: "Closes matching connections on all nodes.",
         arguments: &[Argument::one_of(
             "filter",
             &[
@@ -230,7 +230,7 @@ const CLIENT: &[Command] = &[
         tips: &["nondeterministic_output"],
         since: "2.4.0",
         cost: Cost::of(Found("connections")),
-        summary: "Lists the connections.",
+        summary: "Lists the connections of all nodes.",
         arguments: &[
             Argument::one_of(
                 "normal_master_replica_pubsub",
@@ -254,7 +254,7 @@ const CLIENT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "7.0.0",
-        summary: "Exempts the connection from eviction.",
+        summary: "Exempts the connection from client eviction.",
         arguments: &[Argument::one_of(
             "enabled",
             &[Argument::word("on", "ON"), Argument::word("off", "OFF")],
@@ -269,7 +269,7 @@ const CLIENT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "7.2.0",
-        summary: "Keeps the connection's commands from marking keys as used.",
+        summary: "Stops the connection's commands from updating LRU and LFU data.",
         arguments: &[Argument::one_of(
             "enabled",
             &[Argument::word("on", "ON"), Argument::word("off", "OFF")],
@@ -284,7 +284,7 @@ const CLIENT: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.9.50",
-        summary: "Holds back commands for a while.",
+        summary: "Suspends all commands, or only writes, on this node until a timeout.",
         arguments: &[
             Argument::new("timeout", Integer),
             Argument::one_of("mode", &[Argument::word("write", "WRITE"), Argument::word("all", "ALL")])
@@ -300,7 +300,7 @@ const CLIENT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "7.2.0",
-        summary: "Chooses how strong the connection's reads are.",
+        summary: "Sets the connection's read consistency mode. Quorate only.",
         arguments: &[Argument::one_of(
             "mode",
             &[
@@ -319,7 +319,7 @@ const CLIENT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "3.2.0",
-        summary: "Switches replies on and off.",
+        summary: "Turns replies on or off.",
         arguments: &[Argument::one_of(
             "on_off_skip",
             &[Argument::word("on", "ON"), Argument::word("off", "OFF"), Argument::word("skip", "SKIP")],
@@ -335,7 +335,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "7.2.0",
-        summary: "Tells the server about the client's library.",
+        summary: "Records the name or version of the client library.",
         arguments: &[Argument::one_of(
             "attr",
             &[
@@ -365,7 +365,7 @@ const CLIENT: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
-        summary: "Switches tracking of keys for caches in clients.",
+        summary: "Turns key tracking for client-side caching on or off.",
         arguments: &[
             Argument::one_of("status", &[Argument::word("on", "ON"), Argument::word("off", "OFF")]),
             Argument::new("client-id", Integer).token("REDIRECT").optional(),
@@ -384,7 +384,7 @@ const CLIENT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.2.0",
-        summary: "Tells how the connection tracks keys.",
+        summary: "Returns the connection's key tracking state.",
         route: Route::in_place(InPlace::ClientTrackinginfo),
         ..ROW
     },
@@ -394,7 +394,7 @@ const CLIENT: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "5.0.0",
-        summary: "Wakes a blocked connection.",
+        summary: "Unblocks a blocked client on any node.",
         arguments: &[
             Argument::new("client-id", Integer),
             Argument::one_of(
@@ -413,7 +413,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "6.2.0",
         cost: Cost::of(Found("paused connections")),
-        summary: "Ends a pause.",
+        summary: "Resumes the clients that CLIENT PAUSE suspended.",
         route: Route::Session(ClientUnpause),
         ..ROW
     },

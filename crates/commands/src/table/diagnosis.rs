@@ -52,7 +52,7 @@ const LATENCY: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
-        summary: "Explains the delays in words.",
+        summary: "Returns a text report on latency spikes.",
         route: Route::Session(LatencyDoctor),
         ..ROW
     },
@@ -63,7 +63,7 @@ const LATENCY: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
-        summary: "Draws the delays of an event.",
+        summary: "Draws an ASCII graph of an event's latency spikes.",
         arguments: &[Argument::new("event", String)],
         route: Route::Session(LatencyGraph),
         ..ROW
@@ -74,7 +74,7 @@ const LATENCY: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "2.8.13",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -87,7 +87,7 @@ const LATENCY: &[Command] = &[
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "7.0.0",
         cost: Cost::of(Found("commands")),
-        summary: "Returns the distribution of the delays of commands.",
+        summary: "Returns a latency histogram for each command.",
         arguments: &[Argument::new("command", String).optional().multiple()],
         route: Route::Session(LatencyHistogram),
         ..ROW
@@ -99,7 +99,7 @@ const LATENCY: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
-        summary: "Returns the recorded delays of an event.",
+        summary: "Returns the recorded latency spikes of an event.",
         arguments: &[Argument::new("event", String)],
         route: Route::Session(LatencyHistory),
         ..ROW
@@ -111,7 +111,7 @@ const LATENCY: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
         since: "2.8.13",
-        summary: "Returns the last delay of each event.",
+        summary: "Returns the latest latency spike of each event.",
         route: Route::Session(LatencyLatest),
         ..ROW
     },
@@ -122,7 +122,7 @@ const LATENCY: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.8.13",
-        summary: "Forgets the recorded delays.",
+        summary: "Clears the recorded latency spikes.",
         arguments: &[Argument::new("event", String).optional().multiple()],
         route: Route::Session(LatencyReset),
         ..ROW
@@ -136,7 +136,7 @@ const MEMORY: &[Command] = &[
         arity: 2,
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "4.0.0",
-        summary: "Explains the use of memory in words.",
+        summary: "Returns a text report on memory usage.",
         route: Route::Session(MemoryDoctor),
         ..ROW
     },
@@ -146,7 +146,7 @@ const MEMORY: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "4.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -167,7 +167,7 @@ const MEMORY: &[Command] = &[
         arity: 2,
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         since: "4.0.0",
-        summary: "Gives freed memory back to the system.",
+        summary: "Releases unused memory to the operating system.",
         route: Route::Session(MemoryPurge),
         ..ROW
     },
@@ -177,7 +177,7 @@ const MEMORY: &[Command] = &[
         arity: 2,
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "4.0.0",
-        summary: "Returns the use of memory in figures.",
+        summary: "Returns memory usage statistics.",
         route: Route::Session(MemoryStats),
         ..ROW
     },
@@ -188,7 +188,7 @@ const MEMORY: &[Command] = &[
         flags: Flags::of(&[Readonly]),
         keys: &[KeySpec::at(2, &[Ro])],
         since: "4.0.0",
-        summary: "Estimates the memory of a key.",
+        summary: "Estimates the memory usage of a key.",
         arguments: &[Argument::key("key"), Argument::new("count", Integer).token("SAMPLES").optional()],
         route: Route::Read(memory::usage),
         ..ROW
@@ -203,7 +203,7 @@ const SLOWLOG: &[Command] = &[
         flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "nondeterministic_output"],
         since: "2.2.12",
-        summary: "Returns the last entries.",
+        summary: "Returns the latest entries of this node's slow log.",
         arguments: &[Argument::new("count", Integer).optional()],
         route: Route::Session(SlowlogGet),
         ..ROW
@@ -214,7 +214,7 @@ const SLOWLOG: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "6.2.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -226,7 +226,7 @@ const SLOWLOG: &[Command] = &[
         flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"],
         since: "2.2.12",
-        summary: "Counts the entries.",
+        summary: "Counts the entries in this node's slow log.",
         route: Route::Session(SlowlogLen),
         ..ROW
     },
@@ -237,7 +237,7 @@ const SLOWLOG: &[Command] = &[
         flags: Flags::of(&[Admin, Loading, Stale]),
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.2.12",
-        summary: "Forgets the entries.",
+        summary: "Clears this node's slow log.",
         route: Route::Session(SlowlogReset),
         ..ROW
     },

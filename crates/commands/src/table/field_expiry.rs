@@ -54,21 +54,21 @@ const CONDITION: Argument = Argument::one_of(
 pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "hexpire",
-        summary: "Sets when fields expire, in seconds from now.",
+        summary: "Sets the TTL of fields in seconds.",
         arguments: &[Argument::key("key"), Argument::new("seconds", Integer), CONDITION, FIELDS],
         route: Route::Write(expiry::hexpire),
         ..SETS
     },
     Command {
         name: "hexpireat",
-        summary: "Sets when fields expire, in seconds since 1970.",
+        summary: "Sets fields to expire at a Unix time in seconds.",
         arguments: &[Argument::key("key"), Argument::new("unix-time-seconds", UnixTime), CONDITION, FIELDS],
         route: Route::Write(expiry::hexpireat),
         ..SETS
     },
     Command {
         name: "hexpiretime",
-        summary: "Returns when fields expire, in seconds since 1970.",
+        summary: "Returns the Unix time in seconds at which fields expire.",
         route: Route::Read(expiry::hexpiretime),
         ..READS
     },
@@ -87,7 +87,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -5,
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "8.0.0",
-        summary: "Returns the values of fields and changes when they expire.",
+        summary: "Returns the values of fields and changes their expiry.",
         arguments: &[
             Argument::key("key"),
             Argument::one_of(
@@ -109,21 +109,21 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "hpersist",
         arity: -5,
-        summary: "Lets fields expire no more.",
+        summary: "Removes the TTL of fields.",
         arguments: &[Argument::key("key"), FIELDS],
         route: Route::Write(expiry::hpersist),
         ..SETS
     },
     Command {
         name: "hpexpire",
-        summary: "Sets when fields expire, in milliseconds from now.",
+        summary: "Sets the TTL of fields in milliseconds.",
         arguments: &[Argument::key("key"), Argument::new("milliseconds", Integer), CONDITION, FIELDS],
         route: Route::Write(expiry::hpexpire),
         ..SETS
     },
     Command {
         name: "hpexpireat",
-        summary: "Sets when fields expire, in milliseconds since 1970.",
+        summary: "Sets fields to expire at a Unix time in milliseconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("unix-time-milliseconds", UnixTime),
@@ -135,14 +135,14 @@ pub(super) const COMMANDS: &[Command] = &[
     },
     Command {
         name: "hpexpiretime",
-        summary: "Returns when fields expire, in milliseconds since 1970.",
+        summary: "Returns the Unix time in milliseconds at which fields expire.",
         route: Route::Read(expiry::hpexpiretime),
         ..READS
     },
     Command {
         name: "hpttl",
         tips: &["nondeterministic_output"],
-        summary: "Returns how long fields still live, in milliseconds.",
+        summary: "Returns the TTL of fields in milliseconds.",
         route: Route::Read(expiry::hpttl),
         ..READS
     },
@@ -150,7 +150,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "hsetex",
         flags: Flags::of(&[Write, DenyOom, Fast]),
         since: "8.0.0",
-        summary: "Sets fields, and when they expire.",
+        summary: "Sets fields and their expiry.",
         arguments: &[
             Argument::key("key"),
             Argument::one_of("key-condition", &[Argument::word("nx", "NX"), Argument::word("xx", "XX")])
@@ -187,7 +187,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "httl",
         tips: &["nondeterministic_output"],
-        summary: "Returns how long fields still live, in seconds.",
+        summary: "Returns the TTL of fields in seconds.",
         route: Route::Read(expiry::httl),
         ..READS
     },

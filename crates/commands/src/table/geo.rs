@@ -69,8 +69,8 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "3.2.0",
-        cost: Cost::of(Product(&[Given("places"), Log("members of the index")])),
-        summary: "Adds places to a geographic index.",
+        cost: Cost::of(Product(&[Given("locations"), Log("members of the index")])),
+        summary: "Adds locations to a geospatial index.",
         arguments: &[
             Argument::key("key"),
             CONDITION,
@@ -94,7 +94,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly]),
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "3.2.0",
-        summary: "Returns the distance between two places.",
+        summary: "Returns the distance between two members.",
         arguments: &[
             Argument::key("key"),
             Argument::new("member1", String),
@@ -111,7 +111,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "3.2.0",
         cost: Cost::of(Given("members")),
-        summary: "Returns places as geohash strings.",
+        summary: "Returns the geohash strings of members.",
         arguments: &[Argument::key("key"), Argument::new("member", String).optional().multiple()],
         route: Route::Read(places::geohash),
         ..ROW
@@ -123,7 +123,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "3.2.0",
         cost: Cost::of(Given("members")),
-        summary: "Returns the coordinates of places.",
+        summary: "Returns the coordinates of members.",
         arguments: &[Argument::key("key"), Argument::new("member", String).optional().multiple()],
         route: Route::Read(places::geopos),
         ..ROW
@@ -141,7 +141,7 @@ pub(super) const COMMANDS: &[Command] = &[
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Finds, and can store, the places around a point.",
+        summary: "Finds, and optionally stores, the members within a radius of a point.",
         arguments: &[
             Argument::key("key"),
             Argument::new("longitude", Double),
@@ -174,7 +174,7 @@ pub(super) const COMMANDS: &[Command] = &[
         deprecated: Some(("6.2.0", "GEOSEARCH")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Finds the places around a point.",
+        summary: "Finds the members within a radius of a point.",
         arguments: &[
             Argument::key("key"),
             Argument::new("longitude", Double),
@@ -203,7 +203,7 @@ pub(super) const COMMANDS: &[Command] = &[
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Finds, and can store, the places around another place.",
+        summary: "Finds, and optionally stores, the members within a radius of a member.",
         arguments: &[
             Argument::key("key"),
             Argument::new("member", String),
@@ -235,7 +235,7 @@ pub(super) const COMMANDS: &[Command] = &[
         deprecated: Some(("6.2.0", "GEOSEARCH")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Finds the places around another place.",
+        summary: "Finds the members within a radius of a member.",
         arguments: &[
             Argument::key("key"),
             Argument::new("member", String),
@@ -258,7 +258,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Finds the places within a circle, a box or a polygon.",
+        summary: "Finds the members within a circle, a box or a polygon.",
         arguments: &[
             Argument::key("key"),
             FROM,
@@ -280,7 +280,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
             .with(Work::Values),
-        summary: "Stores the places within a circle, a box or a polygon.",
+        summary: "Stores the members within a circle, a box or a polygon.",
         arguments: &[
             Argument::key("destination"),
             Argument::key("source").spec(1),

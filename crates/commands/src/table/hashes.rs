@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly, Fast]),
         keys: &[KeySpec::at(1, &[Ro])],
         since: "2.0.0",
-        summary: "Tells whether a hash has a field.",
+        summary: "Checks whether a hash has a field.",
         arguments: &[Argument::key("key"), Argument::new("field", String)],
         route: Route::Read(reading::hexists),
         ..ROW
@@ -168,8 +168,8 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "2.8.0",
-        cost: Cost::of(Found("elements that COUNT says")).with(Work::Iteration),
-        summary: "Walks a hash's fields and values with a cursor.",
+        cost: Cost::of(Found("elements requested by COUNT")).with(Work::Iteration),
+        summary: "Iterates over a hash's fields and values with a cursor.",
         arguments: &[
             Argument::key("key"),
             Argument::new("cursor", Integer),
@@ -202,7 +202,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Insert])],
         since: "2.0.0",
-        summary: "Sets a field that is not there yet.",
+        summary: "Sets a field unless it exists.",
         arguments: &[Argument::key("key"), Argument::new("field", String), Argument::new("value", String)],
         route: Route::Write(writing::hsetnx),
         ..ROW

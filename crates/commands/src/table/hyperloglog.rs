@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::range(1, -1, 1, &[Rw, Access])],
         since: "2.8.9",
         cost: Cost::of(Found("bytes of the values")).with(Work::Values),
-        summary: "Estimates how many different elements there are.",
+        summary: "Estimates the number of distinct elements.",
         arguments: &[Argument::key("key").multiple()],
         route: Route::Read(hyperloglog::pfcount),
         ..ROW
@@ -44,7 +44,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(2, &[Rw, Access])],
         since: "2.8.9",
         cost: Cost::of(Constant).with(Work::Constant),
-        summary: "Looks inside a HyperLogLog.",
+        summary: "Inspects the internals of a HyperLogLog.",
         arguments: &[Argument::new("subcommand", String), Argument::key("key")],
         route: Route::Write(hyperloglog::pfdebug),
         ..ROW

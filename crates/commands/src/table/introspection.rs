@@ -71,7 +71,7 @@ const COMMAND: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         since: "2.8.13",
         cost: Cost::of(Given("arguments")),
-        summary: "Returns the keys of a full command.",
+        summary: "Returns the key arguments of a command line.",
         stateless: true,
         route: Route::Read(introspection::getkeys),
         ..ROW
@@ -84,7 +84,7 @@ const COMMAND: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         since: "7.0.0",
         cost: Cost::of(Given("arguments")),
-        summary: "Returns the keys of a full command and how they are used.",
+        summary: "Returns the key arguments of a command line and their access flags.",
         stateless: true,
         route: Route::Read(introspection::getkeysandflags),
         ..ROW
@@ -96,7 +96,7 @@ const COMMAND: &[Command] = &[
         flags: Flags::of(&[Loading, Stale]),
         categories: Categories::of(&[Category::Connection]),
         since: "5.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -161,7 +161,7 @@ const CONFIG: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "5.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -172,7 +172,7 @@ const CONFIG: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.0.0",
-        summary: "Sets the statistics back to zero.",
+        summary: "Resets this node's statistics.",
         route: Route::Session(ConfigResetstat),
         ..ROW
     },
@@ -182,7 +182,7 @@ const CONFIG: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         since: "2.8.0",
-        summary: "Confirms that all settings are durable.",
+        summary: "Replies OK: setting changes are already durable.",
         route: Route::Session(ConfigRewrite),
         ..ROW
     },
@@ -195,7 +195,7 @@ const CONFIG: &[Command] = &[
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.0.0",
         cost: Cost::of(Given("settings")),
-        summary: "Changes settings, all or none of them.",
+        summary: "Changes settings atomically on all nodes.",
         arguments: &[Argument::block(
             "parameter_value",
             &[Argument::new("parameter", String), Argument::new("value", String)],

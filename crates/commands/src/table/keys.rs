@@ -76,7 +76,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
-        summary: "Lets a key expire after some seconds.",
+        summary: "Sets a key's TTL in seconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("seconds", Integer),
@@ -100,7 +100,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "1.2.0",
-        summary: "Lets a key expire at a Unix time in seconds.",
+        summary: "Sets a key to expire at a Unix time in seconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("unix-time-seconds", UnixTime),
@@ -214,7 +214,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.2.0",
-        summary: "Makes a key stay for good.",
+        summary: "Removes a key's TTL.",
         arguments: &[Argument::key("key")],
         route: Route::Write(expire::persist),
         ..ROW
@@ -225,7 +225,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.6.0",
-        summary: "Lets a key expire after some milliseconds.",
+        summary: "Sets a key's TTL in milliseconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("milliseconds", Integer),
@@ -249,7 +249,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.6.0",
-        summary: "Lets a key expire at a Unix time in milliseconds.",
+        summary: "Sets a key to expire at a Unix time in milliseconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("unix-time-milliseconds", UnixTime),
@@ -306,7 +306,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete]), KeySpec::at(2, &[Ow, Update])],
         cost: Cost::of(Constant).short_if(has_no_blocked_clients),
-        summary: "Renames a key, replacing what has the new name.",
+        summary: "Renames a key, overwriting any key with the new name.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
         route: Route::Write(naming::rename),
         ..ROW
@@ -317,7 +317,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Delete]), KeySpec::at(2, &[Ow, Insert])],
         cost: Cost::of(Constant).short_if(has_no_blocked_clients),
-        summary: "Renames a key if the new name is free.",
+        summary: "Renames a key unless the new name exists.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
         route: Route::Write(naming::renamenx),
         ..ROW
@@ -331,7 +331,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.6.0",
         cost: Cost::of(Product(&[Found("elements of the value"), Log("elements of the value")]))
             .with(Work::Values),
-        summary: "Makes a key from a serialised value.",
+        summary: "Creates a key from a DUMP payload.",
         arguments: &[
             Argument::key("key"),
             Argument::new("ttl", Integer),
@@ -350,8 +350,8 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly]),
         tips: &["nondeterministic_output", "request_policy:special"],
         since: "2.8.0",
-        cost: Cost::of(Found("elements that COUNT says")).with(Work::Iteration),
-        summary: "Walks the keys of a database with a cursor.",
+        cost: Cost::of(Found("elements requested by COUNT")).with(Work::Iteration),
+        summary: "Iterates over a database's keys with a cursor.",
         arguments: &[
             Argument::new("cursor", Integer),
             Argument::new("pattern", Pattern).token("MATCH").optional(),
@@ -446,7 +446,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
         since: "3.2.1",
         cost: Cost::of(Given("keys")),
-        summary: "Counts existing keys and marks them as used.",
+        summary: "Updates the access time of keys and counts those that exist.",
         arguments: &[Argument::key("key").multiple()],
         route: Route::Write(existence::touch),
         ..ROW
@@ -505,7 +505,7 @@ pub(super) const COMMANDS: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         since: "7.2.0",
-        summary: "Waits until earlier writes are on disk here and on a number of replicas.",
+        summary: "Waits until earlier writes are fsynced locally and on a number of replicas.",
         waits: Waits::Always,
         route: Route::Session(Waitaof),
         ..ROW
@@ -521,7 +521,7 @@ const OBJECT: &[Command] = &[
         keys: &[KeySpec::at(2, &[Ro])],
         tips: &["nondeterministic_output"],
         since: "2.2.3",
-        summary: "Returns how a value is represented.",
+        summary: "Returns the encoding of a key's value.",
         arguments: &[Argument::key("key")],
         route: Route::Read(object::object_encoding),
         ..ROW
@@ -534,7 +534,7 @@ const OBJECT: &[Command] = &[
         keys: &[KeySpec::at(2, &[Ro])],
         tips: &["nondeterministic_output"],
         since: "4.0.0",
-        summary: "Returns how often a key is used, on a logarithmic scale.",
+        summary: "Returns a key's logarithmic LFU counter.",
         arguments: &[Argument::key("key")],
         route: Route::Read(object::object_freq),
         ..ROW
@@ -545,7 +545,7 @@ const OBJECT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "6.2.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(object::object_help),
         ..ROW

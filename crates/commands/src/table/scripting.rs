@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
         keys: &[KeySpec::counted(2, &[Ro, Access])],
         since: "7.0.0",
-        summary: "Runs a Lua script that only reads.",
+        summary: "Runs a read-only Lua script.",
         route: Route::Read(scripting::eval_ro),
         ..ROW
     },
@@ -66,7 +66,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
         keys: &[KeySpec::counted(2, &[Ro, Access])],
         since: "7.0.0",
-        summary: "Runs a cached Lua script that only reads.",
+        summary: "Runs a cached read-only Lua script.",
         route: Route::Read(scripting::evalsha_ro),
         ..ROW
     },
@@ -92,7 +92,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Readonly, NoScript, Stale, SkipMonitor, NoMandatoryKeys, MovableKeys]),
         keys: &[KeySpec::counted(2, &[Ro, Access])],
         since: "7.0.0",
-        summary: "Runs a function that only reads.",
+        summary: "Runs a read-only function.",
         route: Route::Read(scripting::fcall_ro),
         ..ROW
     },
@@ -159,7 +159,7 @@ const FUNCTION: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "7.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -171,7 +171,7 @@ const FUNCTION: &[Command] = &[
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         since: "7.0.0",
-        summary: "Stops the running function.",
+        summary: "Replies NOTBUSY: functions are limited by a budget and cannot be killed.",
         route: Route::Read(scripting::kill),
         ..ROW
     },
@@ -217,7 +217,7 @@ const FUNCTION: &[Command] = &[
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         since: "7.0.0",
-        summary: "Returns what is running.",
+        summary: "Returns the number of libraries and functions.",
         route: Route::Read(scripting::stats),
         ..ROW
     },
@@ -230,7 +230,7 @@ const SCRIPT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript]),
         since: "3.2.0",
-        summary: "Switches the debugger.",
+        summary: "Accepts only NO: the Lua debugger is not supported.",
         route: Route::Read(scripting::debug),
         ..ROW
     },
@@ -241,7 +241,7 @@ const SCRIPT: &[Command] = &[
         flags: Flags::of(&[NoScript]),
         tips: &["request_policy:all_shards", "response_policy:agg_logical_and"],
         since: "2.6.0",
-        summary: "Tells which scripts are cached.",
+        summary: "Checks which scripts are cached.",
         route: Route::Read(scripting::exists),
         ..ROW
     },
@@ -253,7 +253,7 @@ const SCRIPT: &[Command] = &[
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.6.0",
         cost: Cost::of(Found("scripts")),
-        summary: "Empties the cache.",
+        summary: "Empties the script cache.",
         route: Route::Write(scripting::flush),
         ..ROW
     },
@@ -263,7 +263,7 @@ const SCRIPT: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Loading, Stale]),
         since: "5.0.0",
-        summary: "Describes the subcommands.",
+        summary: "Lists the subcommands.",
         stateless: true,
         route: Route::Read(introspection::help),
         ..ROW
@@ -275,7 +275,7 @@ const SCRIPT: &[Command] = &[
         flags: Flags::of(&[NoScript, AllowBusy]),
         tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
         since: "2.6.0",
-        summary: "Stops the running script.",
+        summary: "Replies NOTBUSY: scripts are limited by a budget and cannot be killed.",
         route: Route::Read(scripting::kill),
         ..ROW
     },
@@ -297,7 +297,7 @@ const SCRIPT: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[NoScript, Stale]),
         since: "8.0.0",
-        summary: "Returns the text of a cached script; a command of Valkey.",
+        summary: "Returns the source of a cached script. From Valkey.",
         arguments: &[Argument::new("sha1", String)],
         level: State::NEWER_COMMANDS,
         route: Route::Read(scripting::show),

@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "bgsave",
         flags: Flags::of(&[Admin, NoScript, NoAsyncLoading]),
-        summary: "Takes a snapshot in the background.",
+        summary: "Takes a snapshot on this node in the background.",
         arguments: &[Argument::word("schedule", "SCHEDULE").optional()],
         route: Route::Session(Bgsave),
         ..ROW
@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "debug",
         arity: -2,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        summary: "Helps in testing.",
+        summary: "Runs a debugging subcommand; DEBUG HELP lists the supported ones.",
         route: Route::Session(Debug),
         ..ROW
     },
@@ -58,7 +58,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Admin, NoScript, Stale]),
         since: "6.2.0",
         summary: "Hands over the role of master.",
-        refusal: Some("every node is a master; `quorate cluster transfer` moves the leadership"),
+        refusal: Some("every node accepts writes; use `quorate cluster transfer` to transfer leadership"),
         arguments: &[
             Argument::block(
                 "target",
@@ -110,7 +110,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Loading, Stale]),
         categories: Categories::of(&[Category::Dangerous]),
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-        summary: "Returns facts and statistics of the server.",
+        summary: "Returns information and statistics about this node.",
         arguments: &[Argument::new("section", String).optional().multiple()],
         is_early: true,
         route: Route::Session(Info),
@@ -130,7 +130,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "lolwut",
         flags: Flags::of(&[Readonly, Fast]),
         since: "5.0.0",
-        summary: "Shows the version.",
+        summary: "Returns the version.",
         arguments: &[Argument::new("version", Integer).token("VERSION").optional()],
         stateless: true,
         route: Route::Read(introspection::lolwut),
@@ -140,7 +140,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "module",
         arity: -2,
         since: "4.0.0",
-        summary: "Loadable modules.",
+        summary: "Supports only LIST, which is empty: modules cannot be loaded.",
         route: Route::in_place(InPlace::Module),
         ..ROW
     },
@@ -148,7 +148,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "monitor",
         arity: 1,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        summary: "Streams every command that the server runs.",
+        summary: "Streams the commands that clients run on all nodes.",
         route: Route::Session(Monitor),
         ..ROW
     },
@@ -157,7 +157,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, NoAsyncLoading, NoMulti]),
         since: "2.8.0",
-        summary: "Begins to follow this node: a copy, then what changes.",
+        summary: "Starts replication from this node to a Redis replica.",
         arguments: &[Argument::new("replicationid", String), Argument::new("offset", Integer)],
         route: Route::Session(Psync),
         ..ROW
@@ -166,7 +166,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "replconf",
         flags: Flags::of(&[Admin, NoScript, Loading, Stale, AllowBusy]),
         since: "3.0.0",
-        summary: "What a replica says of itself before and while it follows.",
+        summary: "Sets replication options and acknowledges offsets; sent by Redis replicas.",
         route: Route::Session(Replconf),
         ..ROW
     },
@@ -175,7 +175,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Stale, NoAsyncLoading]),
         since: "5.0.0",
-        summary: "Makes a Redis server a replica; refused here.",
+        summary: "A node cannot replicate from Redis; use quorate import.",
         arguments: &[Argument::one_of(
             "args",
             &[
@@ -197,7 +197,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ow, Update])],
         since: "3.0.0",
         cost: Cost::of(Found("elements of the value")),
-        summary: "Used between Redis servers: makes a key while a slot moves.",
+        summary: "Variant of RESTORE that Redis Cluster sends during slot migration.",
         arguments: &[
             Argument::key("key"),
             Argument::new("ttl", Integer),
@@ -216,7 +216,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast]),
         categories: Categories::of(&[Category::Admin, Category::Dangerous]),
         since: "2.8.12",
-        summary: "Returns the role in replication.",
+        summary: "Returns the replication role that this node advertises.",
         route: Route::Session(Role),
         ..ROW
     },
@@ -225,14 +225,14 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::of(&[Admin, NoScript, NoAsyncLoading, NoMulti]),
         cost: Cost::of(Found("keys of all databases")),
-        summary: "Takes a snapshot.",
+        summary: "Takes a snapshot on this node.",
         route: Route::Session(Save),
         ..ROW
     },
     Command {
         name: "shutdown",
         flags: Flags::of(&[Admin, NoScript, Loading, Stale, NoMulti, AllowBusy]),
-        summary: "Stops the server.",
+        summary: "Shuts this node down.",
         arguments: &[
             Argument::one_of(
                 "nosave_save",
@@ -251,7 +251,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Stale, NoAsyncLoading]),
         deprecated: Some(("5.0.0", "REPLICAOF")),
-        summary: "Makes a Redis server a replica; refused here.",
+        summary: "A node cannot replicate from Redis; use quorate import.",
         arguments: &[Argument::one_of(
             "args",
             &[
@@ -271,7 +271,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         categories: Categories::of(&[Category::Keyspace, Category::Dangerous]),
         since: "4.0.0",
-        summary: "Exchanges two databases.",
+        summary: "Swaps two databases.",
         arguments: &[Argument::new("index1", Integer), Argument::new("index2", Integer)],
         route: Route::Write(database::swapdb),
         ..ROW
@@ -280,7 +280,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "sync",
         arity: 1,
         flags: Flags::of(&[Admin, NoScript, NoAsyncLoading, NoMulti]),
-        summary: "Begins to follow this node: a copy, then what changes.",
+        summary: "Starts replication from this node to a Redis replica.",
         route: Route::Session(Sync),
         ..ROW
     },

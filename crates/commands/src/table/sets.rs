@@ -39,7 +39,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::range(1, -1, 1, &[Ro, Access])],
         tips: &["nondeterministic_output_order"],
         cost: Cost::of(Found("members of all sets")).with(Work::Values),
-        summary: "Returns what the first set has and the others lack.",
+        summary: "Returns the members of the first set that are in none of the others.",
         arguments: &[Argument::key("key").multiple()],
         route: Route::Read(algebra::sdiff),
         ..ROW
@@ -50,7 +50,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Ow, Update]), KeySpec::range(2, -1, 1, &[Ro, Access])],
         cost: Cost::of(Found("members of all sets")).with(Work::Values),
-        summary: "Stores what the first set has and the others lack.",
+        summary: "Stores the members of the first set that are in none of the others.",
         arguments: &[Argument::key("destination"), Argument::key("key").spec(1).multiple()],
         route: Route::Write(algebra::sdiffstore),
         ..ROW
@@ -63,7 +63,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["nondeterministic_output_order"],
         cost: Cost::of(Product(&[Found("members of the smallest set"), Given("sets")]))
             .with(Work::SmallestValue),
-        summary: "Returns what all sets have in common.",
+        summary: "Returns the intersection of sets.",
         arguments: &[Argument::key("key").multiple()],
         route: Route::Read(algebra::sinter),
         ..ROW
@@ -76,7 +76,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Product(&[Found("members of the smallest set"), Given("sets")]))
             .with(Work::SmallestValue),
-        summary: "Counts what all sets have in common.",
+        summary: "Counts the members in the intersection of sets.",
         arguments: &[
             Argument::new("numkeys", Integer),
             Argument::key("key").multiple(),
@@ -92,7 +92,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Update]), KeySpec::range(2, -1, 1, &[Ro, Access])],
         cost: Cost::of(Product(&[Found("members of the smallest set"), Given("sets")]))
             .with(Work::SmallestValue),
-        summary: "Stores what all sets have in common.",
+        summary: "Stores the intersection of sets.",
         arguments: &[Argument::key("destination"), Argument::key("key").spec(1).multiple()],
         route: Route::Write(algebra::sinterstore),
         ..ROW
@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Readonly, Fast]),
         keys: &[KeySpec::at(1, &[Ro])],
-        summary: "Tells whether a member is in a set.",
+        summary: "Checks whether a member is in a set.",
         arguments: &[Argument::key("key"), Argument::new("member", String)],
         route: Route::Read(reading::sismember),
         ..ROW
@@ -126,7 +126,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "6.2.0",
         cost: Cost::of(Given("members")),
-        summary: "Tells for each of several members whether it is in a set.",
+        summary: "Checks whether each of several members is in a set.",
         arguments: &[Argument::key("key"), Argument::new("member", String).multiple()],
         route: Route::Read(reading::smismember),
         ..ROW
@@ -187,8 +187,8 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "2.8.0",
-        cost: Cost::of(Found("elements that COUNT says")).with(Work::Iteration),
-        summary: "Walks a set's members with a cursor.",
+        cost: Cost::of(Found("elements requested by COUNT")).with(Work::Iteration),
+        summary: "Iterates over a set's members with a cursor.",
         arguments: &[
             Argument::key("key"),
             Argument::new("cursor", Integer),

@@ -32,7 +32,7 @@ const AGGREGATE: Argument = Argument::one_of(
 .optional();
 
 const POPPED: Growth = Product(&[Found("members returned"), Log("members of the set")]);
-const LEFT: Growth = Product(&[Found("members left"), Log("members left")]);
+const LEFT: Growth = Product(&[Found("members in the result"), Log("members in the result")]);
 const RANGE: Cost = Cost::of(Sum(&[Log("members of the set"), Found("members returned")]));
 const REMOVAL: Cost = Cost::of(Sum(&[Log("members of the set"), Found("members removed")]));
 const UNION: Cost = Cost::of(Sum(&[
@@ -49,7 +49,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::counted(2, &[Rw, Access, Delete])],
         since: "7.0.0",
         cost: Cost::of(Sum(&[Given("keys"), POPPED])),
-        summary: "Pops from the first non-empty of several sorted sets, or waits.",
+        summary: "Pops from the first non-empty sorted set; blocks while all are empty.",
         arguments: &[
             Argument::new("timeout", Double),
             Argument::new("numkeys", Integer),
@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
         since: "5.0.0",
         cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
-        summary: "Pops the member with the highest score, or waits for one.",
+        summary: "Pops the member with the highest score; blocks until there is one.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
         waits: Waits::Always,
         route: Route::Write(blocking::bzpopmax),
@@ -81,7 +81,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::range(1, -2, 1, &[Rw, Access, Delete])],
         since: "5.0.0",
         cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
-        summary: "Pops the member with the lowest score, or waits for one.",
+        summary: "Pops the member with the lowest score; blocks until there is one.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
         waits: Waits::Always,
         route: Route::Write(blocking::bzpopmin),
@@ -138,7 +138,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the first set"), Given("sets")]), LEFT]))
             .with(Work::Values),
-        summary: "Returns what the first sorted set has and the others lack.",
+        summary: "Returns the members of the first sorted set that are in none of the others.",
         arguments: &[
             Argument::new("numkeys", Integer),
             Argument::key("key").multiple(),
@@ -155,7 +155,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the first set"), Given("sets")]), LEFT]))
             .with(Work::Values),
-        summary: "Stores what the first sorted set has and the others lack.",
+        summary: "Stores the members of the first sorted set that are in none of the others.",
         arguments: &[
             Argument::key("destination"),
             Argument::new("numkeys", Integer),
@@ -171,7 +171,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
         since: "1.2.0",
         cost: Cost::of(Log("members of the set")),
-        summary: "Adds to a member's score.",
+        summary: "Increments a member's score.",
         arguments: &[
             Argument::key("key"),
             Argument::new("increment", Integer),
@@ -188,7 +188,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the smallest set"), Given("sets")]), LEFT]))
             .with(Work::SmallestValue),
-        summary: "Returns what all sorted sets have in common.",
+        summary: "Returns the intersection of sorted sets.",
         arguments: &[
             Argument::new("numkeys", Integer),
             Argument::key("key").multiple(),
@@ -207,7 +207,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "7.0.0",
         cost: Cost::of(Product(&[Found("members of the smallest set"), Given("sets")]))
             .with(Work::SmallestValue),
-        summary: "Counts what all sorted sets have in common.",
+        summary: "Counts the members in the intersection of sorted sets.",
         arguments: &[
             Argument::new("numkeys", Integer),
             Argument::key("key").multiple(),
@@ -224,7 +224,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.0.0",
         cost: Cost::of(Sum(&[Product(&[Found("members of the smallest set"), Given("sets")]), LEFT]))
             .with(Work::Values),
-        summary: "Stores what all sorted sets have in common.",
+        summary: "Stores the intersection of sorted sets.",
         arguments: &[
             Argument::key("destination"),
             Argument::new("numkeys", Integer),
@@ -327,7 +327,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "1.2.0",
         cost: RANGE,
-        summary: "Returns a range of members by rank, score or name.",
+        summary: "Returns a range of members by rank, score or lexicographic order.",
         arguments: &[
             Argument::key("key"),
             Argument::new("start", String),
@@ -482,7 +482,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "2.8.9",
         deprecated: Some(("6.2.0", "ZRANGE with REV and BYLEX")),
         cost: RANGE,
-        summary: "Returns a lexicographic range of members, backwards.",
+        summary: "Returns a lexicographic range of members in reverse order.",
         arguments: &[Argument::key("key"), Argument::new("max", String), Argument::new("min", String), LIMIT],
         route: Route::Read(range::zrevrangebylex),
         ..ROW
@@ -529,8 +529,8 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         tips: &["nondeterministic_output"],
         since: "2.8.0",
-        cost: Cost::of(Found("elements that COUNT says")).with(Work::Iteration),
-        summary: "Walks members and scores with a cursor.",
+        cost: Cost::of(Found("elements requested by COUNT")).with(Work::Iteration),
+        summary: "Iterates over members and scores with a cursor.",
         arguments: &[
             Argument::key("key"),
             Argument::new("cursor", Integer),

@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Write, DenyOom, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
-        summary: "Takes one from the integer at a key; a missing key counts as 0.",
+        summary: "Decrements the integer at a key; a missing key counts as 0.",
         arguments: &[Argument::key("key")],
         route: Route::Write(increment::decr),
         ..ROW
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 3,
         flags: Flags::of(&[Write, DenyOom, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
-        summary: "Takes a number from the integer at a key.",
+        summary: "Subtracts a number from the integer at a key.",
         arguments: &[Argument::key("key"), Argument::new("decrement", Integer)],
         route: Route::Write(increment::decrby),
         ..ROW
@@ -69,7 +69,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Delete, VariableFlags])],
         since: "8.4.0",
         cost: Cost::of(Found("bytes of the string")),
-        summary: "Removes a key, if its value or digest is as expected.",
+        summary: "Removes a key if its value or digest meets a condition.",
         arguments: &[
             Argument::key("key"),
             Argument::one_of("condition", &[IFEQ, IFNE, IFDEQ, IFDNE]).optional(),
@@ -85,7 +85,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, Fast]),
         keys: &[KeySpec::at(1, &[Rm, Delete])],
         since: "9.0.0",
-        summary: "Removes a key, if its value is as expected; a command of Valkey.",
+        summary: "Removes a key if it has the given value. From Valkey.",
         arguments: &[Argument::key("key"), Argument::new("value", String)],
         level: State::NEWER_COMMANDS,
         route: Route::Write(removal::delifeq),
@@ -156,7 +156,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         since: "2.4.0",
         cost: Cost::of(Found("bytes returned")),
-        summary: "Returns a part of the string at a key.",
+        summary: "Returns a byte range of the string at a key.",
         arguments: &[Argument::key("key"), Argument::new("start", Integer), Argument::new("end", Integer)],
         route: Route::Read(range::getrange),
         ..ROW
@@ -177,7 +177,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 2,
         flags: Flags::of(&[Write, DenyOom, Fast]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update])],
-        summary: "Adds one to the integer at a key; a missing key counts as 0.",
+        summary: "Increments the integer at a key; a missing key counts as 0.",
         arguments: &[Argument::key("key")],
         route: Route::Write(increment::incr),
         ..ROW
@@ -243,7 +243,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         since: "1.0.1",
         cost: Cost::of(Given("keys")),
-        summary: "Stores strings at several keys, all at once.",
+        summary: "Stores strings at several keys atomically.",
         arguments: &[
             Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
         ],
@@ -262,7 +262,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         since: "8.4.0",
         cost: Cost::of(Given("keys")),
-        summary: "Stores strings at several keys, on conditions and with one expiry for all.",
+        summary: "Stores strings at several keys, with an optional condition and a shared expiry.",
         arguments: &[
             Argument::new("numkeys", Integer),
             Argument::block("data", &[Argument::key("key"), Argument::new("value", String)]).multiple(),
@@ -295,7 +295,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Ow, Update])],
         since: "2.6.0",
-        summary: "Stores a string that expires after some milliseconds.",
+        summary: "Stores a string with a TTL in milliseconds.",
         arguments: &[
             Argument::key("key"),
             Argument::new("milliseconds", Integer),
@@ -309,7 +309,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Rw, Access, Update, VariableFlags])],
-        summary: "Stores a string at a key, on conditions and with an expiry if asked for.",
+        summary: "Stores a string at a key, with an optional condition and expiry.",
         arguments: &[
             Argument::key("key"),
             Argument::new("value", String),
@@ -331,7 +331,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Write, DenyOom]),
         keys: &[KeySpec::at(1, &[Ow, Update])],
         since: "2.0.0",
-        summary: "Stores a string that expires after some seconds.",
+        summary: "Stores a string with a TTL in seconds.",
         arguments: &[Argument::key("key"), Argument::new("seconds", Integer), Argument::new("value", String)],
         route: Route::Write(set::setex),
         ..ROW
@@ -353,7 +353,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Rw, Update])],
         since: "2.2.0",
         cost: Cost::of(Found("bytes written")).short_if(range::has_low_offset),
-        summary: "Overwrites a part of the string at a key.",
+        summary: "Overwrites a byte range of the string at a key.",
         arguments: &[Argument::key("key"), Argument::new("offset", Integer), Argument::new("value", String)],
         route: Route::Write(range::setrange),
         ..ROW
@@ -376,7 +376,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         deprecated: Some(("2.0.0", "GETRANGE")),
         cost: Cost::of(Found("bytes returned")),
-        summary: "Returns a part of the string at a key.",
+        summary: "Returns a byte range of the string at a key.",
         arguments: &[Argument::key("key"), Argument::new("start", Integer), Argument::new("end", Integer)],
         route: Route::Read(range::getrange),
         ..ROW

@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: 1,
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, AllowBusy]),
         since: "2.2.0",
-        summary: "Forgets all watched keys.",
+        summary: "Stops watching all keys.",
         route: Route::in_place(InPlace::Unwatch),
         ..ROW
     },
@@ -56,7 +56,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, AllowBusy]),
         keys: &[KeySpec::range(1, -1, 1, &[Ro])],
         since: "2.2.0",
-        summary: "Makes the next transaction depend on keys staying unchanged.",
+        summary: "Aborts the next transaction if any of the keys changes first.",
         in_multi: InMulti::Runs,
         route: Route::Session(SessionCommand::Watch),
         ..ROW
