@@ -38,7 +38,10 @@ pub(super) async fn guard(State(access): State<Access>, request: Request, next: 
     if let (Some(token), false) = (&access.token, open)
         && !bearer(&request).is_some_and(|offered| token.matches(offered))
     {
-        let problem = Problem::new(ProblemKind::Unauthorized, "send it as Authorization: Bearer TOKEN");
+        let problem = Problem::new(
+            ProblemKind::Unauthorized,
+            "missing or invalid token; send the header Authorization: Bearer TOKEN",
+        );
         let mut response = problem.into_response();
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         return response;
@@ -57,14 +60,17 @@ fn check_site(access: &Access, request: &Request) -> Result<(), &'static str> {
     if let (None, Some(host)) = (&access.token, host)
         && !is_address_or_localhost(host)
     {
-        return Err("without a token the API answers to localhost and IP addresses, not to host names");
+        return Err(
+            "without a token, the Host header must be localhost or an IP address; set admin-token-file to \
+             use host names",
+        );
     }
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if let Some(origin) = request.headers().get(ORIGIN).filter(|_| !reads) {
         let authority =
             origin.to_str().ok().and_then(|o| o.split_once("://")).map(|(_, authority)| authority);
         if authority.is_none() || authority != host {
-            return Err("the Origin header names another site");
+            return Err("the Origin header does not match the Host header");
         }
     }
     Ok(())

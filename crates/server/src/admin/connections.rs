@@ -85,7 +85,7 @@ async fn next(
             match listener.accept().await {
                 Ok((stream, from)) => return (stream, from, place),
                 Err(error) => {
-                    tracing::warn!(%error, "admin: cannot accept");
+                    tracing::warn!(%error, "admin: cannot accept a connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -115,7 +115,7 @@ fn document_route() -> OpenApiRouter<SharedBackend> {
     OpenApiRouter::new().routes(routes!(document))
 }
 
-/// This document.
+/// Get this OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", tag = "health",
     responses((status = 200, body = Object, content_type = "application/json")))]
 async fn document(axum::Extension(document): axum::Extension<Document>) -> impl IntoResponse {
@@ -130,7 +130,7 @@ async fn bound_time(State(limits): State<Limits>, request: Request, next: Next) 
         Err(_) => Problem::new(
             ProblemKind::Timeout,
             format!(
-                "no answer within {} s; whether it took effect is seen in /v1/cluster",
+                "the request timed out after {} s; check /v1/cluster to see whether it took effect",
                 bound.as_secs_f32()
             ),
         )

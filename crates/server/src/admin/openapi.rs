@@ -15,8 +15,9 @@ pub(super) fn frame() -> OpenApi {
         .title("Quorate admin API")
         .version(env!("CARGO_PKG_VERSION"))
         .description(Some(
-            "Status, membership, operation and settings of a Quorate cluster. Any node takes any call and \
-             forwards it. Every call is idempotent or says what it changed.",
+            "Status, membership, operations and settings of a Quorate cluster. Any node accepts any \
+             request and forwards it if necessary. Every request is idempotent or reports what it \
+             changed.",
         ))
         .license(Some(
             LicenseBuilder::new()
@@ -27,7 +28,7 @@ pub(super) fn frame() -> OpenApi {
         .build();
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("The token of the node's admin-token-file; not needed where none is configured."))
+        .description(Some("The token in the node's admin-token-file. Not required if none is configured."))
         .build();
     let components = ComponentsBuilder::new()
         .security_scheme("bearer", SecurityScheme::Http(bearer))
@@ -45,7 +46,7 @@ pub(super) fn frame() -> OpenApi {
 pub(super) fn add_problems(document: &mut OpenApi) {
     let problem = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name()))).build();
     let response = ResponseBuilder::new()
-        .description("What went wrong; `kind` tells a program what to do")
+        .description("An error. Clients should branch on `kind`.")
         .content(PROBLEM_JSON, problem)
         .build();
     for item in document.paths.paths.values_mut() {

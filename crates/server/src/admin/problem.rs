@@ -18,51 +18,51 @@ pub const PROBLEM_JSON: &str = "application/problem+json";
 /// How much of a text that axum wrote becomes the detail, in bytes.
 const DETAIL_BYTES_MAX: usize = 4096;
 
-/// What went wrong, for programs (`kind`) and people (`detail`).
+/// An error response (RFC 9457), with a machine-readable `kind` and a human-readable `detail`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// `urn:quorate:problem:` and the kind.
+    /// `urn:quorate:problem:` followed by the kind.
     #[serde(rename = "type")]
     pub type_uri: String,
-    /// The kind in words; the same for every problem of the kind.
+    /// A short summary, the same for every problem of this kind.
     pub title: String,
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// What exactly happened, for a person.
+    /// A human-readable explanation of this occurrence.
     pub detail: String,
-    /// What a program should act on.
+    /// The error category. Clients should branch on this field, not on the text.
     pub kind: ProblemKind,
 }
 
-/// The reactions that a problem asks for; those of [`RefusalKind`] and those of HTTP itself.
+/// The category of an error: a rejected cluster operation or an HTTP-level failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ProblemKind {
-    /// The request is wrong.
+    /// The request is invalid.
     Invalid,
-    /// There is no such node or resource.
+    /// The node or resource does not exist.
     NotFound,
-    /// It would risk the quorum; `force` does it all the same.
+    /// The change would put the quorum at risk. `force` overrides this check.
     Unsafe,
-    /// Not now: another change is under way, or a node has not caught up.
+    /// Another change is in progress, or a node has not caught up. Retry later.
     Busy,
-    /// No leader, no quorum, or the node is not ready.
+    /// There is no leader or no quorum, or the node is not ready.
     Unavailable,
-    /// It took too long; the status tells whether it took effect.
+    /// The request timed out. Check the cluster status to see whether it took effect.
     Timeout,
-    /// A fault of the node.
+    /// An internal error on the node.
     Internal,
-    /// The bearer token is missing or wrong.
+    /// The bearer token is missing or invalid.
     Unauthorized,
-    /// A browser asked on behalf of another site.
+    /// A cross-site request from a browser was rejected.
     Forbidden,
-    /// The resource has no such method; `Allow` lists those it has.
+    /// The resource does not support this method. The `Allow` header lists the supported ones.
     MethodNotAllowed,
-    /// The body is larger than the API takes.
+    /// The request body exceeds the size limit.
     TooLarge,
-    /// The body is not declared as JSON.
+    /// The content type of the request body is not JSON.
     UnsupportedMediaType,
-    /// A kind of a later version.
+    /// A kind added in a later version.
     #[serde(other)]
     Other,
 }
@@ -120,18 +120,18 @@ impl ProblemKind {
 
     fn title(self) -> &'static str {
         match self {
-            Self::Invalid => "The request is wrong",
-            Self::NotFound => "There is no such thing",
-            Self::Unsafe => "Refused, because it would put the cluster at risk",
-            Self::Busy => "Not now",
-            Self::Unavailable => "The cluster or node cannot answer now",
-            Self::Timeout => "It took too long",
-            Self::Internal | Self::Other => "A fault of this node",
-            Self::Unauthorized => "A valid bearer token is needed",
-            Self::Forbidden => "Refused on behalf of another site",
-            Self::MethodNotAllowed => "The resource has no such method",
-            Self::TooLarge => "The body is too large",
-            Self::UnsupportedMediaType => "The body must be declared as application/json",
+            Self::Invalid => "Invalid request",
+            Self::NotFound => "Not found",
+            Self::Unsafe => "Rejected: the change would put the cluster at risk",
+            Self::Busy => "Busy; retry later",
+            Self::Unavailable => "Cluster or node unavailable",
+            Self::Timeout => "Request timed out",
+            Self::Internal | Self::Other => "Internal error",
+            Self::Unauthorized => "A valid bearer token is required",
+            Self::Forbidden => "Cross-site request rejected",
+            Self::MethodNotAllowed => "Method not allowed",
+            Self::TooLarge => "Request body too large",
+            Self::UnsupportedMediaType => "Content-Type must be application/json",
         }
     }
 }
@@ -191,7 +191,7 @@ pub(super) async fn ensure(response: Response) -> Response {
     problem.status = status.as_u16();
     if problem.detail.is_empty() {
         problem.detail = match kind {
-            ProblemKind::NotFound => "no such path; /openapi.json lists them".into(),
+            ProblemKind::NotFound => "no such path; see /openapi.json for the available paths".into(),
             _ => status.canonical_reason().unwrap_or("no further detail").to_owned(),
         };
     }
@@ -212,7 +212,7 @@ mod tests {
             json,
             serde_json::json!({
                 "type": "urn:quorate:problem:unsafe",
-                "title": "Refused, because it would put the cluster at risk",
+                "title": "Rejected: the change would put the cluster at risk",
                 "status": 409,
                 "detail": "4 voters",
                 "kind": "unsafe",

@@ -60,21 +60,21 @@ fn given<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
     body.and_then(|Json(body)| body).map(|Object(body)| body).unwrap_or_default()
 }
 
-/// The cluster as this node sees it. Answers without a quorum too, and then says so.
+/// Get the cluster status as seen by this node. Works without a quorum; `quorum` is then false.
 #[utoipa::path(get, path = "/v1/cluster", tag = "cluster", responses((status = 200, body = doc::ClusterStatus)))]
 async fn cluster(State(backend): State<SharedBackend>) -> Json<ClusterStatus> {
     Json(backend.status().await)
 }
 
-/// What this node tells of itself, without asking another.
+/// Get this node's own status, without contacting other nodes.
 #[utoipa::path(get, path = "/v1/node", tag = "cluster", responses((status = 200, body = doc::NodeReport)))]
 async fn node(State(backend): State<SharedBackend>) -> Json<NodeReport> {
     Json(backend.report().await)
 }
 
-/// Adds a node as a learner. Idempotent: 201 if it was added, 200 if it was there.
+/// Add a node as a learner. Idempotent: returns 201 if the node was added, 200 if it was already a member.
 #[utoipa::path(post, path = "/v1/nodes", tag = "membership", request_body = AddNode, responses(
-    (status = 201, body = doc::Done, headers(("Location" = String, description = "The node"))),
+    (status = 201, body = doc::Done, headers(("Location" = String, description = "The path of the new node"))),
     (status = 200, body = doc::Done),
 ))]
 async fn add_node(
@@ -91,19 +91,22 @@ async fn add_node(
     Ok(response)
 }
 
-/// Removes nodes, together; a leader among them hands over first.
+/// Remove several nodes in one change. If the leader is among them, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes", tag = "membership", params(RemoveMany),
     responses((status = 200, body = doc::Done)))]
 async fn remove_nodes(
     State(backend): State<SharedBackend>,
     Query(RemoveMany { nodes, force }): Query<RemoveMany>,
 ) -> Answer<Done> {
-    let nodes: Result<Vec<u64>, _> = nodes.split(',').map(|id| id.trim().parse()).collect();
-    let nodes = nodes.map_err(|_| Problem::new(ProblemKind::Invalid, "nodes: ids separated by commas"))?;
+    let ids: Result<Vec<u64>, _> = nodes.split(',').map(|id| id.trim().parse()).collect();
+    let nodes = ids.map_err(|_| {
+        let detail = format!("invalid nodes {nodes:?}: expected node ids separated by commas, such as 4,5");
+        Problem::new(ProblemKind::Invalid, detail)
+    })?;
     change(&backend, Call::Remove { nodes, force }).await
 }
 
-/// Removes a node; a leader hands over first.
+/// Remove a node. If it is the leader, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes/{id}", tag = "membership", params(("id" = u64, Path), Force),
     responses((status = 200, body = doc::Done)))]
 async fn remove_node(
@@ -114,7 +117,7 @@ async fn remove_node(
     change(&backend, Call::Remove { nodes: vec![id], force }).await
 }
 
-/// Makes a learner a voter when it has caught up.
+/// Promote a learner to voter. The learner must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/nodes/{id}/promote", tag = "membership", params(("id" = u64, Path), Force),
     responses((status = 200, body = doc::Done)))]
 async fn promote(
@@ -125,7 +128,7 @@ async fn promote(
     change(&backend, Call::Promote { nodes: vec![id], force }).await
 }
 
-/// Makes a voter a learner.
+/// Demote a voter to learner.
 #[utoipa::path(post, path = "/v1/nodes/{id}/demote", tag = "membership", params(("id" = u64, Path), Force),
     responses((status = 200, body = doc::Done)))]
 async fn demote(
@@ -136,7 +139,7 @@ async fn demote(
     change(&backend, Call::Demote { nodes: vec![id], force }).await
 }
 
-/// Puts a learner in the place of this node, in one joint change.
+/// Replace this node with a learner, in one joint-consensus change.
 #[utoipa::path(post, path = "/v1/nodes/{id}/replace", tag = "membership", params(("id" = u64, Path)),
     request_body = Replacement, responses((status = 200, body = doc::Done)))]
 async fn replace(
@@ -147,8 +150,9 @@ async fn replace(
     change(&backend, Call::Replace { old, new, force }).await
 }
 
-/// Changes a node's announced addresses; empty or missing ones stay. When the node starts again it tells those that its
-/// settings say: `announce-host` and the others. The leader sees to that of its peer port, and writes down where it finds it.
+/// Change a node's announced addresses. Empty or omitted addresses are unchanged. After a restart the node
+/// announces the addresses in its settings (`announce-host` and related) again. The leader tracks the peer
+/// address, and records the one at which it reaches the node.
 #[utoipa::path(put, path = "/v1/nodes/{id}/addresses", tag = "membership", params(("id" = u64, Path)),
     request_body = NewAddresses, responses((status = 200, body = doc::Done)))]
 async fn set_addresses(
@@ -159,21 +163,21 @@ async fn set_addresses(
     change(&backend, Call::SetAddresses { node, addresses: addresses.into() }).await
 }
 
-/// Prepares a node for a planned stop.
+/// Drain a node in preparation for a graceful shutdown.
 #[utoipa::path(put, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
     responses((status = 200, body = doc::Done)))]
 async fn drain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
     change(&backend, Call::Drain { node, on: true }).await
 }
 
-/// Takes a drained node back.
+/// Return a drained node to service.
 #[utoipa::path(delete, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
     responses((status = 200, body = doc::Done)))]
 async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
     change(&backend, Call::Drain { node, on: false }).await
 }
 
-/// Makes learners voters, all in one change, when they have caught up.
+/// Promote several learners to voters in one change. They must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/voters", tag = "membership", request_body = Nodes,
     responses((status = 200, body = doc::Done)))]
 async fn make_voters(
@@ -183,7 +187,7 @@ async fn make_voters(
     change(&backend, Call::Promote { nodes, force }).await
 }
 
-/// Makes voters learners, all in one change.
+/// Demote several voters to learners in one change.
 #[utoipa::path(post, path = "/v1/learners", tag = "membership", request_body = Nodes,
     responses((status = 200, body = doc::Done)))]
 async fn make_learners(
@@ -193,7 +197,7 @@ async fn make_learners(
     change(&backend, Call::Demote { nodes, force }).await
 }
 
-/// Hands the leadership over.
+/// Transfer leadership to another voter.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "operation", request_body = Option<Transfer>,
     responses((status = 200, body = doc::Done)))]
 async fn transfer(
@@ -204,7 +208,7 @@ async fn transfer(
     change(&backend, Call::Transfer { to }).await
 }
 
-/// Takes a snapshot on one node or on all.
+/// Take a snapshot on one node or on all nodes.
 #[utoipa::path(post, path = "/v1/snapshots", tag = "operation", request_body = Option<TakeSnapshot>,
     responses((status = 200, body = doc::Done)))]
 async fn take_snapshot(
@@ -215,16 +219,17 @@ async fn take_snapshot(
     change(&backend, Call::Snapshot { node }).await
 }
 
-/// Makes a backup on this node: a snapshot with everything that was acknowledged before. It is read from this node.
+/// Create a backup: a snapshot that includes every write acknowledged before the request. Download it from
+/// the same node.
 #[utoipa::path(post, path = "/v1/backups", tag = "operation", responses((status = 201, body = doc::Backup,
-    headers(("Location" = String, description = "Its file")))))]
+    headers(("Location" = String, description = "The path of the backup file")))))]
 async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, Problem> {
     let backup = backend.backup().await?;
     let location = format!("{BACKUPS}/{}", backup.id);
     Ok((StatusCode::CREATED, [(LOCATION, location)], Json(backup)).into_response())
 }
 
-/// A backup's file, for `quorate verify` and `quorate restore`.
+/// Download a backup file, for use with `quorate verify` and `quorate restore`.
 #[utoipa::path(get, path = "/v1/backups/{id}", tag = "operation", params(("id" = String, Path), Offset),
     responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")))]
 async fn read_backup(
@@ -238,14 +243,14 @@ async fn read_backup(
     Ok((headers, Body::from_stream(part.chunks)).into_response())
 }
 
-/// The replicated settings by name; secrets are masked.
+/// Get the cluster settings by name. Secrets are masked.
 #[utoipa::path(get, path = "/v1/settings", tag = "settings",
     responses((status = 200, body = BTreeMap<String, String>)))]
 async fn settings(State(backend): State<SharedBackend>) -> Answer<BTreeMap<String, String>> {
     Ok(Json(backend.settings().await?))
 }
 
-/// Changes replicated settings, all or none.
+/// Change cluster settings atomically.
 #[utoipa::path(patch, path = "/v1/settings", tag = "settings", request_body = SettingChanges,
     responses((status = 200, body = doc::Done)))]
 async fn set_settings(
@@ -255,18 +260,18 @@ async fn set_settings(
     Ok(Json(backend.set_settings(change_texts(changes)).await?))
 }
 
-/// Whether the process works; ask the supervisor for a restart if not. Needs no token.
+/// Liveness check. Restart the process if it fails. Requires no token.
 #[utoipa::path(get, path = "/livez", tag = "health", security(()),
     responses((status = 200, body = String, content_type = "text/plain")))]
 async fn livez(State(backend): State<SharedBackend>) -> Result<&'static str, Problem> {
     if backend.live() {
         Ok("ok\n")
     } else {
-        Err(Problem::new(ProblemKind::Internal, "the node has stopped working; its log says why"))
+        Err(Problem::new(ProblemKind::Internal, "the node has failed; see its log for the cause"))
     }
 }
 
-/// Whether this node can serve reads and writes now. Needs no token.
+/// Readiness check: whether this node can serve reads and writes now. Requires no token.
 #[utoipa::path(get, path = "/readyz", tag = "health", security(()), responses(
     (status = 200, body = String, content_type = "text/plain"),
     (status = 503, body = Problem, content_type = "application/problem+json"),
@@ -275,7 +280,7 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
     backend.ready().map(|()| "ok\n").map_err(|why| Problem::new(ProblemKind::Unavailable, why))
 }
 
-/// The metrics of this node in the Prometheus text format.
+/// Get this node's metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", tag = "health",
     responses((status = 200, body = String, content_type = "application/openmetrics-text")))]
 async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
@@ -283,7 +288,7 @@ async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], backend.metrics_text())
 }
 
-/// A page that shows the status in a browser; it fetches `/v1/cluster` and asks for the token if need be.
+/// Status page for browsers. It fetches `/v1/cluster`, and prompts for the token if one is required.
 #[utoipa::path(get, path = "/", tag = "health", security(()),
     responses((status = 200, body = String, content_type = "text/html")))]
 async fn page() -> impl IntoResponse {

@@ -40,26 +40,26 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Members<T> {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddNode {
-    /// The node's number, or nothing for the next free one.
+    /// The node number. Defaults to the next free number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u32>,
-    /// Where the node listens; `peer` is needed.
+    /// The node's addresses. `peer` is required.
     #[schema(value_type = NewAddresses)]
     #[serde(deserialize_with = "new_addresses")]
     pub addresses: Addresses,
 }
 
-/// Where a node is to listen, as `host:port`.
+/// A node's addresses, each as `host:port`.
 #[derive(Debug, Clone, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct NewAddresses {
-    /// Peer protocol.
+    /// The address for other nodes.
     peer: String,
-    /// RESP, as announced to clients.
+    /// The address announced to Redis clients.
     resp: String,
-    /// The admin HTTP API.
+    /// The address of the admin API.
     admin: String,
-    /// The Sentinel façade.
+    /// The address of the Sentinel port.
     sentinel: String,
 }
 
@@ -73,33 +73,33 @@ fn new_addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Addresses
     Object::<NewAddresses>::deserialize(deserializer).map(|Object(addresses)| addresses.into())
 }
 
-/// Several nodes at once.
+/// The nodes to change together.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Nodes {
-    /// The nodes' ids.
+    /// The node ids.
     pub nodes: Vec<u64>,
-    /// Do it even if it is unsafe.
+    /// Apply the change even if it is unsafe.
     #[serde(default)]
     pub force: bool,
 }
 
-/// The node that takes another's place.
+/// The replacement for a node.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Replacement {
-    /// The id of the learner that comes.
+    /// The id of the learner that replaces the node.
     pub new: u64,
-    /// Do it even if it lags.
+    /// Replace the node even if the learner lags.
     #[serde(default)]
     pub force: bool,
 }
 
-/// The node that is to lead.
+/// The target of a leadership transfer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transfer {
-    /// Its id, or nothing for the voter that is furthest ahead.
+    /// The id of the new leader. Defaults to the most up-to-date voter.
     #[serde(default)]
     pub to: Option<u64>,
 }
@@ -108,7 +108,7 @@ pub struct Transfer {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TakeSnapshot {
-    /// The node's id, or nothing for every node.
+    /// The node id. Defaults to all nodes.
     #[serde(default)]
     pub node: Option<u64>,
 }
@@ -118,7 +118,7 @@ pub struct TakeSnapshot {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Offset {
-    /// The first byte to read, for taking up again what was interrupted.
+    /// The byte offset to start from, to resume an interrupted download.
     #[serde(default)]
     #[param(required = false)]
     pub(super) offset: u64,
@@ -129,7 +129,7 @@ pub(super) struct Offset {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Force {
-    /// Do it even if an even number of voters results, the quorum is at risk, or a node lags.
+    /// Apply the change even if it leaves an even number of voters, puts the quorum at risk, or a node lags.
     #[serde(default)]
     #[param(required = false)]
     pub(super) force: bool,
@@ -140,24 +140,24 @@ pub(super) struct Force {
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RemoveMany {
-    /// The nodes' ids, separated by commas.
+    /// The node ids, separated by commas.
     #[param(example = "4,5")]
     pub(super) nodes: String,
-    /// Do it even if an even number of voters results or the quorum is at risk.
+    /// Apply the change even if it leaves an even number of voters or puts the quorum at risk.
     #[serde(default)]
     #[param(required = false)]
     pub(super) force: bool,
 }
 
-/// A setting's new value; a number or boolean is taken as its text.
+/// A setting's new value. Numbers and booleans are converted to strings.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub(super) enum SettingValue {
-    /// As `CONFIG SET` takes it.
+    /// A string in the format that `CONFIG SET` accepts.
     Text(String),
     /// A number.
     Number(i64),
-    /// `yes` or `no`.
+    /// A boolean, converted to `yes` or `no`.
     Flag(bool),
 }
 
@@ -184,47 +184,47 @@ pub(super) fn change_texts(changes: SettingChanges) -> BTreeMap<String, String> 
 pub(super) mod doc {
     use super::*;
 
-    /// Where a node listens, as `host:port`; empty where it does not.
+    /// A node's addresses, each as `host:port`. An address is empty if that listener is disabled.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct Addresses {
-        /// Peer protocol.
+        /// The address for other nodes.
         pub(crate) peer: String,
-        /// RESP, as announced to clients.
+        /// The address announced to Redis clients.
         pub(crate) resp: String,
-        /// The admin HTTP API.
+        /// The address of the admin API.
         pub(crate) admin: String,
-        /// The Sentinel façade.
+        /// The address of the Sentinel port.
         pub(crate) sentinel: String,
     }
 
-    /// What a call did.
+    /// The result of an operation.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct Done {
-        /// Whether anything changed (`false`: it was so already).
+        /// Whether anything changed. False if the cluster was already in the requested state.
         pub(crate) changed: bool,
-        /// One line for a person.
+        /// A one-line, human-readable summary.
         pub(crate) message: String,
-        /// The nodes that the call was about, for example the id given to an added node.
+        /// The ids of the affected nodes, such as the id assigned to a new node.
         pub(crate) nodes: Vec<u64>,
     }
 
-    /// A backup that a node has made, and serves until it has taken two newer snapshots.
+    /// A backup. It can be downloaded until the node has taken two newer snapshots.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct Backup {
-        /// Its name.
+        /// The backup id.
         pub(crate) id: String,
-        /// The last entry of the log that it includes.
+        /// The index of the last log entry included.
         pub(crate) index: u64,
-        /// The agreed time of that entry, in milliseconds since the Unix epoch.
+        /// The timestamp of that entry in cluster time, in milliseconds since the Unix epoch.
         pub(crate) time_ms: u64,
-        /// Bytes of its file.
+        /// The file size in bytes.
         pub(crate) bytes: u64,
     }
 
-    /// A node's part in consensus.
+    /// A node's Raft role. `outsider` means that the node is not a member.
     #[derive(Deserialize, ToSchema)]
     #[serde(rename_all = "kebab-case")]
     pub(crate) enum Role {
@@ -235,25 +235,26 @@ pub(super) mod doc {
         Outsider,
     }
 
-    /// The cluster as one node sees it.
+    /// The cluster status as seen by one node.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct ClusterStatus {
-        /// The cluster's id in hexadecimal; empty before it has formed.
+        /// The cluster id in hexadecimal. Empty until the cluster has formed.
         pub(crate) cluster: String,
-        /// The node that answered.
+        /// The id of the node that produced this response.
         pub(crate) answered_by: u64,
-        /// The current term.
+        /// The current Raft term.
         pub(crate) term: u64,
-        /// The leader, if one is known.
+        /// The id of the leader, if known.
         pub(crate) leader: Option<u64>,
-        /// The last committed log index that the answering node knows of.
+        /// The commit index known to the responding node.
         pub(crate) committed: u64,
-        /// Whether a majority of voters answered.
+        /// Whether a majority of voters responded.
         pub(crate) quorum: bool,
-        /// Whether a change of membership is half done.
+        /// Whether a membership change is in progress (joint consensus).
         pub(crate) joint: bool,
-        /// What the entries of the log may be made of, as all members know it.
+        /// The cluster's feature level, which determines the log entry formats in use. All members support
+        /// it.
         pub(crate) feature_level: u32,
         /// How many more voters can fail before the cluster loses its quorum. Only ready voters count.
         pub(crate) failures_tolerated: u32,
@@ -265,64 +266,64 @@ pub(super) mod doc {
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct NodeStatus {
-        /// Its id in the cluster; a node that lost its disk comes back under a new one.
+        /// The member id. A node that loses its disk rejoins with a new id.
         pub(crate) id: u64,
-        /// Its number in the configuration; stays.
+        /// The node number from the configuration. It never changes.
         pub(crate) number: u32,
-        /// Its part in consensus.
+        /// The node's Raft role.
         pub(crate) role: Role,
-        /// Whether it votes.
+        /// Whether the node is a voter.
         pub(crate) voter: bool,
-        /// Whether it answered.
+        /// Whether the node responded.
         pub(crate) alive: bool,
-        /// Where it listens.
+        /// The node's announced addresses.
         pub(crate) addresses: Addresses,
-        /// What it told of itself; null if it did not answer.
+        /// The node's own status. Null if the node is unreachable.
         pub(crate) report: Option<NodeReport>,
-        /// Why it did not answer, as far as the node knows that was asked; empty if it did.
+        /// Why the node is unreachable, if the responding node knows. Empty if the node responded.
         pub(crate) trouble: String,
-        /// By how many milliseconds its wall clock is ahead of the agreed time, as the node that was asked knows it, if it
-        /// does; negative where it is behind. Only of voters.
+        /// The offset of the node's wall clock from cluster time in milliseconds: positive if ahead, negative
+        /// if behind. Reported only for voters, and only if the responding node knows it.
         pub(crate) clock_ahead_ms: Option<i64>,
     }
 
-    /// What a node tells of itself.
+    /// A node's own status.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     pub(crate) struct NodeReport {
-        /// The version of the program.
+        /// The Quorate version.
         pub(crate) version: String,
-        /// Seconds since it started.
+        /// Seconds since the process started.
         pub(crate) uptime_seconds: u64,
-        /// The number of its start, counted on its disk.
+        /// The node's start counter, which is stored on its disk.
         pub(crate) incarnation: u64,
-        /// Its term.
+        /// The node's current Raft term.
         pub(crate) term: u64,
-        /// The leader that it follows.
+        /// The id of the leader, if the node knows one.
         pub(crate) leader: Option<u64>,
-        /// The last entry in its log.
+        /// The index of the last log entry.
         pub(crate) last_log: u64,
-        /// The last entry that it applied.
+        /// The index of the last applied entry.
         pub(crate) applied: u64,
-        /// The last entry in its newest snapshot.
+        /// The index of the last entry in the newest snapshot.
         pub(crate) snapshot: u64,
-        /// The first entry that its log still has.
+        /// The index of the oldest retained log entry.
         pub(crate) first_log: u64,
-        /// Bytes of log on disk.
+        /// The size of the log on disk, in bytes.
         pub(crate) log_bytes: u64,
-        /// Keys in all databases.
+        /// The number of keys in all databases.
         pub(crate) keys: u64,
-        /// Accounted bytes of the data.
+        /// The accounted size of the dataset, in bytes.
         pub(crate) memory_bytes: u64,
-        /// Open client connections.
+        /// The number of open client connections.
         pub(crate) clients: u64,
-        /// Whether it serves clients.
+        /// Whether the node is ready to serve clients.
         pub(crate) ready: bool,
-        /// Why it does not serve, or what is wrong; empty if all is well.
+        /// Why the node is not ready, or another problem. Empty if the node is healthy.
         pub(crate) trouble: String,
-        /// The highest feature level that its program knows.
+        /// The highest feature level that the node's version supports.
         pub(crate) feature_level: u32,
-        /// Whether it drains for a planned stop.
+        /// Whether the node is draining for a graceful shutdown.
         pub(crate) draining: bool,
         /// The process id.
         pub(crate) pid: u32,
