@@ -130,7 +130,7 @@ impl Client {
 fn system_cas() -> Result<PathBuf, Error> {
     let found = SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
     found.ok_or_else(|| {
-        Error::Together("this system names no CAs that it trusts: name a file of them".to_owned())
+        Error::Together("no trusted CA certificates found on this system; specify a CA file".to_owned())
     })
 }
 
@@ -138,12 +138,15 @@ fn system_cas() -> Result<PathBuf, Error> {
 pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let host = host.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.');
     ServerName::try_from(host.to_owned()).map_err(|_| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is no name for a certificate"))
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("invalid TLS server name {host:?}: expected a DNS name or an IP address"),
+        )
     })
 }
 
 fn explained(error: &io::Error) -> io::Error {
-    let advice = if is_plain(error) { "; give the port for TLS, or connect without it" } else { "" };
+    let advice = if is_plain(error) { "; use the server's TLS port, or connect without TLS" } else { "" };
     io::Error::new(error.kind(), format!("TLS: {}{advice}", explain(error)))
 }
 

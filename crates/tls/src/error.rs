@@ -9,7 +9,7 @@ use rustls::{AlertDescription, CertificateError};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
-    #[error("{}: cannot be read", path.display())]
+    #[error("cannot read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -34,7 +34,7 @@ pub fn explain(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(error) => explain_tls(error),
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "the other side closed the connection before TLS stood".to_owned()
+            "the peer closed the connection during the TLS handshake".to_owned()
         }
         None => error.to_string(),
     }
@@ -63,10 +63,10 @@ pub(crate) fn explain_tls(error: &rustls::Error) -> String {
     use rustls::Error as E;
     match error {
         E::InvalidCertificate(error) => explain_certificate(error),
-        E::NoCertificatesPresented => "it shows no certificate, and one is asked for".to_owned(),
-        E::InvalidMessage(_) => "what it sends is not TLS".to_owned(),
+        E::NoCertificatesPresented => "the peer sent no certificate, but one is required".to_owned(),
+        E::InvalidMessage(_) => "the peer sent data that is not TLS".to_owned(),
         E::PeerIncompatible(_) => {
-            "it speaks no version of TLS, or no cipher, that is allowed here".to_owned()
+            "the peer supports none of the allowed TLS versions or cipher suites".to_owned()
         }
         E::AlertReceived(alert) => explain_alert(*alert),
         other => other.to_string(),
@@ -76,40 +76,45 @@ pub(crate) fn explain_tls(error: &rustls::Error) -> String {
 fn explain_certificate(error: &CertificateError) -> String {
     use CertificateError as C;
     match error {
-        C::Expired => "its certificate has expired".to_owned(),
+        C::Expired => "the peer's certificate has expired".to_owned(),
         C::ExpiredContext { time, not_after } => {
             let days = time.as_secs().saturating_sub(not_after.as_secs()) / 86_400;
-            format!("its certificate has expired, {days} days ago")
+            format!("the peer's certificate has expired ({days} days ago)")
         }
         C::NotValidYet | C::NotValidYetContext { .. } => {
-            "its certificate is not valid yet; are the clocks right?".to_owned()
+            "the peer's certificate is not valid yet; check the clocks on both hosts".to_owned()
         }
         C::UnknownIssuer | C::BadSignature => {
-            "its certificate is not signed by a CA that is trusted here".to_owned()
+            "the peer's certificate is not signed by a trusted CA".to_owned()
         }
-        C::NotValidForName => "its certificate does not name the host".to_owned(),
+        C::NotValidForName => "the peer's certificate is not valid for this host name".to_owned(),
         C::NotValidForNameContext { expected, presented } => {
-            let names = if presented.is_empty() { "nobody".to_owned() } else { presented.join(", ") };
-            format!("its certificate does not name {}, but {names}", expected.to_str())
+            let names = if presented.is_empty() { "no name".to_owned() } else { presented.join(", ") };
+            format!("the peer's certificate is not valid for {}; it is valid for {names}", expected.to_str())
         }
         C::InvalidPurpose | C::InvalidPurposeContext { .. } => {
-            "its certificate's extended key usage does not allow this end of a connection".to_owned()
+            "the extended key usage of the peer's certificate does not allow its role (client or server)"
+                .to_owned()
         }
-        other => format!("its certificate is refused: {other}"),
+        other => format!("the peer's certificate is invalid: {other}"),
     }
 }
 
 fn explain_alert(alert: AlertDescription) -> String {
     match alert {
-        AlertDescription::CertificateExpired => "it says that our certificate has expired".to_owned(),
+        AlertDescription::CertificateExpired => "the peer rejected our certificate as expired".to_owned(),
         AlertDescription::UnknownCA => {
-            "it says that our certificate is signed by a CA that it does not trust".to_owned()
+            "the peer does not trust the CA that signed our certificate".to_owned()
         }
-        AlertDescription::CertificateRequired => "it asks for a certificate, and we showed none".to_owned(),
+        AlertDescription::CertificateRequired => {
+            "the peer requires a client certificate, but none was sent".to_owned()
+        }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "it refuses our certificate".to_owned()
+            "the peer rejected our certificate as invalid".to_owned()
         }
-        AlertDescription::ProtocolVersion => "it allows no version of TLS that we speak".to_owned(),
-        other => format!("it ended the handshake: {other:?}"),
+        AlertDescription::ProtocolVersion => {
+            "the peer accepts none of the TLS versions that we support".to_owned()
+        }
+        other => format!("the peer aborted the TLS handshake: {other:?}"),
     }
 }

@@ -68,9 +68,7 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, Error> {
 fn store(path: &Path, certs: Vec<CertificateDer<'static>>) -> Result<RootCertStore, Error> {
     let mut roots = RootCertStore::empty();
     for cert in certs {
-        roots
-            .add(cert)
-            .map_err(|error| contents(path, &format!("a CA's certificate cannot be used: {error}")))?;
+        roots.add(cert).map_err(|error| contents(path, &format!("invalid CA certificate: {error}")))?;
     }
     Ok(roots)
 }
@@ -79,9 +77,9 @@ pub(crate) fn certs(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
     let bytes = read(path)?;
     let certs = CertificateDer::pem_slice_iter(&bytes)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|_| contents(path, "is no PEM, or is damaged"))?;
+        .map_err(|_| contents(path, "invalid or corrupt PEM file"))?;
     if certs.is_empty() {
-        return Err(contents(path, "holds no certificate in PEM"));
+        return Err(contents(path, "no PEM certificate found"));
     }
     Ok(certs)
 }
@@ -92,7 +90,11 @@ fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
         let encrypted = bytes.windows(9).any(|part| part == b"ENCRYPTED");
         contents(
             path,
-            if encrypted { "the key is encrypted, and must not be" } else { "holds no private key in PEM" },
+            if encrypted {
+                "encrypted private keys are not supported; decrypt the key with `openssl pkey`"
+            } else {
+                "no PEM private key found"
+            },
         )
     })
 }
@@ -109,11 +111,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let wrong = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     if fs::metadata(path)?.len() > bytes_max {
-        return Err(wrong(format!("it is longer than {bytes_max} bytes, too large for what it should hold")));
+        return Err(wrong(format!("the file is too large: the limit is {bytes_max} bytes; check the path")));
     }
     let mut bytes = fs::read(path)?;
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(wrong("its byte-order mark says that it is in UTF-16; save it as UTF-8".to_owned()));
+        return Err(wrong("the file starts with a UTF-16 byte-order mark; save it as UTF-8".to_owned()));
     }
     if bytes.starts_with("\u{feff}".as_bytes()) {
         bytes.drain(..3);

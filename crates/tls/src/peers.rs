@@ -111,7 +111,7 @@ impl Peers {
         let server = Arc::clone(&self.current.read().server);
         let stream = TlsAcceptor::from(server).accept(stream).await.map_err(failure)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first()).cloned();
-        let missing = || PeerFailure::Refused("it shows no certificate".to_owned());
+        let missing = || PeerFailure::Refused("the peer sent no certificate".to_owned());
         Ok((stream.into(), PeerCertificate(certificate.ok_or_else(missing)?.into_owned())))
     }
 
@@ -184,8 +184,11 @@ impl Reload for Peers {
 fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
     let material = files.load()?;
     let together = |error: rustls::Error| Error::Together(explain_tls(&error));
-    let no_ca =
-        || Error::Together("nodes know each other by the CA of their certificates, and none is named".into());
+    let no_ca = || {
+        Error::Together(
+            "TLS between nodes requires a CA file; set peer-tls-ca-cert-file or tls-ca-cert-file".into(),
+        )
+    };
     let roots = Arc::new(material.roots.ok_or_else(no_ca)?);
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
         .build()

@@ -52,9 +52,9 @@ impl Protocols {
                 "tlsv1.2" => found.v12 = true,
                 "tlsv1.3" => found.v13 = true,
                 "tlsv1" | "tlsv1.0" | "tlsv1.1" => {
-                    return Err(format!("{name} is not safe, and not spoken here"));
+                    return Err(format!("{name} is insecure and not supported; use TLSv1.2 or TLSv1.3"));
                 }
-                _ => return Err(format!("{name:?} is no version of TLS: TLSv1.2, TLSv1.3")),
+                _ => return Err(format!("invalid TLS version {name:?}: expected TLSv1.2 or TLSv1.3")),
             }
         }
         Ok(if found.v12 || found.v13 { found } else { Protocols::default() })
@@ -168,7 +168,7 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
     let builder = match (options.clients, material.roots) {
         (ClientCertificates::No, _) => builder.with_no_client_auth(),
         (_, None) => {
-            let what = "clients are asked for certificates, and no file of CAs says whose";
+            let what = "client certificate authentication is enabled, but no CA file is configured";
             return Err(Error::Together(what.to_owned()));
         }
         (asked, Some(roots)) => {
@@ -194,7 +194,7 @@ pub(crate) fn pair_error(files: &Files, error: &rustls::Error) -> Error {
     let (cert, key) = (files.cert.display(), files.key.display());
     match error {
         rustls::Error::InconsistentKeys(_) => {
-            Error::Together(format!("the key in {key} is not that of the certificate in {cert}"))
+            Error::Together(format!("the private key in {key} does not match the certificate in {cert}"))
         }
         other => Error::Together(format!("{cert} and {key}: {other}")),
     }

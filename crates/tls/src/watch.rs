@@ -67,13 +67,13 @@ fn look(one: &dyn Reload, by_demand: bool) {
         return;
     }
     match one.reload() {
-        Ok(()) => tracing::info!(what = one.name(), "TLS: the files are read again and used from now on"),
+        Ok(()) => tracing::info!(what = one.name(), "TLS: certificate files reloaded"),
         Err(error) => {
             let cause =
                 std::error::Error::source(&error).map_or_else(String::new, |source| format!(": {source}"));
             tracing::warn!(
                 what = one.name(),
-                "TLS: the new files cannot be used, the old ones stay: {error}{cause}"
+                "TLS: cannot reload the certificate files; keeping the previous ones: {error}{cause}"
             );
         }
     }
@@ -87,7 +87,7 @@ impl Warned {
     /// What is to be said now of the certificates of one end.
     fn lines(&mut self, name: &str, validity: Validity, now: i64) -> Vec<String> {
         let mut lines = Vec::new();
-        for (whose, end) in [("own certificate", validity.own), ("CA", validity.ca)] {
+        for (whose, end) in [("node's certificate", validity.own), ("CA certificate", validity.ca)] {
             let key = (name.to_owned(), whose);
             let Some(left) = end.map(|end| end.saturating_sub(now)).filter(|left| *left < WARN_BEFORE) else {
                 self.0.remove(&key);
@@ -98,7 +98,7 @@ impl Warned {
             }
             self.0.insert(key, now);
             lines.push(match left {
-                ..=0 => format!("the {whose} has expired, {} days ago", left.saturating_neg() / DAY),
+                ..=0 => format!("the {whose} expired {} days ago", left.saturating_neg() / DAY),
                 _ => format!("the {whose} expires in {} days and {} hours", left / DAY, left % DAY / 3600),
             });
         }
@@ -122,25 +122,25 @@ mod tests {
         let mut warned = Warned::default();
         let own = |end| Validity { own: Some(end), ca: None };
         let end = 100 * DAY;
-        let expires = |text: &str| vec![format!("the own certificate {text}")];
+        let expires = |text: &str| vec![format!("the node's certificate {text}")];
         for (now, validity, expected) in [
             (end - 15 * DAY, own(end), vec![]),
             (end - 13 * DAY, own(end), expires("expires in 13 days and 0 hours")),
             (end - 13 * DAY + 10, own(end), vec![]),
             (end - 12 * DAY + 10, own(end), expires("expires in 11 days and 23 hours")),
-            (end + 2 * DAY, own(end), expires("has expired, 2 days ago")),
+            (end + 2 * DAY, own(end), expires("expired 2 days ago")),
             // Renewed, and again with one that does not last.
             (end + 2 * DAY, own(end + 90 * DAY), vec![]),
             (end + 2 * DAY, own(end + 3 * DAY), expires("expires in 1 days and 0 hours")),
             (end + 2 * DAY, Validity::default(), vec![]),
-            (end, Validity { own: None, ca: Some(end) }, vec!["the CA has expired, 0 days ago".to_owned()]),
+            (
+                end,
+                Validity { own: None, ca: Some(end) },
+                vec!["the CA certificate expired 0 days ago".to_owned()],
+            ),
         ] {
             assert_eq!(warned.lines("clients", validity, now), expected, "{validity:?} at {now}");
         }
-        assert_eq!(
-            warned.lines("peers", own(end), end),
-            expires("has expired, 0 days ago"),
-            "each by itself"
-        );
+        assert_eq!(warned.lines("peers", own(end), end), expires("expired 0 days ago"), "each by itself");
     }
 }

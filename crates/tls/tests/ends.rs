@@ -94,26 +94,20 @@ async fn clients_are_let_in_by_the_rules() {
     let cases = [
         (No, None, "localhost", "well", "well"),
         (No, None, "127.0.0.1", "well", "well"),
-        (No, None, "elsewhere", "does not name elsewhere, but", "refuses our certificate"),
+        (
+            No,
+            None,
+            "elsewhere",
+            "not valid for elsewhere; it is valid for",
+            "rejected our certificate as invalid",
+        ),
         (Optional, None, "localhost", "well", "well"),
         (Optional, Some("good"), "localhost", "well", "well"),
-        (
-            Optional,
-            Some("foreign"),
-            "localhost",
-            "CA that it does not trust",
-            "not signed by a CA that is trusted",
-        ),
+        (Optional, Some("foreign"), "localhost", "does not trust the CA", "not signed by a trusted CA"),
         (Required, Some("good"), "localhost", "well", "well"),
-        (Required, None, "localhost", "we showed none", "shows no certificate"),
-        (Required, Some("old"), "localhost", "our certificate has expired", "has expired, "),
-        (
-            Required,
-            Some("foreign"),
-            "localhost",
-            "CA that it does not trust",
-            "not signed by a CA that is trusted",
-        ),
+        (Required, None, "localhost", "none was sent", "sent no certificate"),
+        (Required, Some("old"), "localhost", "our certificate as expired", "has expired ("),
+        (Required, Some("foreign"), "localhost", "does not trust the CA", "not signed by a trusted CA"),
     ];
     for (clients, certificate, host, client_says, server_says) in cases {
         let said = meet(&place.server(clients), &place.client(certificate), host).await;
@@ -155,7 +149,7 @@ async fn new_files_are_used_and_bad_ones_are_not() {
 
     place.ca.issue(place.path(), "server", &["renewed"], Valid::Now);
     assert!(server.has_changed());
-    assert!(meet(&server, &client, "renewed").await.0.contains("does not name"), "not read yet");
+    assert!(meet(&server, &client, "renewed").await.0.contains("is not valid for"), "not read yet");
     server.reload().expect("good files");
     assert!(!server.has_changed());
     assert_eq!(meet(&server, &client, "renewed").await.0, "well");
@@ -166,10 +160,10 @@ async fn new_files_are_used_and_bad_ones_are_not() {
     let secret = std::fs::read_to_string(place.path().join("other.key")).expect("a key");
     let spoilt = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     for (contents, expected) in [
-        (Some(secret.as_str()), "is not that of the certificate"),
-        (Some(spoilt), "is encrypted"),
-        (Some("x"), "holds no private key"),
-        (None, "cannot be read"),
+        (Some(secret.as_str()), "does not match the certificate"),
+        (Some(spoilt), "encrypted private keys are not supported"),
+        (Some("x"), "no PEM private key"),
+        (None, "cannot read"),
     ] {
         match contents {
             Some(contents) => std::fs::write(&key, contents).expect("it writes"),
@@ -221,10 +215,16 @@ async fn nodes_know_each_other_by_their_hosts() {
     let cases = [
         ("one", "10.0.0.2:1", "10.0.0.1:1", "well", "well"),
         ("one", "10.0.0.2:1", "one.example:1", "well", "well"),
-        ("one", "10.0.0.3:1", "10.0.0.1:1", "does not name 10.0.0.3, but", "refuses our certificate"),
+        (
+            "one",
+            "10.0.0.3:1",
+            "10.0.0.1:1",
+            "not valid for 10.0.0.3; it is valid for",
+            "rejected our certificate as invalid",
+        ),
         ("one", "10.0.0.2:1", "10.0.0.9:1", "closed", "does not name 10.0.0.9, but"),
-        ("old", "10.0.0.2:1", "10.0.0.1:1", "our certificate has expired", "has expired, "),
-        ("foreign", "10.0.0.2:1", "10.0.0.1:1", "CA that it does not trust", "not signed by a CA"),
+        ("old", "10.0.0.2:1", "10.0.0.1:1", "our certificate as expired", "has expired ("),
+        ("foreign", "10.0.0.2:1", "10.0.0.1:1", "does not trust the CA", "not signed by a trusted CA"),
     ];
     for (name, address, claimed, caller_says, answerer_says) in cases {
         let said = meet_peers(&place.peers(name, "ca"), &answerer, address, claimed).await;
@@ -232,7 +232,7 @@ async fn nodes_know_each_other_by_their_hosts() {
         assert!(said.1.contains(answerer_says), "{name} {address} {claimed}: the answerer says {said:?}");
     }
     let said = meet_peers(&place.peers("one", "foreign-ca"), &answerer, "10.0.0.2:1", "10.0.0.1:1").await;
-    assert!(said.0.contains("not signed by a CA"), "{said:?}");
+    assert!(said.0.contains("not signed by a trusted CA"), "{said:?}");
 }
 
 #[tokio::test]
