@@ -218,7 +218,7 @@ fn what_is_left_behind_and_what_is_damaged() {
         std::fs::write(&bad, &whole[..length]).expect("written");
         let restored = restore(&new, 0, &bad, &[]);
         assert_eq!(restored.status.code(), Some(1), "{length} bytes: {}", said(&restored));
-        let why = if length == 0 { "is no backup" } else { "at byte " };
+        let why = if length == 0 { "is not a Quorate backup" } else { "at byte " };
         assert!(said(&restored).contains(why), "{length} bytes: {}", said(&restored));
     }
     assert!(!new.nodes[0].data.join("identity").exists(), "what cannot be restored leaves no node");

@@ -113,7 +113,7 @@ impl Cluster {
                 if let Some(status) = ended {
                     let log = self.log(node);
                     return Err(io::Error::other(format!(
-                        "node {} ended with {status}: {}",
+                        "node {} exited with {status}: {}",
                         node + 1,
                         log.display()
                     )));
@@ -273,7 +273,7 @@ impl Cluster {
         let status = self.status()?;
         let is_whole =
             status["joint"] == false && status["nodes"].as_object().map(Map::len) == Some(self.len());
-        if is_whole { Ok(()) } else { Err(io::Error::other("a change of membership is half done")) }
+        if is_whole { Ok(()) } else { Err(io::Error::other("a membership change is still in progress")) }
     }
 
     fn status(&self) -> io::Result<Value> {

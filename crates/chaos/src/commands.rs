@@ -135,7 +135,7 @@ async fn compare(
             return Ok(Reply::Integer(1));
         }
     }
-    Err(Trouble::Refused("somebody else was quicker each time".into()))
+    Err(Trouble::Refused("the transaction was aborted by a concurrent write on every attempt".into()))
 }
 
 /// Sends a transaction, and gives the reply to its `EXEC`, which is the last request.

@@ -32,7 +32,8 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects and logs in; `time_max` bounds each wait for a reply.
     pub(crate) fn open(address: &str, login: &Login, time_max: Duration) -> io::Result<Self> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut failure =
+            io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to an address");
         let addresses = address.to_socket_addrs()?;
         let mut stream = None;
         for address in addresses {
@@ -99,12 +100,12 @@ impl Connection {
 
     /// What has arrived by now, waiting once.
     pub(crate) fn received(&mut self) -> io::Result<Option<Value>> {
-        let broken = |_| io::Error::new(io::ErrorKind::InvalidData, "it does not speak as a Redis does");
+        let broken = |_| io::Error::new(io::ErrorKind::InvalidData, "the server sent an invalid RESP reply");
         if let Some(value) = Value::decode(&mut self.received).map_err(broken)? {
             return Ok(Some(value));
         }
         if self.received.len() > REPLY_BYTES_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "a reply is too long"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a reply exceeds the size limit"));
         }
         let mut buffer = [0; 16 << 10];
         let count = match &mut self.stream {

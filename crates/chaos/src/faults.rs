@@ -134,7 +134,7 @@ impl Faults {
             // A fault that failed half way leaves a node behind. Otherwise a node has ended by itself.
             let gone = self.cluster.as_mut().map(Cluster::revive);
             if let Some(Ok(gone)) = gone.filter(|_| !failed) {
-                let ended = |node| format!("node {} had ended by itself", node + 1);
+                let ended = |node| format!("node {} exited unexpectedly", node + 1);
                 done.extend(gone.into_iter().map(|node| not_healed(run, &ended(node))));
             }
             run.says("");

@@ -191,26 +191,29 @@ pub fn run(options: Options, mut faults: Faults, mut tell: impl FnMut(&Live)) ->
             }
         };
         wait(&mut tell, &|| breaker.is_finished() && clients.iter().all(|client| client.is_finished()));
-        let (faults, healed) = breaker.join().map_err(|_| io::Error::other("the faults ended early"))?;
+        let (faults, healed) =
+            breaker.join().map_err(|_| io::Error::other("the fault injector exited unexpectedly"))?;
         let mut operations: Vec<Operation> = Vec::new();
         for client in clients {
-            operations.extend(client.join().map_err(|_| io::Error::other("a client ended early"))?);
+            operations.extend(client.join().map_err(|_| io::Error::other("a client exited unexpectedly"))?);
         }
         if healed.is_ok() {
-            run.says("reading what is left");
+            run.says("running the final reads");
             let reader = scope.spawn(move || last::read(run, number + 1, operations));
             wait(&mut tell, &|| reader.is_finished());
-            operations = reader.join().map_err(|_| io::Error::other("the last reader ended early"))?;
+            operations =
+                reader.join().map_err(|_| io::Error::other("the final reader exited unexpectedly"))?;
         }
         run.is_read.store(true, Ordering::Relaxed);
         for subscriber in subscribers {
-            operations.extend(subscriber.join().map_err(|_| io::Error::other("a subscriber ended early"))?);
+            operations
+                .extend(subscriber.join().map_err(|_| io::Error::other("a subscriber exited unexpectedly"))?);
         }
         let mut faults: Vec<Fault> = faults;
         if let Err(error) = healed {
             faults.push(not_healed(run, &error));
         }
-        let title = format!("{} clients of each load, seed {}", run.options.clients, run.options.seed);
+        let title = format!("{} clients per workload, seed {}", run.options.clients, run.options.seed);
         let servers = run.options.target.names();
         Ok(History { title, servers, operations, faults })
     })

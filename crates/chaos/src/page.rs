@@ -112,7 +112,7 @@ fn overview(out: &mut String, history: &History, verdict: &Verdict) {
         parts[usize::try_from(part).unwrap_or(0)][kind] += 1;
     }
     let most = parts.iter().map(|part| part.iter().sum::<u32>()).max().unwrap_or(1).max(1);
-    out.push_str("<svg viewBox=\"0 0 1000 150\" role=\"img\"><title>The whole run</title>");
+    out.push_str("<svg viewBox=\"0 0 1000 150\" role=\"img\"><title>Timeline of the run</title>");
     faults(out, history, &scale, 106.0);
     let width = (WIDTH - LEFT) / PARTS as f64;
     for (number, part) in parts.iter().enumerate() {
@@ -142,7 +142,7 @@ fn overview(out: &mut String, history: &History, verdict: &Verdict) {
     out.push_str("<text x=\"0\" y=\"70\">replies</text>");
     axis(out, &scale, 132.0);
     out.push_str(
-        "</svg><p>Blue: answered; grey: refused; pink: no answer. Yellow: a fault. Red: an anomaly.</p>",
+        "</svg><p>Blue: succeeded. Grey: rejected. Pink: unknown outcome. Yellow: fault. Red: anomaly.</p>",
     );
 }
 

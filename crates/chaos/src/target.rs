@@ -90,7 +90,7 @@ impl Target {
     }
 
     fn ask(&self, sentinels: &Sentinels, wish: usize) -> io::Result<String> {
-        let mut failure = io::Error::other("no Sentinel knows the master");
+        let mut failure = io::Error::other("no Sentinel returned the master's address");
         let count = sentinels.addresses.len();
         for address in (0..count).map(|i| &sentinels.addresses[(wish + i) % count]) {
             let login = Login { user: None, password: None, tls: self.login.tls.clone() };
@@ -120,7 +120,7 @@ impl Target {
     /// # Errors
     /// What is wrong with the last of them, if none does.
     pub(crate) fn check(&self) -> io::Result<()> {
-        let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "there is no server");
+        let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "no server address given");
         for wish in 0..self.count() {
             match self.serves(wish) {
                 Ok(()) => return Ok(()),

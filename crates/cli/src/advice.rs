@@ -10,25 +10,26 @@ use clap::{Command, Parser};
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["start", "run", "server", "node"],
-        "'quorate serve' runs a node, 'quorate dev' a whole cluster to try",
+        "'quorate serve' runs a node; 'quorate dev' runs a local test cluster",
     ),
-    (&["cli", "client", "shell", "get", "set"], "any Redis client will do, such as redis-cli"),
+    (&["cli", "client", "shell", "get", "set"], "use any Redis client, such as redis-cli"),
     (
         &["info", "nodes", "members", "list", "ls", "show", "leader"],
-        "'quorate cluster status' shows the nodes and who leads",
+        "'quorate cluster status' shows the nodes and the leader",
     ),
     (&["join"], "'quorate serve --join HOST:PORT' starts a node that joins a cluster"),
-    (&["stop", "shutdown"], "a node stops in good order on SIGTERM; 'quorate cluster drain' prepares it"),
     (
-        &["config"],
-        "'quorate serve --print-config' shows the settings of a node, CONFIG GET those of the cluster",
+        &["stop", "shutdown"],
+        "send SIGTERM for a graceful shutdown; 'quorate cluster drain' prepares a node for it",
     ),
-    (&["ping", "ready"], "'quorate health' asks whether a node serves clients"),
+    (&["config"], "'quorate serve --print-config' shows node settings; CONFIG GET shows cluster settings"),
+    (&["ping", "ready"], "'quorate health' checks whether a node is ready to serve clients"),
     (
         &["save", "dump"],
-        "'quorate backup' writes what 'quorate restore' reads, 'quorate export' what a Redis reads",
+        "'quorate backup' writes a backup for 'quorate restore'; 'quorate export' writes an RDB file for \
+         Redis",
     ),
-    (&["load"], "'quorate import' reads the files of a Redis, 'quorate restore' a backup"),
+    (&["load"], "'quorate import' loads Redis files; 'quorate restore' loads a backup"),
 ];
 
 /// Flags that people expect, and those that mean it; of these the first that the command has.
@@ -87,10 +88,10 @@ fn for_command(program: &Command, name: &str) -> Option<String> {
     for command in program.get_subcommands() {
         let nested = command.find_subcommand(name).filter(|_| command.get_name() != "help");
         if let Some(found) = nested.filter(|found| found.get_name() != "help") {
-            return Some(format!("'quorate {} {}' does that", command.get_name(), found.get_name()));
+            return Some(format!("use 'quorate {} {}'", command.get_name(), found.get_name()));
         }
         if command.get_name() == name {
-            return Some(format!("'quorate {name}' is a command of its own"));
+            return Some(format!("'quorate {name}' is a top-level command"));
         }
     }
     let expected = COMMANDS.iter().find(|(names, _)| names.contains(&name));
@@ -100,7 +101,7 @@ fn for_command(program: &Command, name: &str) -> Option<String> {
 fn for_flag(command: &Command, flag: &str) -> Option<String> {
     let (_, known) = FLAGS.iter().find(|(names, _)| names.contains(&flag))?;
     let known = known.iter().find(|long| has(command, long))?;
-    Some(format!("'--{known}' does that"))
+    Some(format!("use '--{known}'"))
 }
 
 fn has(command: &Command, long: &str) -> bool {
@@ -136,16 +137,16 @@ mod tests {
     #[test]
     fn what_is_meant_is_advised() {
         for (line, advice) in [
-            ("status", "tip: 'quorate cluster status' does that"),
-            ("promote 4", "tip: 'quorate cluster promote' does that"),
-            ("cluster backup", "tip: 'quorate backup' is a command of its own"),
+            ("status", "tip: use 'quorate cluster status'"),
+            ("promote 4", "tip: use 'quorate cluster promote'"),
+            ("cluster backup", "tip: 'quorate backup' is a top-level command"),
             ("cluster nodes", "'quorate cluster status'"),
             ("start", "'quorate serve'"),
             ("server", "'quorate dev'"),
             ("cli", "redis-cli"),
             ("serv", "'serve'"),
-            ("serve --port 6380", "tip: '--resp-bind' does that"),
-            ("cluster status --port 8001", "tip: '--url' does that"),
+            ("serve --port 6380", "tip: use '--resp-bind'"),
+            ("cluster status --port 8001", "tip: use '--url'"),
             ("dev --log-engine sled", "'-- --log-engine'"),
             ("dev --base-prt 7101", "'--base-port'"),
         ] {

@@ -39,19 +39,19 @@ const READ_BYTES: usize = 1 << 18;
 /// Where a backup comes from and goes to.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// The file to write. It must not be there yet.
+    /// The backup file to write. It must not exist yet.
     file: PathBuf,
     #[command(flatten)]
     url: UrlArgs,
-    /// A file with the bearer token.
+    /// File with the bearer token of the admin API.
     #[arg(long, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
     tls: TlsArgs,
-    /// Replace the file if it is there.
+    /// Replace the file if it exists.
     #[arg(long)]
     force: bool,
-    /// Say what was done as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -59,12 +59,12 @@ pub(crate) struct BackupArgs {
 /// Which file to check.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// The backup, or a snapshot of a node.
+    /// The backup file, or a node's snapshot file.
     file: PathBuf,
-    /// Check checksums only, and not that every value can be read: takes no memory.
+    /// Check only the checksums, without decoding values. This avoids loading the dataset into memory.
     #[arg(long)]
     checksums_only: bool,
-    /// Say what is in it as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -72,18 +72,18 @@ pub(crate) struct VerifyArgs {
 /// Which backup becomes which node.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// The backup file.
     file: PathBuf,
-    /// The new cluster's id, as the restore of its first node told it.
+    /// The id of the new cluster, as printed when its first node was restored.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster: Option<u128>,
-    /// Leave users and passwords behind.
+    /// Do not restore users and passwords.
     #[arg(long)]
     without_users: bool,
-    /// Leave what CONFIG SET has changed behind, passwords excepted.
+    /// Do not restore settings changed with CONFIG SET, except passwords.
     #[arg(long)]
     without_settings: bool,
-    /// Say what was done as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     json: bool,
     /// The new node, as `quorate serve` will be told: its number, peers, data directory and log.
@@ -94,7 +94,7 @@ pub(crate) struct RestoreArgs {
 fn cluster_id(text: &str) -> Result<u128, String> {
     let is_id = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let id = u128::from_str_radix(text, 16).ok().filter(|_| is_id);
-    id.ok_or_else(|| "a cluster's id is 32 hexadecimal digits".to_owned())
+    id.ok_or_else(|| "expected a cluster id of 32 hexadecimal digits".to_owned())
 }
 
 /// Makes a backup and checks it.
@@ -126,11 +126,14 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
 /// Checks that a backup may be written under this name.
 pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
     if file.exists() && !force {
-        return Err(usage(format!("{} is there already; --force replaces it", file.display())));
+        return Err(usage(format!("{} already exists; use --force to replace it", file.display())));
     }
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         // A new file in the place of a device or a pipe would take it from everybody who uses it.
-        return Err(usage(format!("{} is no regular file, and is not replaced by one", file.display())));
+        return Err(usage(format!(
+            "cannot replace {}: not a regular file; choose another path",
+            file.display()
+        )));
     }
     Ok(())
 }
@@ -149,7 +152,8 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let number = options.node.filter(|_| options.join.is_empty());
     let Some(number) = number else {
         return Err(usage(
-            "a restore needs --node and --peers, as the node's settings have them, and no --join",
+            "restore requires --node and --peers, with the values that the node will run with, and does \
+             not accept --join",
         ));
     };
     let restore = Restore {
@@ -170,7 +174,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     tell(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
     if !args.json {
         output::line(&format!(
-            "node {number} of the new cluster {cluster} is in {}",
+            "restored node {number} of the new cluster {cluster} to {}",
             options.data_dir.display()
         ));
         if args.cluster.is_none() && options.peers.len() > 1 {
@@ -198,15 +202,15 @@ pub(crate) fn tell(as_json: bool, file: &Path, contents: &Contents, more: Value)
     let held =
         state.map_or_else(String::new, |state| format!(", {} keys, {} users", state.keys, state.users));
     output::line(&format!(
-        "{}: {bytes} bytes, up to entry {index}{held}; every checksum is right",
+        "{}: {bytes} bytes, up to entry {index}{held}; all checksums are valid",
         file.display()
     ));
 }
 
 fn unusable(file: &Path, error: BackupError) -> Failure {
     if error.is_other_file() {
-        let found = kind_of(file).unwrap_or("`quorate backup` has not written it");
-        return Failure::new(Code::Failed, anyhow!("{} is no backup: {found}", file.display()));
+        let found = kind_of(file).unwrap_or("expected a file written by `quorate backup`");
+        return Failure::new(Code::Failed, anyhow!("{} is not a Quorate backup: {found}", file.display()));
     }
     let code = match &error {
         BackupError::NotAPeer(_) => Code::Usage,
@@ -219,14 +223,17 @@ fn unusable(file: &Path, error: BackupError) -> Failure {
 /// What a file is that is no backup, and what to do with it; none if its first bytes do not show it.
 fn kind_of(file: &Path) -> Option<&'static str> {
     const KINDS: &[(&[u8], &str)] = &[
-        (b"REDIS", "it is a dump of a Redis (RDB), which `quorate import` reads"),
-        (b"VALKEY", "it is a dump of a Valkey (RDB), which `quorate import` reads"),
-        (b"*", "it looks like the append-only file of a Redis, which `quorate import` reads"),
-        (b"file ", "it looks like the manifest of a Redis' append-only files, which `quorate import` reads"),
-        (b"\x1f\x8b", "it is compressed; unpack it with gunzip"),
-        (b"\x28\xb5\x2f\xfd", "it is compressed; unpack it with unzstd"),
-        (b"\xfd7zXZ", "it is compressed; unpack it with unxz"),
-        (b"BZh", "it is compressed; unpack it with bunzip2"),
+        (b"REDIS", "it is a Redis RDB file; load it with `quorate import`"),
+        (b"VALKEY", "it is a Valkey RDB file; load it with `quorate import`"),
+        (b"*", "it looks like a Redis append-only file; load it with `quorate import`"),
+        (
+            b"it looks like a Redis AOF manifest; load it with `quorate import`",
+            "it looks like the manifest of a Redis' append-only files, which `quorate import` reads",
+        ),
+        (b"\x1f\x8b", "it is compressed; decompress it with gunzip"),
+        (b"\x28\xb5\x2f\xfd", "it is compressed; decompress it with unzstd"),
+        (b"\xfd7zXZ", "it is compressed; decompress it with unxz"),
+        (b"BZh", "it is compressed; decompress it with bunzip2"),
     ];
     let mut head = Vec::new();
     File::open(file).ok()?.take(8).read_to_end(&mut head).ok()?;
@@ -242,7 +249,7 @@ fn fetch(
     client: impl Fn(&String, Duration) -> AdminClient,
     part: &Path,
 ) -> Result<(), Failure> {
-    let mut passed_over = Failure::new(Code::Usage, anyhow!("no node's URL is given"));
+    let mut passed_over = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
     for url in urls {
         let made: Result<Backup, CallError> =
             client(url, MAKE_TIME_MAX).send::<(), _>("POST", "/v1/backups", None);
@@ -277,10 +284,10 @@ fn read(client: &AdminClient, made: &Backup, part: &Path) -> Result<(), Failure>
         };
         failures = if offset > before { 0 } else { failures + 1 };
         if offset < made.bytes && failures >= FAILURES_MAX {
-            let reason = failed.unwrap_or_else(|| anyhow!("the node sends nothing"));
+            let reason = failed.unwrap_or_else(|| anyhow!("the node sent no data"));
             return Err(Failure::new(
                 Code::Unavailable,
-                reason.context(format!("reading the backup from byte {offset} on")),
+                reason.context(format!("cannot download the backup from byte {offset}")),
             ));
         }
         if offset < made.bytes {

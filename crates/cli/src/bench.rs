@@ -20,84 +20,87 @@ use crate::tls::TlsArgs;
 /// What to send where, how fast and for how long.
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
-    /// Where to connect, also as PORT or redis://…; connections are spread over all addresses, and one that is lost goes to the next.
+    /// Server addresses, also accepted as PORT or redis://…. Connections are spread over all addresses, and a
+    /// lost connection reconnects to the next address.
     #[arg(value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:6379")]
     addresses: Vec<String>,
-    /// set, get, incr, hset: that command alone. P1 (office), P2 (everything logged), P3 (flood of small files):
-    /// the model of a file-transfer site's state, at the rates of three hosts.
+    /// A predefined workload. set, get, incr and hset run that single command. P1 (office), P2 (everything
+    /// logged) and P3 (flood of small files) model the state of a file-transfer site with three hosts.
     #[arg(long, conflicts_with_all = ["mix", "command"])]
     profile: Option<String>,
-    /// Known commands and their weights, such as set=1,get=10.
+    /// Built-in commands and their weights, such as set=1,get=10.
     #[arg(long, value_name = "NAME=WEIGHT,…")]
     mix: Option<String>,
-    /// A command with `__key__` and `__data__`, with a weight if it begins with "3="; may be repeated.
+    /// A custom command with the placeholders `__key__` and `__data__`, and an optional weight prefix such as
+    /// "3=". Can be repeated.
     #[arg(long, value_name = "[WEIGHT=]COMMAND")]
     command: Vec<String>,
-    /// A command that is sent right behind each request and waited for with it, such as "WAIT 1 0"; they count as one.
+    /// A command to pipeline after each request, such as "WAIT 1 0". The pair is measured as one request.
     #[arg(long, value_name = "COMMAND")]
     then: Option<String>,
-    /// Connections of all threads together [default: 50, or as the profile has it].
+    /// Total number of connections across all threads [default: 50, or set by the profile].
     #[arg(short, long)]
     connections: Option<usize>,
-    #[arg(short, long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256), help = "Threads")]
+    #[arg(short, long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256), help = "Number of threads")]
     threads: u16,
-    /// Requests of a connection that may be open at a time.
+    /// Maximum number of in-flight requests per connection.
     #[arg(short, long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pipeline: u32,
-    /// Requests (with P1 to P3: operations) a second of all connections together. Delays then count from when a
-    /// request was due [default: as fast as it goes, or as the profile has it].
+    /// Target throughput across all connections, in requests per second (operations with P1 to P3). Latency
+    /// is then measured from each request's scheduled start [default: unlimited, or set by the profile].
     #[arg(long, value_parser = rate)]
     rate: Option<f64>,
-    /// Times the rate of the profile; 0: as fast as it goes.
+    /// Multiplier for the profile's rate. 0 means unlimited.
     #[arg(long, default_value_t = 1.0, value_parser = scale)]
     scale: f64,
-    /// How long, the warm-up not counted [default: 10s, unless --requests is given].
+    /// Duration of the run, excluding the warm-up [default: 10s, unless --requests is given].
     #[arg(short, long, value_name = "TIME", value_parser = duration)]
     duration: Option<Duration>,
-    /// How many requests (with P1 to P3: operations), of all connections together.
+    /// Total number of requests (operations with P1 to P3) across all connections.
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
     requests: Option<u64>,
-    /// How long to send before anything is counted.
+    /// How long to send requests before measurement starts.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     warm_up: Option<Duration>,
-    /// How many keys there are.
+    /// Number of distinct keys.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000_000))]
     keys: u64,
-    /// What all keys begin with [default: "key:", with P1 to P3 "m:"]. Unless it is given, keys that do not hold strings
-    /// go on with what they hold, as in "key:hash:".
+    /// Prefix of all keys [default: "key:", or "m:" with P1 to P3]. By default, keys of non-string types also
+    /// include the type, as in "key:hash:".
     #[arg(long)]
     key_prefix: Option<String>,
-    /// In which order keys are used.
+    /// Key access pattern.
     #[arg(long, value_parser = pattern(), default_value = "random")]
     key_pattern: Pattern,
-    /// Bytes of a value: 128, or 10-1000 (all lengths alike), or 100:9,10000:1 (lengths and weights).
+    /// Value size in bytes: fixed (128), a uniform range (10-1000), or sizes with weights (100:9,10000:1).
     #[arg(long, default_value = "128", value_name = "BYTES")]
     size: Sizes,
-    /// Write every key once before the run, so that reads find something.
+    /// Write every key once before the run, so that reads hit existing keys.
     #[arg(long)]
     prefill: bool,
-    /// Check at the end, on every address, that all that was acknowledged is there, and nothing twice or refused.
-    /// For P1 to P3. Nobody else may use the key prefix meanwhile.
+    /// With P1 to P3: after the run, verify on every address that each acknowledged write is present, and
+    /// that no write was applied twice or after being rejected. No other client may use the key prefix during
+    /// the run.
     #[arg(long)]
     verify: bool,
-    #[arg(long, help = "User of the server [default: its default user]")]
+    #[arg(long, help = "ACL user name [default: the default user]")]
     user: Option<String>,
     #[command(flatten)]
     password: PasswordArgs,
-    #[arg(long, default_value_t = 0, help = "Database")]
+    #[arg(long, default_value_t = 0, help = "Database number")]
     db: u32,
-    #[arg(long, help = "Speak RESP3")]
+    #[arg(long, help = "Use RESP3")]
     resp3: bool,
     #[command(flatten)]
     tls: TlsArgs,
-    /// How long a connection attempt or a reply may take; the connection is given up then.
+    /// Timeout for connecting and for each reply. The connection is closed on timeout.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     timeout: Duration,
-    #[arg(long, default_value_t = 1, help = "What chance follows from")]
+    #[arg(long, default_value_t = 1, help = "Random seed")]
     seed: u64,
-    #[arg(long, help = "Print one JSON object")]
+    #[arg(long, help = "Print the result as one JSON object")]
     json: bool,
-    /// Write the distribution of all delays to a file, as HdrHistogram's tools print it.
+    /// Write the latency distribution to a file, in HdrHistogram's percentile format.
     #[arg(long, value_name = "FILE")]
     histogram: Option<PathBuf>,
 }
@@ -105,14 +108,14 @@ pub(crate) struct BenchArgs {
 fn rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if rate > 0.0 && rate <= 1e9 => Ok(rate),
-        _ => Err("must be a number above 0, in requests a second".into()),
+        _ => Err("expected requests per second, above 0 and at most 1000000000".into()),
     }
 }
 
 fn scale(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(scale) if (0.0..=1e6).contains(&scale) => Ok(scale),
-        _ => Err("must be a number from 0 to 1000000".into()),
+        _ => Err("expected a number from 0 to 1000000".into()),
     }
 }
 
@@ -174,11 +177,11 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
         output::text(&report.text());
     }
     if !report.holds() {
-        let reason = anyhow!("not all that was acknowledged holds");
+        let reason = anyhow!("verification failed: the stored data does not match the acknowledged writes");
         return Err(Failure { said: !args.json, ..Failure::new(Code::Failed, reason) });
     }
     if !report.is_answered() {
-        return Err(Failure::new(Code::Unavailable, anyhow!("no request was answered well")));
+        return Err(Failure::new(Code::Unavailable, anyhow!("no request succeeded")));
     }
     Ok(())
 }
@@ -208,7 +211,8 @@ fn failure(error: Error) -> Failure {
         Error::Connect { source, .. } if source.kind() == ErrorKind::ConnectionRefused => Failure::new(
             code,
             anyhow!(
-                "{error}: the connection is refused; name a node as HOST:PORT, one of `quorate dev` as 7001"
+                "{error}: connection refused; specify a running node as HOST:PORT (`quorate dev` starts \
+                 at port 7001)"
             ),
         ),
         _ => Failure::new(code, error.into()),

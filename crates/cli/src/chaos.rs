@@ -34,76 +34,78 @@ const STATUS_MAX: Duration = Duration::from_secs(10);
 /// Whom to break, how, and what to write.
 #[derive(Debug, Args)]
 pub(crate) struct ChaosArgs {
-    /// The servers, Quorate or any Redis; without any those of the cluster that --url names or `quorate dev` runs.
+    /// The servers to test, Quorate or Redis. Defaults to the nodes of the cluster at --url, or of a running
+    /// `quorate dev`.
     #[arg(value_name = "HOST:PORT", value_delimiter = ',')]
     addresses: Vec<String>,
     #[command(flatten)]
     url: UrlArgs,
-    /// Sentinels that name the master, in place of servers.
+    /// Discover the master through these Sentinels instead of listing servers.
     #[arg(long, value_name = "NAME@HOST:PORT,…", conflicts_with = "addresses", value_parser = sentinels)]
     sentinel: Option<Found>,
-    /// Start a cluster of so many nodes on this machine, and break it.
+    /// Start a local cluster of N nodes and inject faults into it.
     #[arg(long, value_name = "N", conflicts_with_all = ["addresses", "sentinel"], value_parser = clap::value_parser!(u16).range(1..=15))]
     start: Option<u16>,
-    /// With --start: give each node a host and a disk of its own, which can be cut off and full. Needs root.
+    /// With --start: give each node its own network namespace and file system, for partition and full-disk
+    /// faults. Requires root.
     #[arg(long, requires = "start")]
     own_hosts: bool,
-    /// With --start: the first port; admin APIs are 20 above, peers 40.
+    /// With --start: the first client port. Admin ports start at PORT+20, and peer ports at PORT+40.
     #[arg(long, value_name = "PORT", requires = "start", default_value_t = 7501, value_parser = clap::value_parser!(u16).range(1..=60_000))]
     base_port: u16,
-    /// With --start: where data and logs live. It must be empty.
+    /// With --start: the directory for data and logs. It must be empty.
     #[arg(long, requires = "start", default_value = "quorate-chaos")]
     dir: PathBuf,
-    /// With --start: another program than this one to serve.
+    /// With --start: the quorate binary that the nodes run. Defaults to this binary.
     #[arg(long, value_name = "FILE", requires = "start")]
     program: Option<PathBuf>,
-    /// With --start: what to do to the nodes, of kill, kill-all, pause, restart, transfer, membership, image, wipe, clock,
-    /// cut, cut-one-way, loss, full-disk, none [default: all that can be done; clock needs libfaketime, the last four need
-    /// --own-hosts].
+    /// With --start: the faults to inject: kill, kill-all, pause, restart, transfer, membership, image, wipe,
+    /// clock, cut, cut-one-way, loss, full-disk, none. clock requires libfaketime; cut, cut-one-way, loss and
+    /// full-disk require --own-hosts [default: all available].
     #[arg(long, requires = "start", value_delimiter = ',', value_parser = trick)]
     faults: Vec<Tricks>,
-    /// A command that does something to the servers, and lasts as long as that; may be repeated.
+    /// A shell command that injects a fault and exits when the fault is over. Can be repeated.
     #[arg(long, value_name = "NAME=COMMAND", value_parser = command)]
     fault: Vec<Command>,
-    /// Between two faults.
+    /// Interval between faults.
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     pause: Duration,
-    /// What clients do, of keys, transactions, queues, expiry, locks, streams, messages [default: all].
+    /// The workloads to run: keys, transactions, queues, expiry, locks, streams, messages [default: all].
     #[arg(long, value_delimiter = ',', value_parser = load)]
     load: Vec<Load>,
-    /// Clients of each load.
+    /// Number of clients per workload.
     #[arg(short, long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=60))]
     clients: u32,
-    /// Requests a second of each client.
+    /// Requests per second per client.
     #[arg(long, default_value_t = 50.0, value_parser = rate)]
     rate: f64,
-    /// How long.
+    /// Duration of the run.
     #[arg(short, long, value_name = "TIME", default_value = "1m", value_parser = duration)]
     duration: Duration,
-    /// How long a client waits for a reply before it gives up its connection.
+    /// How long a client waits for a reply before it closes its connection.
     #[arg(long, value_name = "TIME", default_value = "12s", value_parser = duration)]
     timeout: Duration,
-    #[arg(long, default_value_t = 1, help = "What chance follows from")]
+    #[arg(long, default_value_t = 1, help = "Random seed")]
     seed: u64,
-    #[arg(long, help = "User of the servers [default: their default user]")]
+    #[arg(long, help = "ACL user name [default: the default user]")]
     user: Option<String>,
     #[command(flatten)]
     password: PasswordArgs,
     #[command(flatten)]
     tls: TlsArgs,
-    /// Where to write what clients asked and were answered.
+    /// Output file for the history of requests and replies.
     #[arg(long, value_name = "FILE", default_value = "quorate-chaos.history")]
     history: PathBuf,
-    /// Where to write a page that shows the run and each anomaly.
+    /// Output file for the HTML report, which shows the run and each anomaly.
     #[arg(long, value_name = "FILE", default_value = "quorate-chaos.html")]
     page: PathBuf,
-    /// Judge a written history again, and ask no server.
+    /// Check an existing history file, without connecting to any server.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["addresses", "sentinel", "start", "fault"])]
     judge: Option<PathBuf>,
-    /// Print the verdict as one JSON object.
+    /// Print the result as one JSON object.
     #[arg(long)]
     json: bool,
-    /// With --start: further flags for every `quorate serve`.
+    /// With --start: additional flags for every `quorate serve`.
     #[arg(last = true, value_name = "SERVE FLAGS", requires = "start")]
     serve_flags: Vec<OsString>,
 }
@@ -119,10 +121,10 @@ struct Command(String, String);
 struct Tricks(Option<Trick>);
 
 fn sentinels(text: &str) -> Result<Found, String> {
-    let (name, addresses) = text.split_once('@').ok_or("must be NAME@HOST:PORT,…")?;
+    let (name, addresses) = text.split_once('@').ok_or("expected NAME@HOST:PORT,…")?;
     let addresses: Vec<String> = addresses.split(',').map(str::to_owned).collect();
     if name.is_empty() || !addresses.iter().all(|address| is_address(address)) {
-        return Err("must be NAME@HOST:PORT,…".into());
+        return Err("expected NAME@HOST:PORT,…".into());
     }
     Ok(Found(Sentinels { name: name.to_owned(), addresses }))
 }
@@ -136,7 +138,7 @@ fn command(text: &str) -> Result<Command, String> {
         Some((name, line)) if !name.is_empty() && !line.trim().is_empty() => {
             Ok(Command(name.to_owned(), line.to_owned()))
         }
-        _ => Err("must be NAME=COMMAND".into()),
+        _ => Err("expected NAME=COMMAND".into()),
     }
 }
 
@@ -148,19 +150,19 @@ fn trick(text: &str) -> Result<Tricks, String> {
     let names: Vec<_> = Trick::ALL.iter().map(|(name, ..)| *name).collect();
     found
         .map(|(_, trick, _)| Tricks(Some(*trick)))
-        .ok_or_else(|| format!("must be of {}, none", names.join(", ")))
+        .ok_or_else(|| format!("expected one of {}, none", names.join(", ")))
 }
 
 fn load(text: &str) -> Result<Load, String> {
     let found = Load::ALL.iter().find(|(name, _)| *name == text);
     let names: Vec<_> = Load::ALL.iter().map(|(name, _)| *name).collect();
-    found.map(|(_, load)| *load).ok_or_else(|| format!("must be of {}", names.join(", ")))
+    found.map(|(_, load)| *load).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 fn rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if rate > 0.0 && rate <= 1e5 => Ok(rate),
-        _ => Err("must be a number above 0, in requests a second".into()),
+        _ => Err("expected requests per second, above 0 and at most 100000".into()),
     }
 }
 
@@ -193,21 +195,24 @@ fn tell(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), Fa
     } else {
         output::text(&verdict.describe(history));
         let written = args.judge.as_ref().unwrap_or(&args.history);
-        output::note(&format!("history: {}, page: {}\n", written.display(), args.page.display()));
+        output::note(&format!("history: {}, report: {}\n", written.display(), args.page.display()));
     }
     let unhealed = history.faults.iter().find(|fault| fault.lasting);
     let failure = |code, reason| Failure { said: args.json, ..Failure::new(code, reason) };
     if !verdict.holds() {
-        return Err(failure(Code::Failed, anyhow!("clients saw what no correct store answers")));
+        return Err(failure(
+            Code::Failed,
+            anyhow!("consistency check failed: the history contains anomalies"),
+        ));
     }
     if let Some(fault) = unhealed {
         return Err(failure(
             Code::Failed,
-            anyhow!("not all servers came back after a fault: {}", fault.name),
+            anyhow!("some servers did not recover after a fault: {}", fault.name),
         ));
     }
     if verdict.answered == 0 {
-        return Err(failure(Code::Unavailable, anyhow!("no request was answered well")));
+        return Err(failure(Code::Unavailable, anyhow!("no request succeeded")));
     }
     Ok(())
 }
@@ -220,7 +225,7 @@ fn write(path: &Path, write: impl FnOnce(BufWriter<File>) -> std::io::Result<()>
 fn record(args: &ChaosArgs) -> Result<History, Failure> {
     let tricks = tricks(args)?;
     if args.own_hosts {
-        quorate_chaos::enter_own_network().context("cannot make a network of its own")?;
+        quorate_chaos::enter_own_network().context("cannot create a network namespace")?;
     }
     let Servers { addresses: named, user, password, tls } =
         Servers::read(&args.addresses, args.user.as_deref(), &args.password, &args.tls)?;
@@ -257,17 +262,17 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     if is_live {
         output::note("\r\x1b[K");
     }
-    history.map_err(|error| Failure::new(Code::Unavailable, anyhow!(error).context("cannot use the servers")))
+    history.map_err(|error| {
+        Failure::new(Code::Unavailable, anyhow!(error).context("cannot run the workload against the servers"))
+    })
 }
 
 /// On a terminal one line that changes; elsewhere a line every ten seconds.
 fn show(live: &Live, is_live: bool) {
     let [answered, refused, unknown] = live.counts;
     let seconds = live.elapsed.as_secs();
-    let line = format!(
-        "{seconds:>5} s  {answered} answered, {refused} refused, {unknown} without an answer  {}",
-        live.now
-    );
+    let line =
+        format!("{seconds:>5} s  {answered} succeeded, {refused} rejected, {unknown} unknown  {}", live.now);
     if is_live {
         output::note(&format!("\r\x1b[K{line}"));
     } else if seconds.is_multiple_of(10) {
@@ -282,8 +287,8 @@ fn tricks(args: &ChaosArgs) -> Result<Vec<Trick>, Failure> {
     }
     let lacks = |need: Need| match need {
         Need::Nothing => None,
-        Need::Faketime => quorate_chaos::find_faketime().is_none().then_some("the package libfaketime"),
-        Need::OwnHosts => (!args.own_hosts).then_some("--own-hosts, and root"),
+        Need::Faketime => quorate_chaos::find_faketime().is_none().then_some("the libfaketime package"),
+        Need::OwnHosts => (!args.own_hosts).then_some("--own-hosts and root"),
     };
     if args.faults.is_empty() {
         let possible = Trick::ALL.iter().filter(|(.., need)| lacks(*need).is_none());
@@ -292,7 +297,7 @@ fn tricks(args: &ChaosArgs) -> Result<Vec<Trick>, Failure> {
     let wanted: Vec<Trick> = args.faults.iter().filter_map(|Tricks(trick)| *trick).collect();
     for (name, _, need) in Trick::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
         if let Some(lacking) = lacks(*need) {
-            return Err(usage(format!("--faults {name} needs {lacking}")));
+            return Err(usage(format!("--faults {name} requires {lacking}")));
         }
     }
     Ok(wanted)
@@ -304,11 +309,11 @@ fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Fail
     }
     let program = match &args.program {
         Some(program) => program.clone(),
-        None => std::env::current_exe().context("cannot find this program's own file")?,
+        None => std::env::current_exe().context("cannot find the path of the quorate binary")?,
     };
     let layout = Layout {
         program,
-        dir: std::path::absolute(&args.dir).context("there is no current directory")?,
+        dir: std::path::absolute(&args.dir).context("cannot determine the current directory")?,
         nodes,
         base_port: args.base_port,
         serve_flags: args.serve_flags.clone(),
@@ -316,7 +321,7 @@ fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Fail
         faketime: quorate_chaos::find_faketime().filter(|_| tricks.contains(&Trick::Clock)),
     };
     let mut cluster = Cluster::start(layout).context("cannot start a cluster")?;
-    cluster.wait_ready(START_MAX).context("the cluster does not come up")?;
+    cluster.wait_ready(START_MAX).context("the cluster did not become ready")?;
     Ok(cluster)
 }
 

@@ -21,12 +21,12 @@ pub(crate) enum Code {
 /// What help says of exit statuses.
 pub(crate) const HELP: &str = "\
 Exit status:
-  0  done
-  1  failed
-  2  wrong command line or settings
-  3  refused by the cluster (unsafe without --force, no such node, wrong token)
-  4  not now: no node reached, no leader or quorum, busy; try again later
-  5  no answer in time: the status tells whether it took effect";
+  0  success
+  1  failure
+  2  invalid command line or settings
+  3  rejected by the cluster (unsafe without --force, unknown node, invalid token)
+  4  unavailable (no node reachable, no leader or quorum, busy); retry later
+  5  timed out; check the cluster status to see whether the operation took effect";
 
 /// Why a command ends, and with which status.
 #[derive(Debug)]

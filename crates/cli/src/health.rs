@@ -19,13 +19,13 @@ use crate::url::UrlArgs;
 pub(crate) struct HealthArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// Ask only whether the node is alive, for those who restart a node that is not: one without a quorum
-    /// is alive and not ready, and a restart would not help it.
+    /// Check liveness instead of readiness. Use this to decide on restarts: a node without a quorum is alive
+    /// but not ready, and restarting it does not help.
     #[arg(long)]
     live: bool,
     #[command(flatten)]
     tls: TlsArgs,
-    /// How long to wait for the answer.
+    /// Timeout for the response.
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     timeout: Duration,
 }

@@ -99,7 +99,7 @@ impl AdminClient {
             return Ok(Box::new(response.into_body().into_with_config().limit(u64::MAX).reader()));
         }
         match success(url, response) {
-            Ok(text) => Err(CallError::NoAnswer(anyhow!("a failure that says {text}"))),
+            Ok(text) => Err(CallError::NoAnswer(anyhow!("unexpected error response: {text}"))),
             Err(error) => Err(self.explained(error)),
         }
     }
@@ -152,8 +152,10 @@ impl AdminClient {
         let text =
             success(url, self.exchange(url, method, path, body)?).map_err(|error| self.explained(error))?;
         let read = serde_json::from_str(&text);
-        read.with_context(|| format!("{url} answers something else than this version of Quorate expects"))
-            .map_err(CallError::NoAnswer)
+        read.with_context(|| {
+            format!("unexpected response from {url}; check that it runs a compatible version of Quorate")
+        })
+        .map_err(CallError::NoAnswer)
     }
 
     /// Tells how a token is given here, where the API can only tell how it is sent.
@@ -162,10 +164,11 @@ impl AdminClient {
             && problem.kind == ProblemKind::Unauthorized
         {
             let detail = match self.token {
-                None => {
-                    "this admin API wants a token: name the file that holds it with --token-file FILE (or QUORATE_TOKEN_FILE)"
+                None => "the admin API requires a token: use --token-file FILE or set QUORATE_TOKEN_FILE",
+                Some(_) => {
+                    "the admin API rejected the token; check that --token-file matches the node's \
+                     admin-token-file"
                 }
-                Some(_) => "the token in the file of --token-file is not this admin API's",
             };
             detail.clone_into(&mut problem.detail);
         }
@@ -201,7 +204,9 @@ impl AdminClient {
             }
             None => Vec::new(),
         };
-        request.body(bytes).with_context(|| format!("{url} is no URL"))
+        request
+            .body(bytes)
+            .with_context(|| format!("invalid URL {url}: expected HOST:PORT or http://HOST:PORT"))
     }
 }
 
@@ -210,7 +215,7 @@ fn success(url: &str, mut response: Response<Body>) -> Result<String, CallError>
     let status = response.status();
     let text = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string();
     let text =
-        text.map_err(|e| CallError::NoAnswer(anyhow!(e).context(format!("the answer of {url} broke off"))))?;
+        text.map_err(|e| CallError::NoAnswer(anyhow!(e).context(format!("incomplete response from {url}"))))?;
     if status.is_success() {
         return Ok(text);
     }
@@ -223,14 +228,14 @@ fn success(url: &str, mut response: Response<Body>) -> Result<String, CallError>
             Err(CallError::Problem(Box::new(problem)))
         }
         _ => Err(CallError::NoAnswer(anyhow!(
-            "{url} answers with status {status}, and not as the admin API of a node does; {}",
+            "{url} returned HTTP status {status} and does not look like a Quorate admin API; {}",
             failure::WHERE
         ))),
     }
 }
 
 fn no_url() -> CallError {
-    CallError::Unreachable(anyhow!("no node's URL is given"))
+    CallError::Unreachable(anyhow!("no node URL given; use --url HOST:PORT"))
 }
 
 impl CallError {

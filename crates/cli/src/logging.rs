@@ -104,15 +104,15 @@ impl Log for Level {
 
     fn set_level(&self, wanted: &'static str) -> Result<(), String> {
         let known = LEVELS.iter().find(|(name, _)| *name == wanted);
-        let (name, level) = *known.ok_or_else(|| format!("there is no level {wanted}"))?;
+        let (name, level) = *known.ok_or_else(|| format!("unknown log level {wanted}"))?;
         let filter = EnvFilter::builder().parse(self.directives(level)).map_err(|error| error.to_string())?;
         let mut now = self.now.lock();
         (self.change)(filter)?;
         *now = name;
         drop(now);
-        tracing::info!(level = name, "a client has changed the log level");
+        tracing::info!(level = name, "log level changed by a client");
         if level > STATIC_MAX_LEVEL {
-            tracing::info!(most = %STATIC_MAX_LEVEL, "this build of the program has no more detailed lines");
+            tracing::info!(most = %STATIC_MAX_LEVEL, "this build does not include log lines at the requested level");
         }
         Ok(())
     }

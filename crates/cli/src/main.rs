@@ -46,7 +46,7 @@ use quorate_allocator as _;
 
 use crate::exit::Failure;
 
-/// A replicated in-memory key-value store that any Redis client uses as one Redis.
+/// A highly available, Redis-compatible in-memory store, replicated with Raft.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = exit::HELP, max_term_width = 110, propagate_version = true)]
 struct Program {
@@ -58,41 +58,41 @@ struct Program {
 enum Command {
     /// Run one node of a cluster.
     Serve(Box<settings::ServeArgs>),
-    /// Run a whole local cluster, to try things.
+    /// Run a local cluster for development and testing.
     Dev(dev::DevArgs),
-    /// Look at a cluster and change it, through the admin API of any node.
+    /// Inspect and manage a cluster through the admin API of any node.
     Cluster(cluster::ClusterArgs),
-    /// Put a load on nodes, count what came of every request, and check that nothing is lost.
+    /// Benchmark throughput and latency, and optionally verify that no write is lost.
     Bench(Box<bench::BenchArgs>),
-    /// Break servers under a load, and judge what their clients were answered.
+    /// Inject faults under load, and check the client history for consistency anomalies.
     Chaos(Box<chaos::ChaosArgs>),
-    /// Import the data of a Redis: its dump, its append-only file, or live from itself.
+    /// Import data from Redis: from an RDB file, an append-only file or a running server.
     Import(Box<import::ImportArgs>),
-    /// Export the data of a cluster as an RDB file.
+    /// Export a cluster's data as an RDB file.
     Export(export::ExportArgs),
-    /// Write all data of a cluster to a file that `quorate restore` makes a new cluster of.
+    /// Back up a cluster to a file, from which `quorate restore` can create a new cluster.
     Backup(backup::BackupArgs),
-    /// Make a node of a new cluster from a backup; the node must not run, and its data directory must be empty.
+    /// Restore a backup as a node of a new cluster. The node must be stopped and its data directory empty.
     Restore(Box<backup::RestoreArgs>),
-    /// Make a backup from the data directory of a stopped node, optionally only up to a log entry.
+    /// Create a backup from the data directory of a stopped node, optionally only up to a log entry.
     Recover(recover::RecoverArgs),
-    /// Check a backup: every checksum, and that every value can be read.
+    /// Verify a backup: check all checksums and decode every value.
     Verify(backup::VerifyArgs),
-    /// Ask one node whether it serves clients. Exits with 4 and the reason if it does not.
+    /// Check whether a node is ready to serve clients. If not, print the reason and exit with status 4.
     Health(health::HealthArgs),
-    /// Print the completion script of a shell.
+    /// Print a shell completion script.
     Completions {
-        /// The shell.
+        /// The shell to generate completions for.
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages, one for each command.
+    /// Generate man pages, one per command.
     Man {
-        /// The folder; it is made if it is not there.
+        /// The output directory. It is created if missing.
         folder: PathBuf,
     },
-    /// Print the version of the program, and of the formats that it writes.
+    /// Print the version of Quorate and of its data formats.
     Version {
-        /// As JSON.
+        /// Print the result as JSON.
         #[arg(long)]
         json: bool,
     },
@@ -139,7 +139,7 @@ fn main() -> ExitCode {
 fn manual(folder: &Path) -> Result<(), Failure> {
     fs::create_dir_all(folder)
         .and_then(|()| clap_mangen::generate_to(Program::command(), folder))
-        .with_context(|| format!("no manual pages in {}", folder.display()))?;
+        .with_context(|| format!("cannot write the man pages to {}", folder.display()))?;
     Ok(())
 }
 

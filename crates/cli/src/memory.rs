@@ -13,7 +13,8 @@ pub(crate) fn give_back() {
     }
     let started = max_background_threads::write(1).and_then(|()| background_thread::write(true));
     if let Err(error) = started {
-        tracing::warn!(%error, "freed memory goes back to the system only while more is asked for");
+        tracing::warn!(%error, "cannot start the allocator's background thread; freed memory is returned to the OS only \
+             during allocations");
     }
 }
 

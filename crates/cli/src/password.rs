@@ -10,11 +10,11 @@ use crate::usage;
 /// Where the password is; the file's, if there is one.
 #[derive(Clone, Default, Args)]
 pub(crate) struct PasswordArgs {
-    /// A file with the password, on its first line.
+    /// File whose first line is the password.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The password, for an address that holds none. On a command line others can see it: a file or the environment
-    /// keeps it better.
+    /// Password for addresses that do not include one. Other users can see command-line arguments, so prefer
+    /// --password-file or the environment variable.
     #[arg(long, env = "QUORATE_PASSWORD", hide_env_values = true)]
     password: Option<String>,
 }

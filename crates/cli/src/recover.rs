@@ -18,11 +18,11 @@ use crate::{output, usage};
 /// Which data directory becomes which file.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of a stopped node. It is only read.
+    /// The data directory of a stopped node. It is not modified.
     data_dir: PathBuf,
     /// The backup to write. It must not exist yet.
     file: PathBuf,
-    /// Leave out the log entry with this index, and all later ones.
+    /// Exclude the log entry with this index and all later entries.
     #[arg(long, value_name = "INDEX")]
     before: Option<u64>,
     /// Replace the file if it exists.
@@ -71,7 +71,8 @@ fn recover(args: &RecoverArgs, scratch: &Path) -> Result<Recovered, Failure> {
     let recovery = Recovery::open(&args.data_dir, scratch).map_err(failure)?;
     if let Some(index) = recovery.died_at().filter(|index| args.before.is_none_or(|before| *index < before)) {
         output::note(&format!(
-            "quorate: the node last died while applying entry {index}; if this command dies too, add --before {index}\n"
+            "quorate: the node last crashed while applying entry {index}; if this command crashes too, \
+             add --before {index}\n"
         ));
     }
     recovery.write(args.before).map_err(failure)

@@ -35,7 +35,7 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     options.check_cluster().and_then(|()| options.check()).map_err(|e| usage(e.to_string()))?;
     let (lines, level) = logging::start(&loaded.settings).map_err(usage)?;
     for name in &loaded.unknown_env {
-        tracing::warn!(name, "this variable looks like a setting and is none");
+        tracing::warn!(name, "ignoring an environment variable that is not a known setting");
     }
     let result = serve(loaded, level, args.stop_with_stdin);
     lines.finish();
@@ -107,11 +107,14 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
 fn remedy(error: &ServeError) -> Option<String> {
     let ServeError::Bind { name, source, .. } = error else { return None };
     match source.kind() {
-        ErrorKind::AddrInUse => Some(format!("end what listens there, or choose another {name}")),
+        ErrorKind::AddrInUse => Some(format!("stop the process that uses this address, or change {name}")),
         ErrorKind::AddrNotAvailable => Some(format!(
-            "choose an address of this machine for {name}, or 0.0.0.0; of several, one with a - before it may be missing"
+            "set {name} to an address of this host or to 0.0.0.0; in a list, prefix an address with - to \
+             make it optional"
         )),
-        ErrorKind::PermissionDenied => Some("ports below 1024 need a privilege".to_owned()),
+        ErrorKind::PermissionDenied => {
+            Some("ports below 1024 require root or CAP_NET_BIND_SERVICE".to_owned())
+        }
         _ => None,
     }
 }
@@ -138,7 +141,7 @@ fn planned_stop(shutdown: CancellationToken) -> std::io::Result<impl Future<Outp
         for planned in [true, false] {
             tokio::select! { _ = interrupt.recv() => (), _ = terminate.recv() => () }
             if planned {
-                tracing::info!("stopping; a second signal stops at once");
+                tracing::info!("graceful shutdown started; a second signal exits immediately");
                 shutdown.cancel();
             }
         }

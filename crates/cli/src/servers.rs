@@ -54,7 +54,9 @@ fn bracketed(text: &str) -> String {
 fn one<'a>(what: &str, mut named: impl Iterator<Item = &'a str>) -> Result<Option<String>, Failure> {
     let first = named.next();
     if named.any(|other| Some(other) != first) {
-        return Err(usage(format!("different {what} are given; all connections of a load use the same")));
+        return Err(usage(format!(
+            "conflicting {what} given; all connections must use the same credentials"
+        )));
     }
     Ok(first.map(str::to_owned))
 }

@@ -11,16 +11,16 @@ use crate::exit::{Code, Failure};
 /// Whether to use TLS, whom to trust, and what to show.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TlsArgs {
-    /// Use TLS. Addresses that say so themselves (rediss://, https://) do it in any case.
+    /// Use TLS. Implied by rediss:// and https:// addresses.
     #[arg(long, global = true)]
     pub(crate) tls: bool,
-    /// The CAs to trust, in PEM; without it those of this system.
+    /// PEM file with the CA certificates to trust. Defaults to the system's trust store.
     #[arg(long, global = true, value_name = "FILE", env = "QUORATE_CACERT")]
     cacert: Option<PathBuf>,
-    /// A certificate to show, in PEM, to a server that asks for one.
+    /// PEM client certificate, for servers that require one.
     #[arg(long, global = true, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// The key of that certificate.
+    /// PEM private key for --cert.
     #[arg(long, global = true, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
 }
@@ -45,7 +45,7 @@ impl TlsArgs {
             Ok(ureq::tls::ClientCert::new_with_certs(&chain, ureq::tls::PrivateKey::from_pem(key)?))
         });
         let shown = shown.transpose().map_err(|_: ureq::Error| {
-            Failure::new(Code::Usage, anyhow!("--key: the file holds no private key in PEM"))
+            Failure::new(Code::Usage, anyhow!("--key: no PEM private key found in the file"))
         })?;
         Ok(ureq::tls::TlsConfig::builder()
             .provider(ureq::tls::TlsProvider::Rustls)

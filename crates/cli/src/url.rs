@@ -21,8 +21,8 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Which admin API to ask.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct UrlArgs {
-    /// The admin API of a node, as HOST:PORT or URL; of several, the first that is reached and available [default:
-    /// 127.0.0.1:8379, or a cluster of `quorate dev`].
+    /// The admin API of a node, as HOST:PORT or a URL. If several are given, the first available one is used
+    /// [default: 127.0.0.1:8379, or a running `quorate dev` cluster].
     #[arg(long, global = true, env = "QUORATE_URL", value_delimiter = ',', value_parser = read)]
     pub(crate) url: Vec<String>,
 }
@@ -44,7 +44,7 @@ impl UrlArgs {
         let here = std::env::current_dir().unwrap_or_default();
         let Some(local) = choose(local::running(), &here)? else { return Ok(self.named()) };
         tell(&format!(
-            "no node listens on {DEFAULT}; this is the cluster of `quorate dev` in {}",
+            "no node is listening on {DEFAULT}; using the `quorate dev` cluster in {}",
             local.dir.display()
         ));
         Ok(local.urls)
@@ -64,7 +64,7 @@ fn choose(mut running: Vec<Local>, here: &Path) -> Result<Option<Local>, Failure
         format!("--url {} ({})", local.urls.first().map_or("", String::as_str), local.dir.display())
     };
     let all: Vec<_> = running.iter().map(named).collect();
-    Err(usage(format!("several clusters of `quorate dev` run; say which one is meant: {}", all.join(", "))))
+    Err(usage(format!("several `quorate dev` clusters are running; choose one: {}", all.join(", "))))
 }
 
 /// The URL of what people type: `HOST:PORT`, `HOST`, `:PORT`, or a URL.
@@ -81,12 +81,12 @@ fn read(text: &str) -> Result<String, String> {
         None | Some("http" | "https") => {}
         Some("redis" | "rediss") => {
             return Err(
-                "that is how Redis clients connect; the admin API has a port of its own, 8379 unless \
-                        admin-bind says otherwise"
+                "expected the admin API, not a Redis URL; the admin API listens on port 8379 by default \
+                 (see admin-bind)"
                     .into(),
             );
         }
-        Some(_) => return Err("an admin API speaks http or https".into()),
+        Some(_) => return Err("unsupported URL scheme: expected http or https".into()),
     }
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (host, port) = host_and_port(authority)?;
@@ -100,14 +100,14 @@ fn read(text: &str) -> Result<String, String> {
     );
     match url.parse::<Uri>() {
         Ok(_) => Ok(url),
-        Err(_) => Err("give HOST:PORT, or http://HOST:PORT".into()),
+        Err(_) => Err("expected HOST:PORT or http://HOST:PORT".into()),
     }
 }
 
 fn host_and_port(text: &str) -> Result<(String, Option<u16>), String> {
     let number = |port: &str| match port.parse::<u16>() {
         Ok(port) if port > 0 => Ok(Some(port)),
-        _ => Err(format!("{port:?} is no port from 1 to 65535")),
+        _ => Err(format!("invalid port {port:?}: expected a number from 1 to 65535")),
     };
     let here = || Ipv4Addr::LOCALHOST.to_string();
     if text.parse::<Ipv6Addr>().is_ok() {
@@ -117,7 +117,7 @@ fn host_and_port(text: &str) -> Result<(String, Option<u16>), String> {
         Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
             Ok((if host.is_empty() { here() } else { host.to_owned() }, number(port)?))
         }
-        _ if text.is_empty() => Err("give HOST:PORT, or http://HOST:PORT".into()),
+        _ if text.is_empty() => Err("expected HOST:PORT or http://HOST:PORT".into()),
         _ if text.bytes().all(|byte| byte.is_ascii_digit()) => Ok((here(), number(text)?)),
         _ => Ok((text.to_owned(), None)),
     }
@@ -155,14 +155,14 @@ mod tests {
             assert_eq!(read(text).as_deref(), Ok(url), "{text}");
         }
         for (text, why) in [
-            ("redis://a.example:6379", "a port of its own"),
+            ("redis://a.example:6379", "not a Redis URL"),
             ("ftp://a.example", "http or https"),
-            ("a.example:port", "\"port\" is no port"),
-            ("a.example:0", "is no port"),
-            (":70000", "is no port"),
-            ("http://", "give HOST:PORT"),
-            ("a b", "give HOST:PORT"),
-            ("/", "give HOST:PORT"),
+            ("a.example:port", "invalid port \"port\""),
+            ("a.example:0", "invalid port"),
+            (":70000", "invalid port"),
+            ("http://", "expected HOST:PORT"),
+            ("a b", "expected HOST:PORT"),
+            ("/", "expected HOST:PORT"),
         ] {
             let error = read(text).expect_err(text);
             assert!(error.contains(why), "{text}: {error}");

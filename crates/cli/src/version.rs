@@ -16,7 +16,7 @@ pub(crate) fn print(json: bool) {
         output::line(&told.to_string());
     } else {
         output::line(&format!("quorate {version} ({platform})"));
-        output::line("versions of what it writes to disk and sends to other nodes:");
+        output::line("storage and peer protocol format versions:");
         for (name, version) in quorate::FORMATS {
             output::line(&format!("  {name} {version}"));
         }

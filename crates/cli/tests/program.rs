@@ -218,10 +218,7 @@ fn the_exit_status_tells_what_to_do() {
     let wrong = ran(&format!("{cluster} --json status"));
     let problem: Value = serde_json::from_str(&wrong.err).expect("a problem");
     assert_eq!((wrong.code, &problem["kind"]), (3, &json!("unauthorized")));
-    assert!(
-        problem["detail"].as_str().is_some_and(|text| text.contains("not this admin API's")),
-        "{problem}"
-    );
+    assert!(problem["detail"].as_str().is_some_and(|text| text.contains("rejected the token")), "{problem}");
     for wrong in
         ["frobnicate", "cluster status --token-file /nowhere", "serve --threads x", "dev --base-port 65000"]
     {
@@ -415,7 +412,7 @@ fn a_load_on_nobody_is_no_success() {
     drop(closed);
     let ran_out = ran(&format!("bench {address} -n 10 --timeout 1s"));
     assert_eq!((ran_out.code, ran_out.out.as_str()), (4, ""));
-    assert!(ran_out.err.contains(&format!("cannot use {address}")), "{}", ran_out.err);
+    assert!(ran_out.err.contains(&format!("cannot run the benchmark against {address}")), "{}", ran_out.err);
     for wrong in ["--verify", "--mix nonsense", "--connections 1 --threads 2", "--profile P1 --prefill"] {
         assert_eq!(ran(&format!("bench {address} {wrong}")).code, 2, "{wrong}");
     }

@@ -79,13 +79,18 @@ fn look(operations: &[Operation], ends: &Ends, key: &str, lent: &Lent, verdict: 
     let seen = lent.looks.iter().find(|at| is_there(at));
     let Some((set, ttl_ms)) = lent.set else {
         if let Some(seen) = seen {
-            verdict.add(Kind::NeverWritten, key, format!("{key}: seen, and nobody set it"), &[*seen]);
+            verdict.add(Kind::NeverWritten, key, format!("{key}: the key was read but never set"), &[*seen]);
         }
         return;
     };
     if operations[set].is_refused() {
         if let Some(seen) = seen {
-            verdict.add(Kind::AbortedRead, key, format!("{key}: seen, and it was refused"), &[set, *seen]);
+            verdict.add(
+                Kind::AbortedRead,
+                key,
+                format!("{key}: the key was read, but its write was rejected"),
+                &[set, *seen],
+            );
         }
         return;
     }
@@ -98,17 +103,22 @@ fn look(operations: &[Operation], ends: &Ends, key: &str, lent: &Lent, verdict: 
         let look = &operations[*at];
         if is_there(at) {
             if look.called > ends.latest(over, ttl_ms, look.called) {
-                let text = format!("{key}: set for {ttl_ms} ms, and there long after");
+                let text = format!("{key}: the key still existed long after its TTL of {ttl_ms} ms");
                 verdict.add(Kind::Late, key, text, &[set, *at]);
                 return;
             }
             if let Some(gone) = gone.filter(|gone| operations[*gone].over() < look.called) {
-                verdict.add(Kind::Late, key, format!("{key}: gone, and there again"), &[set, gone, *at]);
+                verdict.add(
+                    Kind::Late,
+                    key,
+                    format!("{key}: the key reappeared after it had expired"),
+                    &[set, gone, *at],
+                );
                 return;
             }
         } else if look.called > over {
             if look.over() < ends.earliest(called, ttl_ms) {
-                let text = format!("{key}: set for {ttl_ms} ms, and gone before");
+                let text = format!("{key}: the key disappeared before its TTL of {ttl_ms} ms elapsed");
                 verdict.add(Kind::Early, key, text, &[set, *at]);
                 return;
             }

@@ -46,9 +46,9 @@ pub enum FileError {
 impl fmt::Display for FileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Io(error) => write!(f, "cannot be read: {error}"),
-            Self::Line(line, error) => write!(f, "line {line} is none of a history: {error}"),
-            Self::Head => write!(f, "is no history, or one of a later version"),
+            Self::Io(error) => write!(f, "cannot read the history: {error}"),
+            Self::Line(line, error) => write!(f, "invalid history record on line {line}: {error}"),
+            Self::Head => write!(f, "not a history file, or written by a later version"),
         }
     }
 }
@@ -114,7 +114,7 @@ pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
 /// What all checkers take for granted.
 fn possible(operation: Operation) -> serde_json::Result<Operation> {
     if operation.left() < operation.called {
-        return Err(serde::de::Error::custom("it is over before it has begun"));
+        return Err(serde::de::Error::custom("the operation ends before it starts"));
     }
     Ok(operation)
 }

@@ -60,7 +60,7 @@ fn held(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verd
             lock.taken[number + 1..].iter().take_while(|(other, ..)| operations[*other].called < until);
         for (other, ..) in others {
             if operations[*other].called > holder.over() && operations[*other].over() < until {
-                let text = format!("{name}: somebody got it while another one held it");
+                let text = format!("{name}: the lock was acquired while another client held it");
                 verdict.add(Kind::HeldByTwo, name, text, &[*at, *other]);
                 break;
             }
@@ -72,7 +72,7 @@ fn held(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verd
             let was_gone = operation.reply() == Some(&Reply::Integer(0))
                 && others.first().is_none_or(|other| operations[*other].called > operation.over());
             if was_gone && operation.called > holder.over() && operation.over() < end {
-                let text = format!("{name}: its holder has lost it before its time");
+                let text = format!("{name}: the holder lost the lock before its TTL elapsed");
                 verdict.add(Kind::Early, name, text, &[*at, release]);
             }
         }
@@ -100,7 +100,8 @@ fn free(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verd
         // The last ones are the most likely.
         if !lock.taken[..begun].iter().rev().any(|taken| may_have(&taken)) {
             let last: Vec<usize> = lock.taken[..begun].last().map(|(at, ..)| *at).into_iter().collect();
-            let text = format!("{name}: nobody can have it any more, and nobody gets it");
+            let text =
+                format!("{name}: the lock could not be acquired, although it was released or had expired");
             verdict.add(Kind::Late, name, text, &[last, vec![*failed]].concat());
         }
     }

@@ -60,27 +60,26 @@ fn listen(
     for at in &subscription.received {
         let message = operations[*at].reply().and_then(Reply::as_text).unwrap_or_default();
         let Some((publish, place)) = published.get(message) else {
-            let text = format!("{channel}: {message} has arrived, and nobody sent it");
+            let text = format!("{channel}: {message} was received but never published");
             verdict.add(Kind::NeverWritten, channel, text, &[*at]);
             continue;
         };
         if operations[*publish].is_refused() {
-            let text = format!("{channel}: {message} has arrived, and was refused");
+            let text = format!("{channel}: {message} was received, but its PUBLISH was rejected");
             verdict.add(Kind::AbortedRead, channel, text, &[*publish, *at]);
         }
         if let Some(first) = arrived.insert(message, *at) {
-            let text = format!("{channel}: {message} has arrived twice on a connection");
+            let text = format!("{channel}: {message} was received twice on one connection");
             verdict.add(Kind::HandedOutTwice, channel, text, &[*publish, first, *at]);
             continue;
         }
         if let Some((_, later)) = last.filter(|(called, _)| *called > operations[*publish].over()) {
-            let text = format!("{channel}: {message} has arrived after one that was sent later");
+            let text = format!("{channel}: {message} was received after a message that was published later");
             verdict.add(Kind::OutOfOrder, channel, text, &[*publish, later, *at]);
         }
         if places.insert(*publish, *place).is_some_and(|before| before > *place) {
-            let text = format!(
-                "{channel}: one of the same transaction that comes behind {message} has arrived before it"
-            );
+            let text =
+                format!("{channel}: {message} was received after a later message of the same transaction");
             verdict.add(Kind::OutOfOrder, channel, text, &[*publish, *at]);
         }
         last = last.max(Some((operations[*publish].called, *publish)));
@@ -100,7 +99,7 @@ fn listen(
     missed.sort_unstable();
     missed.dedup();
     for publish in missed {
-        let text = format!("{channel}: a message has not arrived, and a later one has");
+        let text = format!("{channel}: a message was skipped, but a later one was received");
         verdict.add(Kind::Lost, channel, text, &[begun, publish, later]);
     }
 }

@@ -345,16 +345,16 @@ impl fmt::Display for Action {
             }
             Self::Push { queue, elements } => write!(f, "{queue}: push {}", elements.join(" ")),
             Self::Pop { queue, .. } => write!(f, "{queue}: pop"),
-            Self::Lend { key, ttl_ms } => write!(f, "{key}: set for {ttl_ms} ms"),
-            Self::Look { key } => write!(f, "{key}: look"),
+            Self::Lend { key, ttl_ms } => write!(f, "{key}: set with TTL {ttl_ms} ms"),
+            Self::Look { key } => write!(f, "{key}: read"),
             Self::Acquire { lock, token, ttl_ms } => write!(f, "{lock}: acquire as {token} for {ttl_ms} ms"),
             Self::Release { lock, token } => write!(f, "{lock}: release as {token}"),
             Self::Add { stream, value } => write!(f, "{stream}: add {value}"),
-            Self::Deliver { stream, group, .. } => write!(f, "{stream}: new entries for {group}"),
-            Self::Claim { stream, group } => write!(f, "{stream}: take over in {group}"),
-            Self::Confirm { stream, group, id } => write!(f, "{stream}: confirm {id} in {group}"),
-            Self::Pending { stream, group } => write!(f, "{stream}: pending in {group}"),
-            Self::Entries { stream } => write!(f, "{stream}: all entries"),
+            Self::Deliver { stream, group, .. } => write!(f, "{stream}: read new entries in group {group}"),
+            Self::Claim { stream, group } => write!(f, "{stream}: claim in group {group}"),
+            Self::Confirm { stream, group, id } => write!(f, "{stream}: acknowledge {id} in group {group}"),
+            Self::Pending { stream, group } => write!(f, "{stream}: list pending entries in group {group}"),
+            Self::Entries { stream } => write!(f, "{stream}: read all entries"),
             Self::Publish { channel, message } => write!(f, "{channel}: publish {message}"),
             Self::Announce { channel, messages } => write!(f, "{channel}: publish {}", messages.join(" ")),
             Self::Subscribe { channel } => write!(f, "{channel}: subscribe"),
@@ -383,8 +383,8 @@ impl fmt::Display for Ask {
             Self::IncrementField(field, by) => write!(f, "increment field {field} by {by}"),
             Self::Fields => f.write_str("fields"),
             Self::Score(member, score) => write!(f, "score {member} {score}"),
-            Self::Raise(member, by) => write!(f, "raise {member} by {by}"),
-            Self::Unscore(member) => write!(f, "remove scored {member}"),
+            Self::Raise(member, by) => write!(f, "increment score of {member} by {by}"),
+            Self::Unscore(member) => write!(f, "remove sorted set member {member}"),
             Self::PopLowest => f.write_str("pop lowest"),
             Self::Ranking => f.write_str("ranking"),
         }
@@ -402,8 +402,8 @@ impl fmt::Display for Operation {
         write!(f, " client {} on server {}, {} → ", self.client, self.server, self.action)?;
         match &self.outcome {
             Outcome::Answered(_, reply) => write!(f, "{reply}"),
-            Outcome::Refused(_, error) => write!(f, "refused: {error}"),
-            Outcome::Unknown(_) => f.write_str("no answer"),
+            Outcome::Refused(_, error) => write!(f, "rejected: {error}"),
+            Outcome::Unknown(_) => f.write_str("no reply"),
         }
     }
 }

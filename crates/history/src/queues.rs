@@ -75,11 +75,11 @@ fn handed_out(
         pops.sort_by_key(|at| operations[*at].over());
         match queue.pushed.get(element) {
             None => {
-                let text = format!("{name}: {element} was handed out, and nobody pushed it");
+                let text = format!("{name}: {element} was popped but never pushed");
                 verdict.add(Kind::NeverWritten, name, text, pops);
             }
             Some((push, _)) if operations[*push].is_refused() => {
-                let text = format!("{name}: {element} was handed out, and its push refused");
+                let text = format!("{name}: {element} was popped, but its push was rejected");
                 verdict.add(Kind::AbortedRead, name, text, &[*push, pops[0]]);
             }
             Some((push, _)) => {
@@ -89,7 +89,7 @@ fn handed_out(
                         && replies.may_repeat(first, second))
                 };
                 if let Some(pair) = pops.windows(2).find(is_wrong) {
-                    let text = format!("{name}: {element} was handed out twice");
+                    let text = format!("{name}: {element} was delivered twice");
                     verdict.add(Kind::HandedOutTwice, name, text, &[*push, pair[0], pair[1]]);
                 }
             }
@@ -164,11 +164,11 @@ fn missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mu
         }
         match pop {
             None => {
-                let text = format!("{name}: {element} was pushed, and nobody got it");
+                let text = format!("{name}: {element} was pushed but never delivered");
                 verdict.add(Kind::Lost, name, text, &[push, shown_by]);
             }
             Some(pop) => {
-                let text = format!("{name}: {element} was passed over, and handed out later");
+                let text = format!("{name}: {element} was delivered after an element that was pushed later");
                 verdict.add(Kind::OutOfOrder, name, text, &[push, shown_by, pop]);
             }
         }

@@ -103,7 +103,7 @@ fn ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut 
             highest = highest.max(Some(over));
         }
         if let Some((_, earlier)) = highest.filter(|(highest, _)| *highest >= id) {
-            let text = format!("{name}: an entry has no later id than one that was there before");
+            let text = format!("{name}: an entry's id is not greater than that of an earlier entry");
             verdict.add(Kind::OutOfOrder, name, text, &[earlier, at]);
         }
     }
@@ -117,22 +117,22 @@ fn entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &
             let add_operation = &operations[*add];
             match seen.get(value) {
                 None if add_operation.over() < operations[*read].called && !add_operation.is_refused() => {
-                    let text = format!("{name}: {value} was added, and is not there");
+                    let text = format!("{name}: {value} was added but is missing");
                     verdict.add(Kind::Lost, name, text, &[*add, *read]);
                 }
                 Some(_) if add_operation.is_refused() => {
-                    let text = format!("{name}: {value} is there, and was refused");
+                    let text = format!("{name}: {value} is present, but its XADD was rejected");
                     verdict.add(Kind::AbortedRead, name, text, &[*add, *read]);
                 }
                 Some(id) if add_operation.reply().is_some_and(|reply| reply.as_text() != Some(id)) => {
-                    let text = format!("{name}: {value} has another id than its writer was told");
+                    let text = format!("{name}: {value} has a different id than XADD returned");
                     verdict.add(Kind::Duplicate, name, text, &[*add, *read]);
                 }
                 _ => {}
             }
         }
         if let Some(value) = seen.keys().find(|value| !stream.added.contains_key(*value)) {
-            let text = format!("{name}: {value} is there, and nobody added it");
+            let text = format!("{name}: {value} is present but was never added");
             verdict.add(Kind::NeverWritten, name, text, &[*read]);
         }
     }
@@ -149,7 +149,7 @@ fn deliveries(operations: &[Operation], name: &str, group: &Group, replies: &Rep
             let operation = &operations[earlier];
             let waits = matches!(operation.action, Action::Deliver { waits: true, .. });
             if !(waits && replies.may_repeat(operation, &operations[at])) {
-                let text = format!("{name}: {id} was given out as new twice");
+                let text = format!("{name}: {id} was delivered as a new entry twice");
                 verdict.add(Kind::HandedOutTwice, name, text, &[earlier, at]);
             }
         }
@@ -174,7 +174,7 @@ fn confirmations(operations: &[Operation], name: &str, group: &Group, verdict: &
     for (id, at) in pending.chain(claimed) {
         let before = |confirm: &&usize| operations[**confirm].over() < operations[at].called;
         if let Some(confirm) = confirmed.get(id).filter(before) {
-            let text = format!("{name}: {id} was confirmed, and is pending again");
+            let text = format!("{name}: {id} was acknowledged but is pending again");
             verdict.add(Kind::HandedOutTwice, name, text, &[*confirm, at]);
         }
     }
@@ -204,7 +204,7 @@ fn missing(operations: &[Operation], name: &str, stream: &Stream<'_>, group: &Gr
     for add in stream.added.values().filter(|add| operations[**add].over() < operations[*pending].called) {
         let id = operations[*add].reply().and_then(Reply::as_text);
         if let Some(id) = id.filter(|id| !known.contains(id)) {
-            let text = format!("{name}: {id} was given to nobody, and is not pending");
+            let text = format!("{name}: {id} was never delivered and is not pending");
             verdict.add(Kind::Lost, name, text, &[*add, *pending, *empty]);
         }
     }

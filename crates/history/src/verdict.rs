@@ -142,10 +142,14 @@ impl fmt::Display for Verdict {
         let all = answered + refused + unknown;
         writeln!(
             f,
-            "{all} operations: {answered} answered, {refused} refused, {unknown} of unknown outcome"
+            "{all} operations: {answered} succeeded, {refused} rejected, {unknown} of unknown outcome"
         )?;
         for undecided in &self.undecided {
-            writeln!(f, "not judged: {} ({} operations)", undecided.about, undecided.operations)?;
+            writeln!(
+                f,
+                "not checked (search limit reached): {} ({} operations)",
+                undecided.about, undecided.operations
+            )?;
         }
         if self.holds() {
             return writeln!(f, "no anomaly");
@@ -161,21 +165,21 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotLinearizable => "not linearizable",
-            Self::IncompatibleOrder => "reads that contradict each other",
-            Self::Duplicate => "an element twice in a list",
-            Self::NeverWritten => "seen though nobody wrote it",
-            Self::AbortedRead => "seen though it was refused (G1a)",
-            Self::IntermediateRead => "a transaction seen half done (G1b)",
-            Self::G0 => "writes in a circle (G0)",
-            Self::G1c => "transactions that saw each other (G1c)",
-            Self::GSingle => "a read that misses a write (G-single)",
-            Self::G2 => "reads that miss each other's writes (G2)",
+            Self::IncompatibleOrder => "incompatible read orders",
+            Self::Duplicate => "duplicate list element",
+            Self::NeverWritten => "read of a value that was never written",
+            Self::AbortedRead => "aborted read (G1a)",
+            Self::IntermediateRead => "intermediate read (G1b)",
+            Self::G0 => "write cycle (G0)",
+            Self::G1c => "circular information flow (G1c)",
+            Self::GSingle => "single anti-dependency cycle (G-single)",
+            Self::G2 => "anti-dependency cycle (G2)",
             Self::Lost => "lost",
-            Self::HandedOutTwice => "handed out twice",
+            Self::HandedOutTwice => "delivered twice",
             Self::OutOfOrder => "out of order",
-            Self::Early => "gone before its time",
-            Self::Late => "there after its time",
-            Self::HeldByTwo => "a lock held by two",
+            Self::Early => "expired early",
+            Self::Late => "expired late",
+            Self::HeldByTwo => "lock held by two clients",
         })
     }
 }

@@ -79,7 +79,7 @@ impl Connection {
     /// # Errors
     /// Nobody answers there in time, or the server refuses the user: `PermissionDenied`.
     pub async fn open(target: &Target, address: &str) -> io::Result<Self> {
-        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("{address} does not answer"));
+        let late = || io::Error::new(io::ErrorKind::TimedOut, format!("timed out connecting to {address}"));
         let opened = timeout(target.time_max, Self::greet(target, address)).await;
         opened.map_err(|_| late())?
     }
@@ -164,17 +164,17 @@ impl Connection {
         request(&mut self.out, &["PING"]);
         let replies = self.exchange(1, time_max).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => {
-                io::Error::other("it does not speak as a Redis does; give its port for Redis clients")
+                io::Error::other("the server sent an invalid RESP reply; use its port for Redis clients")
             }
             io::ErrorKind::UnexpectedEof => io::Error::other(
-                "it has closed the connection without an answer; give its port for Redis clients",
+                "the server closed the connection without a reply; use its port for Redis clients",
             ),
             _ => error,
         })?;
         match replies.get(0).error() {
             Some(error) if error.starts_with(b"NOAUTH") => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "it asks for a password: give it with --password-file FILE or in QUORATE_PASSWORD",
+                "the server requires a password: use --password-file FILE or set QUORATE_PASSWORD",
             )),
             _ => Ok(()),
         }

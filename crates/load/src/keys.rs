@@ -48,9 +48,9 @@ pub enum Pattern {
 impl Pattern {
     /// All of them, with their names and what they are.
     pub const ALL: [(&'static str, &'static str, Pattern); 3] = [
-        ("random", "All alike", Pattern::Random),
-        ("sequential", "One after the other, each connection from a place of its own", Pattern::Sequential),
-        ("zipf", "A few much more often than the others (exponent 0.99, as in YCSB)", Pattern::Zipf),
+        ("random", "Uniform distribution", Pattern::Random),
+        ("sequential", "In order, with each connection starting at a different key", Pattern::Sequential),
+        ("zipf", "Zipfian distribution: a few hot keys (exponent 0.99, as in YCSB)", Pattern::Zipf),
     ];
 }
 
@@ -121,16 +121,21 @@ impl FromStr for Sizes {
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |text: &str| match text.parse::<usize>() {
             Ok(bytes) if bytes <= VALUE_BYTES_MAX => Ok(bytes),
-            _ => Err(format!("'{text}' is no length from 0 to {VALUE_BYTES_MAX} bytes")),
+            _ => Err(format!("invalid size '{text}': expected 0 to {VALUE_BYTES_MAX} bytes")),
         };
         let (mut sizes, mut sum) = (Vec::new(), 0);
         for part in text.split(',') {
             let (range, weight) = part.split_once(':').unwrap_or((part, "1"));
-            let weight: u32 = weight.parse().map_err(|_| format!("'{weight}' is no weight"))?;
+            let weight: u32 = weight
+                .parse()
+                .map_err(|_| format!("invalid weight '{weight}': expected a positive integer"))?;
             let (from, to) = range.split_once('-').unwrap_or((range, range));
             let (from, to) = (number(from)?, number(to)?);
             if from > to || weight == 0 {
-                return Err(format!("'{part}' is empty"));
+                return Err(format!(
+                    "invalid size range '{part}': expected MIN-MAX with MIN at most MAX, and a weight \
+                     above 0"
+                ));
             }
             sum += u64::from(weight);
             sizes.push((sum, from, to));

@@ -101,9 +101,10 @@ pub(crate) struct Material {
 impl Template {
     fn parse(line: &str, weight: u64, names_tell: bool) -> Result<Self, String> {
         let args: Vec<&str> = line.split_whitespace().collect();
-        let name = args.first().ok_or("a command is empty")?.to_lowercase();
+        let name =
+            args.first().ok_or("empty command: expected a command such as \"GET __key__\"")?.to_lowercase();
         if args.len() > ARGS_MAX {
-            return Err(format!("a command has more than {ARGS_MAX} arguments"));
+            return Err(format!("too many arguments in a command: the limit is {ARGS_MAX}"));
         }
         let mut parts = Vec::new();
         let mut text = Vec::new();
@@ -113,7 +114,9 @@ impl Template {
                 KEY => Part::Key,
                 DATA => Part::Data,
                 _ if arg.contains(KEY) || arg.contains(DATA) => {
-                    return Err(format!("{KEY} and {DATA} are arguments of their own; see --key-prefix"));
+                    return Err(format!(
+                        "{KEY} and {DATA} must be whole arguments; use --key-prefix to prefix keys"
+                    ));
                 }
                 _ => {
                     bulk(&mut text, arg.as_bytes());
@@ -164,14 +167,17 @@ impl Mix {
         let mut templates = Vec::new();
         let weight = |text: &str| match text.parse::<u32>() {
             Ok(weight) if weight > 0 => Ok(u64::from(weight)),
-            _ => Err(format!("'{text}' is no weight")),
+            _ => Err(format!("invalid weight '{text}': expected a positive integer")),
         };
         for part in names.into_iter().flat_map(|names| names.split(',')) {
             let (name, share) = part.split_once('=').unwrap_or((part, "1"));
             let known = KNOWN.iter().find(|(known, _)| *known == name);
             let Some((_, line)) = known else {
                 let known: Vec<_> = KNOWN.iter().map(|(name, _)| *name).collect();
-                return Err(format!("'{name}' is not one of {}; see --command", known.join(", ")));
+                return Err(format!(
+                    "unknown command '{name}': expected one of {}; use --command for other commands",
+                    known.join(", ")
+                ));
             };
             templates.push(Template::parse(line, weight(share)?, names_tell)?);
         }
@@ -184,7 +190,7 @@ impl Mix {
         }
         let weights = templates.iter().map(|template| template.weight).sum();
         if weights == 0 {
-            return Err("there is no command to send".into());
+            return Err("no command to send: use --profile, --mix or --command".into());
         }
         Ok(Self { templates, weights, then: None, names_tell })
     }

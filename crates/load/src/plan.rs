@@ -102,7 +102,7 @@ impl Plan {
     /// A sentence on what is contradictory or unknown.
     pub fn make(options: Options) -> Result<Self, String> {
         if options.target.addresses.is_empty() {
-            return Err("there is no address".into());
+            return Err("no server address given".into());
         }
         let profile = options.profile.as_deref();
         let site = profile.and_then(|name| PROFILES.iter().find(|site| site.name.eq_ignore_ascii_case(name)));
@@ -122,23 +122,26 @@ impl Plan {
             }
         };
         if options.verifies && site.is_none() {
-            return Err("--verify is for the profiles P1, P2 and P3".into());
+            return Err("--verify requires --profile P1, P2 or P3".into());
         }
         if options.then.is_some() && site.is_some() {
-            return Err("--then is not for the profiles P1, P2 and P3".into());
+            return Err("--then cannot be used with the profiles P1, P2 and P3".into());
         }
         if options.prefills && site.is_some() {
-            return Err("the profiles P1, P2 and P3 prepare their own data".into());
+            return Err(
+                "--prefill cannot be used with the profiles P1, P2 and P3, which create their own data"
+                    .into(),
+            );
         }
         let connections = options.connections.unwrap_or(site.map_or(50, |site| site.connections));
         let threads = usize::from(options.threads);
         if connections < threads || connections > CONNECTIONS_MAX {
             return Err(format!(
-                "from {threads} (one a thread) to {CONNECTIONS_MAX} connections are possible"
+                "invalid --connections {connections}: expected from {threads} (one per thread) to {CONNECTIONS_MAX}"
             ));
         }
         if options.requests.is_some_and(|requests| requests < threads as u64) {
-            return Err("there are fewer requests than threads".into());
+            return Err("--requests must be at least --threads".into());
         }
         let own = site.filter(|_| options.scale > 0.0).map(|site| site.operations_rate() * options.scale);
         let prefix = options.key_prefix.as_deref().unwrap_or(if site.is_some() { "m:" } else { "key:" });

@@ -182,7 +182,7 @@ impl Report {
     #[must_use]
     pub fn text(&self) -> String {
         let mut out = String::new();
-        let rate = self.rate.map(|rate| format!(", {rate:.1} a second asked for")).unwrap_or_default();
+        let rate = self.rate.map(|rate| format!(", target {rate:.1} ops/s")).unwrap_or_default();
         let _ = writeln!(
             out,
             "{}: {} connections, {} threads, pipeline {}{rate}, {:.1} s against {}",
@@ -196,7 +196,7 @@ impl Report {
         let _ = writeln!(
             out,
             "\n{:<12} {:>10} {:>10} {:>7} {:>8} {:>9} {:>9} {:>9} {:>9} {:>9}",
-            "", "a second", "ok", "errors", "unknown", "p50 ms", "p95 ms", "p99 ms", "p99.9 ms", "max ms"
+            "", "ops/s", "ok", "errors", "unknown", "p50 ms", "p95 ms", "p99 ms", "p99.9 ms", "max ms"
         );
         for (name, line) in self.requests.iter().chain(&self.operations) {
             row(&mut out, name, line);
@@ -217,12 +217,12 @@ impl Report {
         );
         if let Some(cpu) = self.client_cpu_seconds {
             let each = cpu * 1e6 / (self.total.ok + self.total.errors).max(1) as f64;
-            let _ = writeln!(out, "this program: {cpu:.2} s of processor time, {each:.1} µs a request");
+            let _ = writeln!(out, "load generator: {cpu:.2} s of CPU time, {each:.1} µs per request");
         }
         if let Some(lateness) = &self.lateness {
             let _ = writeln!(
                 out,
-                "this program was late by {:.2} ms (p50), {:.2} ms (p99), {:.1} ms (max)",
+                "load generator scheduling lag: {:.2} ms (p50), {:.2} ms (p99), {:.1} ms (max)",
                 lateness.p50, lateness.p99, lateness.max
             );
         }
@@ -256,7 +256,7 @@ fn row(out: &mut String, name: &str, line: &Line) {
 fn verified_text(out: &mut String, verified: &Verified) {
     let _ = writeln!(out, "\nverified on {}", verified.asked.join(", "));
     for silent in &verified.silent {
-        let _ = writeln!(out, "  not asked: {silent}");
+        let _ = writeln!(out, "  not checked: {silent}");
     }
     let kinds = [
         ("creates", verified.creates),
@@ -267,7 +267,7 @@ fn verified_text(out: &mut String, verified: &Verified) {
     for (name, compared) in kinds {
         let _ = writeln!(
             out,
-            "  {name:<8} {} acknowledged: {} lost; {} refused; {} unknown, of which {} done; {} too many",
+            "  {name:<8} {} acknowledged: {} lost; {} rejected; {} unknown, of which {} applied; {} extra",
             compared.acknowledged,
             compared.lost,
             compared.refused,

@@ -20,7 +20,7 @@ use crate::{nodeapi, report, worker};
 pub enum Error {
     /// No address takes a connection; this is what is wrong with the first. Of kind `PermissionDenied` where the server
     /// refuses the user.
-    #[error("cannot use {address}")]
+    #[error("cannot run the benchmark against {address}")]
     Connect {
         /// Where.
         address: String,
@@ -34,7 +34,7 @@ pub enum Error {
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),
     /// A thread has ended before its time.
-    #[error("a thread has ended early")]
+    #[error("a worker thread exited unexpectedly")]
     Ended,
 }
 

@@ -49,9 +49,13 @@ impl Unit {
             }),
         };
         number.ok_or_else(|| match self {
-            Self::Count => format!("{text:?} is no whole number"),
-            Self::Millis => format!("{text:?} is no time such as 250ms, 10s, 5m or 1h"),
-            Self::Bytes => format!("{text:?} is no size such as 65536, 64kb, 64mb or 1gb"),
+            Self::Count => format!("invalid number {text:?}: expected a non-negative integer"),
+            Self::Millis => {
+                format!("invalid duration {text:?}: expected a value such as 250ms, 10s, 5m or 1h")
+            }
+            Self::Bytes => {
+                format!("invalid size {text:?}: expected a value such as 65536, 64kb, 64mb or 1gb")
+            }
         })
     }
 
@@ -107,12 +111,12 @@ impl Allowed {
     }
 }
 
-/// The bounds as words: `from 5ms`, `from 1kb to 1gb`; empty where there are none.
+/// The bounds as words: `at least 5ms`, `from 1kb to 1gb`; empty where there are none.
 impl fmt::Display for Allowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.least, self.most) {
             (0, u64::MAX) => Ok(()),
-            (least, u64::MAX) => write!(f, "from {}", self.unit.show(least)),
+            (least, u64::MAX) => write!(f, "at least {}", self.unit.show(least)),
             (least, most) => write!(f, "from {} to {}", self.unit.show(least), self.unit.show(most)),
         }
     }
@@ -129,7 +133,7 @@ pub struct OutOfBounds {
 impl fmt::Display for OutOfBounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, number, allowed } = self;
-        write!(f, "{name}: {} is out of bounds; what may be given is {allowed}", allowed.unit.show(*number))
+        write!(f, "{name}: {} is out of range: must be {allowed}", allowed.unit.show(*number))
     }
 }
 
@@ -206,11 +210,11 @@ mod tests {
         let bounded = setting(Unit::Bytes.from(1024).to(1 << 30));
         assert_eq!((bounded.check(1024), bounded.check(1 << 30)), (Ok(()), Ok(())));
         let said = |number| bounded.check(number).expect_err("out of bounds").to_string();
-        assert_eq!(said(1023), "size: 1023 is out of bounds; what may be given is from 1kb to 1gb");
-        assert_eq!(said(2 << 30), "size: 2gb is out of bounds; what may be given is from 1kb to 1gb");
+        assert_eq!(said(1023), "size: 1023 is out of range: must be from 1kb to 1gb");
+        assert_eq!(said(2 << 30), "size: 2gb is out of range: must be from 1kb to 1gb");
         let open = setting(Unit::Count.from(1));
         assert_eq!(open.check(u64::MAX), Ok(()));
         let said = open.check(0).expect_err("out of bounds").to_string();
-        assert_eq!(said, "size: 0 is out of bounds; what may be given is from 1");
+        assert_eq!(said, "size: 0 is out of range: must be at least 1");
     }
 }

@@ -27,156 +27,173 @@ macro_rules! settings {
 
 settings! {
     "Node" {
-        /// This node's number, one of the peers. A node that joins without one is given the next free one.
+        /// This node's number, as listed in peers. A node that joins without a number is assigned the next
+        /// free one.
         NODE: Unset = "node", ();
-        /// Where log, snapshots and ledger live. The running node locks it.
+        /// Directory for the log, snapshots and ledger. The node locks it while running.
         DATA_DIR: Text = "data-dir", "/var/lib/quorate";
-        /// The dump.rdb that SAVE and BGSAVE write on this node, for scripts that copy it; CONFIG GET dir and
-        /// dbfilename tell where it is. Its folder is made if it is not there. Unset: none is written.
+        /// Path of the RDB file that SAVE and BGSAVE write on this node, for backup scripts that copy
+        /// dump.rdb. CONFIG GET dir and dbfilename report it. The directory is created if missing. If unset,
+        /// no RDB file is written.
         RDB_FILE: Unset = "rdb-file", ();
     }
     "Cluster" {
-        /// Peer addresses of the nodes that form the cluster, the same list on every node, this one included. The
-        /// cluster forms once; at later starts the nodes look for each other here first, so hosts may move.
+        /// Peer addresses of the initial cluster members, including this node. Use the same list on every
+        /// node. The cluster forms only once. On later starts, nodes try these addresses first, so hosts can
+        /// change address.
         PEERS: Unset = "peers", ();
-        /// Peer addresses of live nodes of a cluster that exists. This node joins it as a learner.
+        /// Peer addresses of running nodes of an existing cluster. This node joins that cluster as a learner.
         JOIN: Unset = "join", ();
-        /// A file with the secret that all nodes share, 16 characters or more; two lines while it is replaced. Needed
-        /// unless peer-bind is loopback or peer-tls is yes.
+        /// File with the secret shared by all nodes, at least 16 characters long. It has two lines during
+        /// rotation. Required unless peer-bind is a loopback address or peer-tls is yes.
         SECRET_FILE: Unset = "secret-file", ();
     }
     "Addresses" {
-        /// Where Redis clients connect. Empty: nowhere. This and the other bind settings take several addresses, set
-        /// apart by spaces or commas as in Redis: 10.0.0.5:6379 -[fd00::5]:6379. One with a - before it may be missing
-        /// on this machine.
+        /// Listen address for Redis clients. Empty disables the listener. All bind settings accept several
+        /// addresses, separated by spaces or commas: 10.0.0.5:6379 -[fd00::5]:6379. As in Redis, an address
+        /// prefixed with - is skipped if it is not available on this host.
         RESP_BIND: Text = "resp-bind", "0.0.0.0:6379";
         // Loopback, because without a token anyone who reaches it governs the cluster.
-        /// Where the admin HTTP API listens. Empty: nowhere. Other than loopback needs admin-token-file.
+        /// Listen address of the admin HTTP API. Empty disables the listener. A non-loopback address requires
+        /// admin-token-file.
         ADMIN_BIND: Text = "admin-bind", "127.0.0.1:8379";
-        /// Where clients connect that find their Redis through Sentinels, commonly port 26379. Empty: nowhere.
+        /// Listen address for Sentinel clients, usually on port 26379. Empty disables the listener.
         SENTINEL_BIND: Text = "sentinel-bind", "";
-        /// Where other nodes connect.
+        /// Listen address for other nodes.
         PEER_BIND: Text = "peer-bind", "0.0.0.0:16379";
-        /// The local address of outgoing connections to other nodes. Unset: the system chooses.
+        /// Source address of outgoing connections to other nodes. If unset, the operating system chooses.
         BIND_OUTGOING: Unset = "bind-outgoing", ();
-        /// The host under which clients and nodes reach this node. Unset: that of this node in peers, or of the bind
-        /// address; of several, the first that other hosts can reach.
+        /// Host name or IP address that this node advertises to clients and other nodes. Defaults to this
+        /// node's host in peers, or else to the first bind address that other hosts can reach.
         ANNOUNCE_HOST: Unset = "announce-host", ();
-        /// What clients are told in place of announce-host and the port of resp-bind.
+        /// Address advertised to Redis clients. Defaults to announce-host and the port of resp-bind.
         ANNOUNCE_RESP: Unset = "announce-resp", ();
-        /// What administrators are told in place of announce-host and the port of admin-bind.
+        /// Address advertised for the admin API. Defaults to announce-host and the port of admin-bind.
         ANNOUNCE_ADMIN: Unset = "announce-admin", ();
-        /// What clients are told in place of announce-host and the port of sentinel-bind.
+        /// Address advertised to Sentinel clients. Defaults to announce-host and the port of sentinel-bind.
         ANNOUNCE_SENTINEL: Unset = "announce-sentinel", ();
-        /// What other nodes are told in place of announce-host and the port of peer-bind.
+        /// Address advertised to other nodes. Defaults to announce-host and the port of peer-bind.
         ANNOUNCE_PEER: Unset = "announce-peer", ();
     }
     "Access" {
-        /// A file with the password that a new cluster begins with, the first line of it. It is put in place once; what
-        /// CONFIG SET requirepass and ACL SETUSER say later stays.
+        /// File whose first line is the initial password of a new cluster. It is applied once, and does not
+        /// override later changes by CONFIG SET requirepass or ACL SETUSER.
         REQUIREPASS_FILE: Unset = "requirepass-file", ();
-        /// A file with the bearer token of the admin API, 16 characters or more. Unset: no token is asked for.
+        /// File with the bearer token of the admin API, at least 16 characters long. If unset, no token is
+        /// required.
         ADMIN_TOKEN_FILE: Unset = "admin-token-file", ();
-        /// Whether /metrics needs no token.
+        /// Serve /metrics without a token.
         METRICS_OPEN: Switch = "metrics-open", false;
-        /// Whether clients from other hosts are refused as long as no password is set, as in Redis.
+        /// Reject clients from other hosts while no password is set, as Redis does.
         PROTECTED_MODE: Switch = "protected-mode", true;
-        /// Whether the Sentinel port asks for the password, where one is set. A password that is given is checked in
-        /// any case.
+        /// Require the password, if one is set, on the Sentinel port. A password that a client sends is
+        /// always checked.
         SENTINEL_AUTH: Switch = "sentinel-auth", false;
-        /// Who may use DEBUG, as in Redis: nobody, clients of the same machine, or everyone.
+        /// Which clients may run DEBUG, as in Redis: none (no), those on this host (local), or all (yes).
         ENABLE_DEBUG_COMMAND: Setting<DebugAccess> = "enable-debug-command", DebugAccess::No;
     }
     "Roles" {
-        /// The names under which clients find this cluster on the Sentinel port.
+        /// Master names under which the Sentinel port reports this cluster.
         SENTINEL_NAMES: Setting<&'static [&'static str]> = "sentinel-names", &["mymaster", "myprimary"];
-        /// Which nodes call themselves master, in ROLE, INFO, HELLO and on the Sentinel port: any, for each serves
-        /// every command, or the leader alone. A node with a Sentinel port has leader for its default.
+        /// Which nodes report themselves as master in ROLE, INFO, HELLO and on the Sentinel port: every node
+        /// (any) or only the leader (leader). All nodes serve all commands either way. Defaults to leader on
+        /// a node with a Sentinel port.
         ROLES: Setting<Roles> = "roles", Roles::Any;
     }
     "TLS" {
-        /// Where Redis clients connect that use TLS: a port at the hosts of resp-bind, or HOST:PORT. 0: nowhere. With
-        /// resp-bind empty there is no other way in.
+        /// TLS listener for Redis clients: a port on the hosts of resp-bind, or HOST:PORT. 0 disables it. To
+        /// accept only TLS, also set resp-bind to the empty string.
         TLS_PORT: Text = "tls-port", "";
-        /// As tls-port, for clients that find their Redis through Sentinels; at the hosts of sentinel-bind.
+        /// TLS listener for Sentinel clients: a port on the hosts of sentinel-bind, or HOST:PORT. 0 disables
+        /// it.
         SENTINEL_TLS_PORT: Text = "sentinel-tls-port", "";
-        /// Whether the admin API speaks HTTPS, and nothing else.
+        /// Serve the admin API over HTTPS only.
         ADMIN_TLS: Switch = "admin-tls", false;
-        /// The certificate of these ports in PEM, and behind it those between it and its CA. Like all files of this
-        /// group it is read again when it changes, and on SIGHUP.
+        /// PEM certificate for the client, Sentinel and admin ports, followed by any intermediate
+        /// certificates. All TLS files are reloaded when they change, and on SIGHUP.
         TLS_CERT_FILE: Unset = "tls-cert-file", ();
-        /// The key of that certificate in PEM, not encrypted.
+        /// Unencrypted PEM private key for tls-cert-file.
         TLS_KEY_FILE: Unset = "tls-key-file", ();
-        /// The CAs that sign the certificates of clients, in PEM.
+        /// PEM file with the CA certificates used to verify client certificates.
         TLS_CA_CERT_FILE: Unset = "tls-ca-cert-file", ();
-        /// Whether clients that use TLS show a certificate, as in Redis: each must, none is asked for, or those do that
-        /// have one.
+        /// Client certificate authentication, as in Redis: required (yes), disabled (no), or verified only if
+        /// the client sends a certificate (optional).
         TLS_AUTH_CLIENTS: Setting<TlsAuthClients> = "tls-auth-clients", TlsAuthClients::Yes;
-        /// The versions that clients may speak: TLSv1.2, TLSv1.3, or both with a space between. Empty: both.
+        /// TLS versions that clients may use: TLSv1.2, TLSv1.3, or both separated by a space. Empty allows
+        /// both.
         TLS_PROTOCOLS: Text = "tls-protocols", "";
-        /// How nodes speak to each other: plainly; with TLS, each showing a certificate; or both, while a cluster moves
-        /// from one to the other, which needs secret-file.
+        /// Transport between nodes: plaintext (no), mutual TLS (yes), or either (both). Use both while
+        /// switching a running cluster; it requires secret-file.
         PEER_TLS: Setting<PeerTls> = "peer-tls", PeerTls::No;
-        /// The certificate that this node shows to others. It names the host of this node's address among the peers.
-        /// Unset: tls-cert-file.
+        /// Certificate that this node presents to other nodes. It must be valid for the host in this node's
+        /// peer address. Defaults to tls-cert-file.
         PEER_TLS_CERT_FILE: Unset = "peer-tls-cert-file", ();
-        /// The key of that certificate. Unset: tls-key-file.
+        /// Private key for peer-tls-cert-file. Defaults to tls-key-file.
         PEER_TLS_KEY_FILE: Unset = "peer-tls-key-file", ();
-        /// The CA that signs the certificates of nodes, and nobody else's. Unset: tls-ca-cert-file.
+        /// CA certificate used to verify other nodes. This CA should sign only node certificates. Defaults to
+        /// tls-ca-cert-file.
         PEER_TLS_CA_CERT_FILE: Unset = "peer-tls-ca-cert-file", ();
     }
     "Reads" {
-        /// How a connection reads unless it asks for another mode. index is linearizable; lease is too as long as clock
-        /// rates are bounded; local shows what this node has applied.
+        /// Default read mode of a connection. index is linearizable. lease is linearizable as long as clock
+        /// drift is bounded. local returns the state that this node has applied, which may be stale.
         READ_MODE: Setting<ReadMode> = "read-mode", ReadMode::Index;
-        /// How old the state may be that a local read shows.
+        /// Maximum staleness of a local read.
         STALENESS_MAX: Number = "staleness-max", 5_000, Millis.from(1);
     }
-    "Times" {
-        /// The leader's heartbeat interval. While nothing is written it is a quarter of `election`, if that is longer. The same on
-        /// all nodes.
+    "Timeouts" {
+        /// The leader's heartbeat interval. An idle leader uses a quarter of `election` instead, if that is
+        /// longer. Use the same value on all nodes.
         HEARTBEAT: Number = "heartbeat", 50, Millis.from(5);
-        /// A leader that a majority has not heard of for so long is replaced. Nodes wait longer where heartbeats come late,
-        /// or where one leader after the other is lost. At least three heartbeats, and the same on all nodes.
+        /// Election timeout: a leader that a majority cannot reach for this long is replaced. Nodes extend
+        /// the timeout when heartbeats arrive late or leaders fail repeatedly. Must be at least three times
+        /// `heartbeat`. Use the same value on all nodes.
         ELECTION: Number = "election", 500, Millis.from(20);
-        /// How long requests are held while there is no leader, before they are refused.
+        /// How long requests wait for a leader before they are rejected.
         HOLD_MAX: Number = "hold-max", 10_000, Millis.from(0);
-        /// How long a planned stop waits for open requests.
+        /// How long a graceful shutdown waits for in-flight requests.
         DRAIN_MAX: Number = "drain-max", 10_000, Millis.from(0);
     }
-    "Bounds" {
-        /// How many bytes of requests wait for their batch; beyond it connections are not read.
+    "Limits" {
+        /// Maximum total size of requests waiting to be batched. Above it, the node stops reading from
+        /// connections.
         HOLD_BYTES_MAX: Number = "hold-bytes-max", 256 << 20, Bytes.from(0);
-        /// Requests in one batch, at most. What a connection sends together counts as one.
+        /// Maximum number of requests in a batch. Commands that a connection pipelines together count as one
+        /// request.
         BATCH_REQUESTS_MAX: Number = "batch-requests-max", 4096, Count.from(1);
         // A batch travels between nodes as one message, and none is larger.
-        /// Bytes of requests in one batch, at most. A single larger request is a batch of its own.
+        /// Maximum total size of the requests in a batch. A larger request gets a batch of its own.
         BATCH_BYTES_MAX: Number = "batch-bytes-max", 1 << 20, Bytes.from(1 << 10).to(1 << 30);
-        /// Batches of this node on their way at a time.
+        /// Maximum number of batches that this node has in flight.
         BATCHES_IN_FLIGHT_MAX: Number = "batches-in-flight-max", 8, Count.from(1);
-        /// Threads for connections; 0 is one per core, less the one that consensus has for itself, and at least one.
+        /// Number of threads for client connections. 0 means one per CPU core, minus one for the consensus
+        /// thread, and at least one.
         THREADS: Number = "threads", 0, Count.from(0);
-        /// Memory that the process may take; 0 goes by its cgroup's limit and the machine's memory. Beyond 90 %
-        /// commands that add data are refused. The cluster's memory ceiling follows from the limits of the voters.
+        /// Memory limit of the process. 0 derives it from the cgroup limit and the host's memory. Above 90%
+        /// of the limit, commands that add data are rejected. The voters' limits determine the cluster's
+        /// memory ceiling.
         PROCESS_MEMORY_MAX: Number = "process-memory-max", 0, Bytes.from(0);
     }
     "Storage" {
-        /// How the log is kept: wal is Quorate's own, sled is slower. Fixed once the data directory exists.
+        /// Storage engine for the Raft log: wal (Quorate's write-ahead log) or sled (slower). Cannot be
+        /// changed once the data directory exists.
         LOG_ENGINE: Setting<LogEngine> = "log-engine", LogEngine::Wal;
         /// Size of one log segment.
         SEGMENT_BYTES: Number = "segment-bytes", 64 << 20, Bytes.from(1 << 20);
-        /// Log since the last snapshot after which the next one is taken; one that takes long to apply gets it earlier.
+        /// Take a snapshot when the log has grown by this much since the last one. A log that is slow to
+        /// apply triggers the snapshot earlier.
         SNAPSHOT_LOG_BYTES: Number = "snapshot-log-bytes", 1 << 30, Bytes.from(1 << 20);
-        /// Log kept behind a snapshot for a slow follower, at most.
+        /// Maximum amount of log retained after a snapshot so that a slow follower can catch up.
         LOG_KEPT_BYTES_MAX: Number = "log-kept-bytes-max", 4 << 30, Bytes.from(0);
-        /// How fast a snapshot is sent to one node, per second; 0 is as fast as it goes.
+        /// Bandwidth limit for sending a snapshot to one node, in bytes per second. 0 means unlimited.
         SNAPSHOT_SEND_BYTES_PER_SECOND: Number = "snapshot-send-bytes-per-second", 0, Bytes.from(0);
     }
     "Logging" {
-        /// error, warn, info or debug (builds for production leave debug out), Redis' words for them, or a list such as
-        /// info,quorate_raft=warn. Lines go to standard error; those that nobody reads are dropped.
+        /// error, warn, info or debug (production builds omit debug), a Redis log level, or a filter such as
+        /// info,quorate_raft=warn. Logs go to standard error. Lines are dropped if its reader does not keep
+        /// up.
         LOG_LEVEL: Text = "log-level", "info,openraft=error";
-        /// Lines for people, or one JSON object a line.
+        /// Log format: human-readable text, or one JSON object per line.
         LOG_FORMAT: Setting<LogFormat> = "log-format", LogFormat::Text;
     }
 }

@@ -32,15 +32,15 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// A file with the bearer token.
+    /// File with the bearer token of the admin API.
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
     tls: TlsArgs,
-    /// How long to wait for one answer.
+    /// Timeout for each request.
     #[arg(long, global = true, value_name = "TIME", default_value = "60s", value_parser = duration)]
     timeout: Duration,
-    /// Print JSON: answers to standard output, errors to standard error.
+    /// Print JSON: results to standard output, errors to standard error.
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
@@ -49,66 +49,68 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show the nodes, who leads, and how far each has come. Exits with 4 if there is no leader or quorum.
+    /// Show the nodes, the leader and replication progress. Exits with status 4 if there is no leader or
+    /// quorum.
     Status {
-        /// Show it again and again.
+        /// Refresh the status at this interval (1s if no value is given).
         #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "1s", value_parser = duration)]
         watch: Option<Duration>,
     },
     /// Add a node as a learner.
     Add(AddArgs),
-    /// Make learners voters, all in one change.
+    /// Promote learners to voters, in one membership change.
     Promote(ChangeArgs),
-    /// Make voters learners, all in one change.
+    /// Demote voters to learners, in one membership change.
     Demote(ChangeArgs),
-    /// Remove nodes, all in one change; a leader hands over first.
+    /// Remove nodes, in one membership change. A leader transfers leadership first.
     Remove(ChangeArgs),
-    /// Put a learner in the place of another node, in one change.
+    /// Replace a node with a learner, in one membership change.
     Replace {
-        /// The id of the node that goes.
+        /// The id of the node to remove.
         old: u64,
-        /// The id of the learner that comes.
+        /// The id of the learner that replaces it.
         new: u64,
         #[command(flatten)]
         how: How,
     },
-    /// Hand the leadership over.
+    /// Transfer leadership to another voter.
     Transfer {
-        /// The id of the voter to lead; without it the one that is furthest ahead.
+        /// The id of the new leader. Defaults to the most up-to-date voter.
         to: Option<u64>,
     },
-    /// Prepare a node for a planned stop: no new clients, open requests finished, leadership handed over.
+    /// Prepare a node for a graceful shutdown: stop accepting clients, finish in-flight requests and transfer
+    /// leadership.
     Drain {
-        /// The node's id.
+        /// The node id.
         node: u64,
     },
-    /// Take a drained node back.
+    /// Return a drained node to service.
     Undrain {
-        /// The node's id.
+        /// The node id.
         node: u64,
     },
     /// Take a snapshot.
     Snapshot {
-        /// The node's id; without it every node takes one.
+        /// The node id. Defaults to all nodes.
         node: Option<u64>,
     },
 }
 
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// Where the node listens for other nodes.
+    /// The node's address for other nodes.
     #[arg(long, value_name = "HOST:PORT")]
     peer: String,
-    /// Where the node serves Redis clients.
+    /// The node's address for Redis clients.
     #[arg(long, value_name = "HOST:PORT", default_value = "")]
     resp: String,
-    /// Where the node's admin API listens.
+    /// The address of the node's admin API.
     #[arg(long, value_name = "HOST:PORT", default_value = "")]
     admin: String,
-    /// The node's number; without it the next free one.
+    /// The node number. Defaults to the next free number.
     #[arg(long, value_name = "N")]
     number: Option<u32>,
-    /// Make it a voter when it has caught up, and wait for that.
+    /// Wait for the node to catch up, then promote it to voter.
     #[arg(long)]
     promote: bool,
     #[command(flatten)]
@@ -117,7 +119,7 @@ struct AddArgs {
 
 #[derive(Debug, Args)]
 struct ChangeArgs {
-    /// The nodes' ids, as the status shows them.
+    /// The node ids, as shown by `quorate cluster status`.
     #[arg(required = true, value_name = "ID")]
     nodes: Vec<u64>,
     #[command(flatten)]
@@ -126,10 +128,10 @@ struct ChangeArgs {
 
 #[derive(Debug, Args, Default)]
 struct How {
-    /// Do it even if an even number of voters results, the quorum is at risk, or a node lags.
+    /// Apply the change even if it leaves an even number of voters, puts the quorum at risk, or a node lags.
     #[arg(long)]
     force: bool,
-    /// Try again for this long while the cluster is busy or a node has not caught up.
+    /// Retry for this long while the cluster is busy or a node has not caught up.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
 }

@@ -18,7 +18,7 @@ pub(super) fn render(status: &ClusterStatus) -> String {
         text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
         text.push('\n');
     }
-    text.push_str(&format!("failures that the cluster can still survive: {}\n", status.failures_tolerated()));
+    text.push_str(&format!("failures tolerated: {}\n", status.failures_tolerated()));
     let learners: Vec<String> = status.unpromoted().iter().map(u64::to_string).collect();
     if !learners.is_empty() {
         let ids = learners.join(" ");
@@ -31,7 +31,7 @@ pub(super) fn render(status: &ClusterStatus) -> String {
         text.push_str(&format!("node {}: {}\n", node.id, report.trouble));
     }
     for node in status.nodes.values().filter(|node| !node.trouble.is_empty()) {
-        text.push_str(&format!("node {} does not answer: {}\n", node.id, node.trouble));
+        text.push_str(&format!("node {} is unreachable: {}\n", node.id, node.trouble));
     }
     for node in status.nodes.values() {
         text.extend(wrong_clock(node));
@@ -46,15 +46,14 @@ fn wrong_clock(node: &NodeStatus) -> Option<String> {
     let (seconds, tenths) = (apart_ms / 1000, apart_ms % 1000 / 100);
     let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let is_wrong = u128::from(apart_ms) > APART_MAX.as_millis();
-    is_wrong
-        .then(|| format!("node {}: its clock is {seconds}.{tenths} s {way} the cluster's time\n", node.id))
+    is_wrong.then(|| format!("node {}: its clock is {seconds}.{tenths} s {way} cluster time\n", node.id))
 }
 
 fn headline(status: &ClusterStatus) -> String {
     let cluster = if status.cluster.is_empty() { "(not formed yet)" } else { &status.cluster };
     let quorum = if status.quorum { "quorum" } else { "NO QUORUM" };
     let leader = status.leader.map_or("no leader".to_owned(), |id| format!("leader {id}"));
-    let joint = if status.joint { ", membership is changing" } else { "" };
+    let joint = if status.joint { ", membership change in progress" } else { "" };
     format!(
         "cluster {cluster}: {quorum}, {leader}, term {}, committed {}{joint} (seen by node {})\n",
         status.term, status.committed, status.answered_by
@@ -93,8 +92,8 @@ fn role(node: &NodeStatus) -> &'static str {
 
 fn state(node: &NodeStatus) -> &'static str {
     match &node.report {
-        None => "no answer",
-        Some(_) if !node.alive => "no answer",
+        None => "unreachable",
+        Some(_) if !node.alive => "unreachable",
         Some(report) if report.draining => "draining",
         Some(report) if report.ready => "ready",
         Some(_) => "not ready",
@@ -109,7 +108,7 @@ pub(super) fn progress(status: &ClusterStatus, nodes: &[u64]) -> String {
             Some(report) => {
                 format!("node {id} is {} entries behind", status.committed.saturating_sub(report.applied))
             }
-            None => format!("node {id} does not answer"),
+            None => format!("node {id} is unreachable"),
         })
     };
     nodes.iter().filter_map(lag).map(|text| format!("; {text}")).collect()
@@ -160,15 +159,15 @@ mod tests {
             render(&status),
             "\
 cluster abcd: quorum, leader 1, term 2, committed 12 (seen by node 1)
-ID  NODE  ROLE      STATE      RESP            PEER             APPLIED  LAG  KEYS  MEMORY  CLIENTS  UP
-1   1     leader    not ready  127.0.0.1:7001  127.0.0.1:10001  10       2    3     1.5M    4        1h01m
-2   2     follower  no answer  127.0.0.1:7002  127.0.0.1:10001  -        -    -     -       -        -
-failures that the cluster can still survive: 0
+ID  NODE  ROLE      STATE        RESP            PEER             APPLIED  LAG  KEYS  MEMORY  CLIENTS  UP
+1   1     leader    not ready    127.0.0.1:7001  127.0.0.1:10001  10       2    3     1.5M    4        1h01m
+2   2     follower  unreachable  127.0.0.1:7002  127.0.0.1:10001  -        -    -     -       -        -
+failures tolerated: 0
 node 1: catching up
-node 2: its clock is 86400.0 s behind the cluster's time
+node 2: its clock is 86400.0 s behind cluster time
 "
         );
-        assert_eq!(progress(&status, &[1, 2, 9]), "; node 1 is 2 entries behind; node 2 does not answer");
+        assert_eq!(progress(&status, &[1, 2, 9]), "; node 1 is 2 entries behind; node 2 is unreachable");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub(super) fn write_and_read(plan: &Plan) -> anyhow::Result<Event> {
     let addresses: Vec<(u32, SocketAddr)> = plan.nodes.iter().map(|node| (node.number, node.resp)).collect();
     match run(&addresses) {
         Err(error) if error.downcast_ref::<Refused>().is_some_and(Refused::wants_password) => {
-            Ok(Event::CheckSkipped { reason: "the cluster asks for a password".into() })
+            Ok(Event::CheckSkipped { reason: "the cluster requires a password".into() })
         }
         result => result,
     }
@@ -28,7 +28,7 @@ pub(super) fn write_and_read(plan: &Plan) -> anyhow::Result<Event> {
 
 fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
     let [(first, address), others @ ..] = nodes else {
-        anyhow::bail!("there is no node");
+        anyhow::bail!("the cluster has no nodes");
     };
     let mut writer = Client::connect(*address, REPLY_TIME_MAX)?;
     let mut readers = Vec::new();
@@ -44,13 +44,16 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
         let reply = reader.call(&["GET", KEY])?;
         ensure!(
             reply.as_bytes() == Some(value.as_bytes()),
-            "node {node} does not have what node {first} has written"
+            "node {node} did not return the value written on node {first}"
         );
         read.push(*node);
     }
     if read.is_empty() {
         let reply = writer.call(&["GET", KEY])?;
-        ensure!(reply.as_bytes() == Some(value.as_bytes()), "node {first} does not have what it has written");
+        ensure!(
+            reply.as_bytes() == Some(value.as_bytes()),
+            "node {first} did not return the value written on it"
+        );
     }
     let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
     writer.call(&["DEL", KEY])?;
@@ -106,8 +109,8 @@ mod tests {
     fn a_stale_read_and_an_error_fail() {
         let shared = Arc::default();
         for (fixed, expected) in [
-            ("$3\r\nold\r\n", "node 2 does not have what node 1 has written"),
-            ("$-1\r\n", "node 2 does not have"),
+            ("$3\r\nold\r\n", "node 2 did not return the value written on node 1"),
+            ("$-1\r\n", "node 2 did not return"),
             ("-CLUSTERDOWN no leader\r\n", "GET: CLUSTERDOWN no leader"),
         ] {
             let nodes = [(1, node(&shared, None)), (2, node(&shared, Some(fixed)))];

@@ -69,9 +69,9 @@ impl Death {
 impl fmt::Display for Death {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Death::NotStarted(why) => write!(f, "cannot be started: {why}"),
+            Death::NotStarted(why) => write!(f, "failed to start: {why}"),
             Death::Status(0) => f.write_str("stopped"),
-            Death::Status(code) => write!(f, "ended with status {code}"),
+            Death::Status(code) => write!(f, "exited with status {code}"),
             Death::Signal(signal) => write!(f, "was killed by signal {signal}"),
             Death::Unclear(what) => f.write_str(what),
         }
@@ -186,7 +186,7 @@ fn start(plan: &NodePlan) -> std::io::Result<(Child, u32)> {
         .process_group(0)
         .kill_on_drop(true)
         .spawn()?;
-    let pid = child.id().ok_or_else(|| std::io::Error::other("the process has ended at once"))?;
+    let pid = child.id().ok_or_else(|| std::io::Error::other("the process exited immediately"))?;
     Ok((child, pid))
 }
 
@@ -198,7 +198,7 @@ fn death(status: std::io::Result<ExitStatus>) -> Death {
             (None, Some(signal)) => Death::Signal(signal),
             (None, None) => Death::Unclear(status.to_string()),
         },
-        Err(error) => Death::Unclear(format!("cannot be waited for: {error}")),
+        Err(error) => Death::Unclear(format!("has an unknown exit status: {error}")),
     }
 }
 

@@ -94,7 +94,7 @@ impl<'a> Nodes<'a> {
     /// Waits until every node is ready, then writes and reads.
     async fn bring_up(&mut self, rules: &Rules, screen: &mut Screen) -> Result<(), Failure> {
         let start = Instant::now();
-        let mut reason = "no node has answered".to_owned();
+        let mut reason = "no node responded".to_owned();
         let brought_up = async {
             self.wait_ready(screen, &mut reason).await?;
             self.check(screen, &mut reason).await
@@ -190,8 +190,8 @@ impl<'a> Nodes<'a> {
             format!("redis-cli -p {} set hello world", port(0)),
             format!("redis-cli -p {} get hello", port(1)),
             format!("quorate cluster status --watch --url {url}"),
-            "kill -9 the process of any node: it comes back after a second".to_owned(),
-            "Ctrl-C to stop; the data stays".to_owned(),
+            "kill -9 any node's process: it restarts after a second".to_owned(),
+            "Ctrl-C to stop; the data is kept".to_owned(),
         ]
     }
 

@@ -86,7 +86,7 @@ impl fmt::Display for Event {
             }
             Self::NodeReady { node } => write!(f, "node {node}: ready"),
             Self::NodeDied { node, reason, log_tail } => {
-                write!(f, "node {node}: {reason}; starting it again in a second")?;
+                write!(f, "node {node}: {reason}; restarting in 1 s")?;
                 // What was killed is no riddle; anything else is.
                 let mut lines = log_tail.iter().filter(|_| !reason.is_by_hand());
                 lines.try_for_each(|line| write!(f, "\n  | {line}"))
@@ -102,7 +102,7 @@ impl fmt::Display for Event {
                     read.join(" and ")
                 )
             }
-            Self::CheckSkipped { reason } => write!(f, "Not checked by a write and a read: {reason}"),
+            Self::CheckSkipped { reason } => write!(f, "Skipped the write and read check: {reason}"),
             Self::Up { elapsed_ms, hints } => {
                 write!(
                     f,
@@ -112,9 +112,9 @@ impl fmt::Display for Event {
                 )?;
                 hints.iter().try_for_each(|hint| write!(f, "\n  {hint}"))
             }
-            Self::LeaderKilled { node } => write!(f, "node {node}: was the leader, killed on purpose"),
-            Self::Stopping => f.write_str("Stopping; once more Ctrl-C kills"),
-            Self::Stopped => f.write_str("Stopped; the data stays"),
+            Self::LeaderKilled { node } => write!(f, "node {node}: leader killed by --kill-leader-every"),
+            Self::Stopping => f.write_str("Stopping; press Ctrl-C again to kill the nodes"),
+            Self::Stopped => f.write_str("Stopped; the data is kept"),
             Self::Failed { reason } => f.write_str(reason),
         }
     }
@@ -264,7 +264,7 @@ mod tests {
         assert!(!died(Death::Signal(9)).to_string().contains("disk full"));
         assert_eq!(
             serde_json::to_value(died(Death::Status(1))).expect("JSON")["reason"],
-            "ended with status 1"
+            "exited with status 1"
         );
     }
 

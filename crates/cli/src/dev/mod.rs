@@ -36,26 +36,27 @@ use crate::settings::duration;
 /// How the local cluster is laid out and treated.
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
-    /// How many nodes [default: 3, or as the folder was made].
+    /// Number of nodes [default: 3, or that of the existing cluster in --dir].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=15))]
     nodes: Option<u16>,
-    /// Node i, from 0, serves Redis clients on this port plus i, its admin API 1000 above, and other nodes 3000
-    /// above [default: 7001, or as the folder was made].
+    /// The first node's port for Redis clients; further nodes use the following ports. Each node's admin API
+    /// is on its port plus 1000, and its peer port on its port plus 3000 [default: 7001, or that of the
+    /// existing cluster in --dir].
     #[arg(long, alias = "port", value_name = "PORT")]
     base_port: Option<u16>,
-    /// Where data and logs live; the same folder is the same cluster with the same data.
+    /// Directory for data and logs. Reusing a directory restarts the same cluster with its data.
     #[arg(long, default_value = "quorate-dev")]
     dir: PathBuf,
-    /// Kill the leader with SIGKILL again and again, whenever all nodes are ready.
+    /// Kill the leader with SIGKILL at this interval, provided that all nodes are ready.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     kill_leader_every: Option<Duration>,
-    /// Print one JSON object for each event.
+    /// Print one JSON object per event.
     #[arg(long)]
     json: bool,
-    /// How long the cluster may take to come up.
+    /// Timeout for the cluster to become ready.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     start_max: Duration,
-    /// Further flags for every `quorate serve`.
+    /// Additional flags for every `quorate serve`.
     #[arg(last = true, value_name = "SERVE FLAGS")]
     serve_flags: Vec<OsString>,
 }
@@ -72,7 +73,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
 }
 
 fn start(args: &DevArgs, screen: &mut Screen) -> Result<(), Failure> {
-    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    let program = std::env::current_exe().context("cannot find the path of the quorate binary")?;
     let plan = Plan::make(&args.dir, args.nodes, args.base_port, program.into(), &args.serve_flags)?;
     plan.check_ports()?;
     plan.prepare_dir()?;

@@ -75,7 +75,8 @@ impl Plan {
         };
         if let Some(made) = made.filter(|made| **made != wanted) {
             return Err(usage(format!(
-                "{} holds a cluster of {} nodes from port {}: start it as such, or choose another --dir",
+                "{} contains a cluster of {} nodes with base port {}: use the same --nodes and \
+                 --base-port, or choose another --dir",
                 dir.display(),
                 made.nodes,
                 made.base_port
@@ -84,7 +85,8 @@ impl Plan {
         let Record { nodes, base_port } = wanted;
         if base_port == 0 || base_port.checked_add(PEER_ABOVE).and_then(|p| p.checked_add(nodes)).is_none() {
             return Err(usage(format!(
-                "--base-port {base_port}: there are no {nodes} ports {PEER_ABOVE} above it"
+                "invalid --base-port {base_port}: the ports of {nodes} nodes, including peer ports at \
+                 +{PEER_ABOVE}, must be from 1 to 65535"
             )));
         }
         let mut plan = Self {
@@ -164,7 +166,8 @@ impl Plan {
                         _ => format!("cannot be used: {error}"),
                     };
                     return Err(Failure::from(anyhow!(
-                        "port {} of node {} for {purpose} {why}; end what listens there, or choose another --base-port",
+                        "port {} of node {} for {purpose} {why}; stop the process that uses it, or choose \
+                         another --base-port",
                         address.port(),
                         node.number
                     )));
@@ -177,7 +180,7 @@ impl Plan {
     /// Makes the folders, the nodes' shared secret and the record, where they are missing.
     pub(super) fn prepare_dir(&self) -> anyhow::Result<()> {
         for node in &self.nodes {
-            fs::create_dir_all(&node.dir).with_context(|| format!("cannot make {}", node.dir.display()))?;
+            fs::create_dir_all(&node.dir).with_context(|| format!("cannot create {}", node.dir.display()))?;
         }
         let secret = self.secret_file();
         if !secret.exists() {
@@ -215,7 +218,7 @@ fn read_record(dir: &Path) -> anyhow::Result<Option<Record>> {
     let path = record_path(dir);
     match fs::read_to_string(&path) {
         Ok(text) => {
-            serde_json::from_str(&text).map(Some).with_context(|| format!("{} is damaged", path.display()))
+            serde_json::from_str(&text).map(Some).with_context(|| format!("{} is corrupt", path.display()))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(anyhow!(error).context(format!("cannot read {}", path.display()))),
@@ -270,7 +273,7 @@ mod tests {
 
         for (nodes, base_port) in [(Some(3), None), (None, Some(7001))] {
             let failure = plan(dir.path(), nodes, base_port).expect_err("refused");
-            assert!(failure.to_string().contains("a cluster of 5 nodes from port 7101"), "{failure}");
+            assert!(failure.to_string().contains("a cluster of 5 nodes with base port 7101"), "{failure}");
         }
     }
 

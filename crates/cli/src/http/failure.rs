@@ -14,8 +14,8 @@ use ureq::{Error, Timeout};
 use super::CallError;
 
 /// Where the right address is found.
-pub(super) const WHERE: &str = "a node's admin API is on port 8379 unless its admin-bind says otherwise, with \
-                                `quorate dev` 1000 above the port for Redis clients";
+pub(super) const WHERE: &str = "the admin API listens on port 8379 by default (see admin-bind), or on the \
+     Redis port plus 1000 with `quorate dev`";
 /// How long the other end has to show what it speaks.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -33,16 +33,18 @@ enum Speaks {
 pub(super) fn explained(url: &str, error: Error, time_max: Duration) -> CallError {
     let unreachable = |why: &str| CallError::Unreachable(anyhow!("cannot reach {url}: {why}"));
     match error {
-        Error::HostNotFound => unreachable("no host of this name is known"),
-        Error::BadUri(_) | Error::Http(_) => CallError::Unreachable(anyhow!("{url} is no URL")),
+        Error::HostNotFound => unreachable("unknown host"),
+        Error::BadUri(_) | Error::Http(_) => {
+            CallError::Unreachable(anyhow!("invalid URL {url}: expected HOST:PORT or http://HOST:PORT"))
+        }
         Error::Timeout(Timeout::Resolve | Timeout::Connect) | Error::ConnectionFailed => {
-            unreachable("nobody answers there")
+            unreachable("the connection failed or timed out")
         }
         Error::Timeout(_) => {
-            CallError::NoAnswer(anyhow!("{url} has not answered within {} s", time_max.as_secs_f32()))
+            CallError::NoAnswer(anyhow!("{url} did not respond within {} s", time_max.as_secs_f32()))
         }
         Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            unreachable(&format!("nothing listens there; name a node with --url HOST:PORT ({WHERE})"))
+            unreachable(&format!("connection refused; specify a running node with --url HOST:PORT ({WHERE})"))
         }
         Error::Io(error) if was_never_sent(&error) => unreachable(&error.to_string()),
         Error::Io(error) if had_begun(&error) => unexpected(url, &error),
@@ -53,10 +55,10 @@ pub(super) fn explained(url: &str, error: Error, time_max: Duration) -> CallErro
         Error::Rustls(error) => unexpected(url, &io::Error::other(error)),
         Error::Protocol(_) => match looked_at(url) {
             found @ (Speaks::Redis | Speaks::Tls) => wrong_port(url, found),
-            Speaks::Http => CallError::NoAnswer(anyhow!("{url} has broken off its answer")),
-            Speaks::Other => CallError::NoAnswer(anyhow!("{url} is no admin API: {WHERE}")),
+            Speaks::Http => CallError::NoAnswer(anyhow!("{url} sent an incomplete response")),
+            Speaks::Other => CallError::NoAnswer(anyhow!("{url} is not a Quorate admin API: {WHERE}")),
         },
-        other => CallError::NoAnswer(anyhow!(other).context(format!("asking {url}"))),
+        other => CallError::NoAnswer(anyhow!(other).context(format!("request to {url} failed"))),
     }
 }
 
@@ -66,18 +68,19 @@ fn unexpected(url: &str, error: &io::Error) -> CallError {
     if url.starts_with("https://") {
         return match looked_at(url) {
             Speaks::Http => CallError::Unreachable(anyhow!(
-                "{url} speaks HTTP without TLS: give http:// in place of https://, and no --tls"
+                "{url} does not use TLS: use http:// instead of https://, and omit --tls"
             )),
             Speaks::Redis => wrong_port(url, Speaks::Redis),
             _ if quorate_tls::is_refusal(error) => CallError::Unreachable(anyhow!(
-                "cannot reach {url}: {why}; --cacert FILE names the CA to trust, --cert and --key what to show"
+                "cannot reach {url}: {why}; use --cacert FILE for the CA to trust, and --cert and --key \
+                 for a client certificate"
             )),
-            _ => CallError::NoAnswer(anyhow!("{url} gives no answer: {why}; {WHERE}")),
+            _ => CallError::NoAnswer(anyhow!("no response from {url}: {why}; {WHERE}")),
         };
     }
     match looked_at(url) {
         found @ (Speaks::Redis | Speaks::Tls) => wrong_port(url, found),
-        _ => CallError::NoAnswer(anyhow!("{url} has closed the connection without an answer; {WHERE}")),
+        _ => CallError::NoAnswer(anyhow!("{url} closed the connection without a response; {WHERE}")),
     }
 }
 
@@ -85,14 +88,14 @@ fn unexpected(url: &str, error: &io::Error) -> CallError {
 pub(super) fn of_path(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let bare = url.strip_suffix(uri.path()).filter(|_| uri.path() != "/")?;
-    Some(format!("{url} has a path; a node itself is asked as --url {bare}"))
+    Some(format!("{url} includes a path; to reach a node directly, use --url {bare}"))
 }
 
 /// Nobody there has understood a word.
 fn wrong_port(url: &str, found: Speaks) -> CallError {
     CallError::Unreachable(match found {
-        Speaks::Tls => anyhow!("{url} speaks TLS: give https:// in place of http://, or --tls"),
-        _ => anyhow!("{url} is a port for Redis clients, and no admin API: {WHERE}"),
+        Speaks::Tls => anyhow!("{url} requires TLS: use https:// instead of http://, or add --tls"),
+        _ => anyhow!("{url} is a Redis client port, not the admin API: {WHERE}"),
     })
 }
 

@@ -13,7 +13,7 @@ pub(super) fn page() -> String {
             group = setting.group;
             let _ = write!(
                 page,
-                "\n## {group}\n\n| setting | value | default | what it does |\n|---|---|---|---|\n"
+                "\n## {group}\n\n| setting | value | default | description |\n|---|---|---|---|\n"
             );
         }
         let default = setting.default().map_or_else(String::new, |d| format!("`{d}`"));
@@ -24,22 +24,22 @@ pub(super) fn page() -> String {
 }
 
 const HEAD: &str = "\
-# Configuration of a node
+# Node configuration
 
-This page is made from the table in `crates/settings/src/table.rs`; a test fails when it is stale
-(`QUORATE_BLESS=1 cargo test -p quorate-cli configuration` renews it).
+Configure a node with a TOML file (`quorate serve --config FILE`), environment variables or flags.
+Flags override environment variables, which override the file.
+For example, `data-dir` is `data-dir = \"...\"` in the file, `QUORATE_DATA_DIR` in the environment and `--data-dir` as a flag.
+An empty environment variable unsets a setting that has no default.
+`quorate serve --print-config` prints every setting and its source, as a valid configuration file.
 
-A setting of a node is given in a TOML file (`quorate serve --config FILE`), in the environment or as a flag.
-A flag beats the environment, which beats the file, which beats the default.
-The setting `data-dir` is `data-dir = \"...\"` in the file, `QUORATE_DATA_DIR` in the environment and `--data-dir` as a flag.
-An empty variable unsets a setting that has no default.
-`quorate serve --print-config` shows every setting and where it comes from, as a file that gives the same node.
-
-Times are `250ms`, `10s`, `5m` or `1h`. Sizes are bytes, or `64kb`, `64mb`, `1gb` in powers of 1024.
+Durations are written as `250ms`, `10s`, `5m` or `1h`. Sizes are in bytes, or written as `64kb`, `64mb` or `1gb` (powers of 1024).
 In the file, `peers` may be a table and lists may be arrays.
 
-Settings of the cluster (passwords, memory limit, notifications and so on) are not here: they are replicated, and changed
-with `CONFIG SET` on any node or `PATCH /v1/settings` of the admin API.
+[Cluster settings](settings.md), such as passwords, `maxmemory` and keyspace notifications, are replicated. Change them
+with `CONFIG SET` on any node, or with `PATCH /v1/settings` in the admin API.
+
+This page is generated from `crates/settings/src/table.rs`. To regenerate it, run
+`QUORATE_BLESS=1 cargo test -p quorate-cli configuration`.
 ";
 
 #[cfg(test)]

@@ -26,11 +26,11 @@ impl clap::Args for ServeArgs {
             .long("config")
             .value_name("FILE")
             .value_parser(clap::value_parser!(PathBuf))
-            .help("A TOML file with settings by name [env: QUORATE_CONFIG]");
+            .help("TOML configuration file [env: QUORATE_CONFIG]");
         let print = Arg::new("print-config")
             .long("print-config")
             .action(ArgAction::SetTrue)
-            .help("Show every setting and where it comes from, and do not start");
+            .help("Print every setting and its source, then exit");
         let stop_with_stdin =
             Arg::new("stop-with-stdin").long("stop-with-stdin").action(ArgAction::SetTrue).hide(true);
         let settings = SETTINGS.iter().map(|setting| {

@@ -46,7 +46,8 @@ impl<C: Choice> Kind for Setting<C> {
         C::NAMES
     }
     fn parse(&self, text: &str) -> Result<C, String> {
-        C::named(text).ok_or_else(|| format!("{text:?} is none of {}", C::NAMES.replace('|', ", ")))
+        C::named(text)
+            .ok_or_else(|| format!("invalid value {text:?}: expected one of {}", C::NAMES.replace('|', ", ")))
     }
     fn show(&self, value: &C) -> Option<String> {
         Some(value.name().to_owned())
@@ -87,7 +88,7 @@ impl Kind for Port {
             Ok(0) => Ok(String::new()),
             Ok(port) => Ok(port.to_string()),
             Err(_) if text.is_empty() => Ok(String::new()),
-            Err(_) => Err(format!("{text:?} is neither a port nor HOST:PORT")),
+            Err(_) => Err(format!("invalid address {text:?}: expected a port or HOST:PORT")),
         }
     }
     fn show(&self, value: &String) -> Option<String> {
@@ -129,7 +130,7 @@ impl Kind for Host {
         }
         if text.parse::<IpAddr>().is_err() {
             HostPort::parse(&format!("{text}:0"))
-                .map_err(|_| format!("{text:?} is no host name or address"))?;
+                .map_err(|_| format!("invalid host {text:?}: expected a host name or an IP address"))?;
         }
         Ok(Some(text.to_owned()))
     }
@@ -150,7 +151,9 @@ impl Kind for Address {
         if text.is_empty() {
             return Ok(None);
         }
-        text.parse().map(Some).map_err(|_| format!("{text:?} is no IP address"))
+        text.parse()
+            .map(Some)
+            .map_err(|_| format!("invalid IP address {text:?}: expected a value such as 10.0.0.5 or fd00::5"))
     }
     fn show(&self, value: &Option<IpAddr>) -> Option<String> {
         value.map(|v| v.to_string())
@@ -166,7 +169,7 @@ impl Kind for Directory {
         "DIR"
     }
     fn parse(&self, text: &str) -> Result<PathBuf, String> {
-        if text.is_empty() { Err("the path is empty".into()) } else { Ok(text.into()) }
+        if text.is_empty() { Err("the path is empty; expected a directory".into()) } else { Ok(text.into()) }
     }
     fn show(&self, value: &PathBuf) -> Option<String> {
         Some(value.display().to_string())
@@ -208,7 +211,7 @@ impl Kind for NodeNumber {
 fn node_number(text: &str) -> Result<u32, String> {
     match text.trim().parse() {
         Ok(number) if number > 0 => Ok(number),
-        _ => Err(format!("{text:?} is no node number from 1 on")),
+        _ => Err(format!("invalid node number {text:?}: expected a positive integer")),
     }
 }
 
@@ -224,12 +227,12 @@ impl Kind for Peers {
         let mut peers = BTreeMap::new();
         for part in parts(text) {
             let (number, address) =
-                part.split_once('=').ok_or_else(|| format!("{part:?} is not N=HOST:PORT"))?;
+                part.split_once('=').ok_or_else(|| format!("invalid peer {part:?}: expected N=HOST:PORT"))?;
             let number = node_number(number)?;
             let address = address.trim();
             HostPort::parse(address).map_err(|e| e.to_string())?;
             if peers.insert(number, address.to_owned()).is_some() {
-                return Err(format!("node {number} is given twice"));
+                return Err(format!("node {number} is listed twice"));
             }
         }
         Ok(peers)
@@ -313,7 +316,8 @@ impl Kind for Filter {
     fn parse(&self, text: &str) -> Result<String, String> {
         let wrong = || {
             format!(
-                "{text:?} is no log level: error, warn, info or debug, or a list such as info,quorate_raft=warn"
+                "invalid log level {text:?}: expected error, warn, info, debug, or a filter such as \
+                 info,quorate_raft=warn"
             )
         };
         let ours = |part: &str| {

@@ -22,9 +22,8 @@ const OTHER_ENV: [&str; 5] =
 /// The longest settings file, so that a wrong path does not read a disk into memory.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-const REDIS_CONF: &str = "this is the configuration of a Redis, and a node has other settings, in TOML: `quorate serve \
-                          --help` lists them. What CONFIG SET changes, such as maxmemory, is set once for the whole \
-                          cluster, on any running node";
+const REDIS_CONF: &str = "this looks like a Redis configuration file; expected TOML with the node settings \
+     that `quorate serve --help` lists. Set cluster settings such as maxmemory with CONFIG SET on any running node";
 
 /// Lays file, environment and flags over the defaults.
 ///
@@ -70,7 +69,7 @@ impl Loaded {
     fn lay_file(&mut self, path: &Path) -> Result<(), String> {
         let at = path.display();
         let bytes = quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|e| format!("{at}: {e}"))?;
-        let file = String::from_utf8(bytes).map_err(|_| format!("{at}: it is no text in UTF-8"))?;
+        let file = String::from_utf8(bytes).map_err(|_| format!("{at}: the file is not valid UTF-8"))?;
         self.lay_text(&at.to_string(), &file)
     }
 
@@ -88,8 +87,13 @@ impl Loaded {
                 None => format!("{at}: {name}"),
             };
             let setting = SETTINGS.iter().find(|s| s.name == name).ok_or_else(|| unknown(&origin, &name))?;
-            let text = toml_text(&value)
-                .ok_or_else(|| format!("{origin}: a {} cannot be its value", value.type_str()))?;
+            let text = toml_text(&value).ok_or_else(|| {
+                format!(
+                    "{origin}: unsupported TOML {} value: expected a string, an integer, a boolean, an \
+                     array or a table of strings",
+                    value.type_str()
+                )
+            })?;
             self.lay(setting, &text, &origin)?;
         }
         Ok(())
@@ -142,15 +146,15 @@ fn line_of(file: &str, name: &str) -> Option<usize> {
 
 fn unknown(origin: &str, name: &str) -> String {
     if let Some(advice) = redis::advice(name) {
-        return format!("{origin}: no setting of a node has this name; {advice}");
+        return format!("{origin}: unknown node setting; {advice}");
     }
     let spelled = name.to_lowercase().replace('_', "-");
     let nearest = SETTINGS.iter().map(|s| (distance(s.name, &spelled), s.name)).min();
     match nearest {
         Some((distance, near)) if distance <= 3 => {
-            format!("{origin}: no setting has this name; is {near} meant?")
+            format!("{origin}: unknown setting; did you mean {near}?")
         }
-        _ => format!("{origin}: no setting has this name; quorate serve --help lists them"),
+        _ => format!("{origin}: unknown setting; see quorate serve --help"),
     }
 }
 
@@ -247,13 +251,12 @@ mod tests {
             let Some(allowed) = (setting.allowed)() else { continue };
             let outside = [allowed.least.checked_sub(1), allowed.most.checked_add(1)];
             for text in outside.into_iter().flatten().map(|number| allowed.unit.show(number)) {
-                let expected =
-                    format!("{}: {text} is out of bounds; what may be given is {allowed}", setting.name);
+                let expected = format!("{}: {text} is out of range: must be {allowed}", setting.name);
                 assert_eq!(refusal(setting, &text), Some(expected));
             }
             for number in [allowed.least, allowed.most] {
                 let said = refusal(setting, &allowed.unit.show(number)).unwrap_or_default();
-                assert!(!said.contains("out of bounds"), "{said}");
+                assert!(!said.contains("out of range"), "{said}");
             }
         }
     }
@@ -319,21 +322,16 @@ mod tests {
                 Some("resp-bnd = \"a:1\""),
                 &[],
                 &[],
-                "quorate.toml, line 1: resp-bnd: no setting has this name; is resp-bind",
+                "quorate.toml, line 1: resp-bnd: unknown setting; did you mean resp-bind",
             ),
             (
                 Some("# here\ndata_dir = \"a\""),
                 &[],
                 &[],
-                "line 2: data_dir: no setting has this name; is data-dir meant?",
+                "line 2: data_dir: unknown setting; did you mean data-dir?",
             ),
-            (
-                Some("port = 6380"),
-                &[],
-                &[],
-                "line 1: port: no setting of a node has this name; address and port",
-            ),
-            (Some("port 6380"), &[], &[], "quorate.toml: this is the configuration of a Redis"),
+            (Some("port = 6380"), &[], &[], "line 1: port: unknown node setting; use resp-bind"),
+            (Some("port 6380"), &[], &[], "quorate.toml: this looks like a Redis configuration file"),
             (Some("announce-resp = \"a:1,b:2\""), &[], &[], "several addresses"),
             (
                 Some("resp-bind = \"a:1 b\""),
@@ -342,12 +340,17 @@ mod tests {
                 "resp-bind: \"b\" is no address host:port: the port is missing",
             ),
             (Some("resp-bind = 6379"), &[], &[], "0.0.0.0:6379"),
-            (Some("nonsense-of-mine = 1"), &[], &[], "--help lists them"),
+            (Some("nonsense-of-mine = 1"), &[], &[], "see quorate serve --help"),
             (Some("resp-bind = \"a\""), &[], &[], "quorate.toml, line 1: resp-bind: \"a\" is no address"),
-            (Some("threads = 1.5"), &[], &[], "threads: a float cannot be its value"),
+            (Some("threads = 1.5"), &[], &[], "threads: unsupported TOML float value"),
             (Some("threads = "), &[], &[], "quorate.toml: "),
-            (None, &[("QUORATE_ELECTION", "soon")], &[], "QUORATE_ELECTION: \"soon\" is no time"),
-            (None, &[], &["--log-engine", "rocks"], "--log-engine: \"rocks\" is none of wal, sled"),
+            (None, &[("QUORATE_ELECTION", "soon")], &[], "QUORATE_ELECTION: invalid duration \"soon\""),
+            (
+                None,
+                &[],
+                &["--log-engine", "rocks"],
+                "--log-engine: invalid value \"rocks\": expected one of wal, sled",
+            ),
             (None, &[("QUORATE_CONFIG", "/nowhere/quorate.toml")], &[], "/nowhere/quorate.toml: "),
         ];
         for (file, env, flags, expected) in cases {

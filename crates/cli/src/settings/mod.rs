@@ -86,7 +86,7 @@ pub(crate) fn environment() -> std::collections::BTreeMap<String, String> {
 /// A time above zero, for flags of other commands.
 pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
     match Unit::Millis.parse(text)? {
-        0 => Err("must be longer than nothing".into()),
+        0 => Err("expected a duration greater than zero".into()),
         millis => Ok(std::time::Duration::from_millis(millis)),
     }
 }

@@ -7,31 +7,34 @@
 const NAMES: [(&[&str], &str); 12] = [
     (
         &["port", "bind"],
-        "address and port of the clients are one setting here, resp-bind = \"HOST:PORT\", or a list of them",
+        "use resp-bind = \"HOST:PORT\", which sets both address and port and also accepts a list",
     ),
-    (&["dir"], "the directory of the data is data-dir here"),
-    (&["dbfilename"], "rdb-file names the file that BGSAVE writes here, with its folder"),
-    (&["loglevel"], "it is log-level here, with the same words"),
+    (&["dir"], "use data-dir"),
+    (&["dbfilename"], "use rdb-file, the full path of the file that BGSAVE writes"),
+    (&["loglevel"], "use log-level, which accepts the same values"),
     (
         &["logfile", "syslog-enabled", "syslog-ident", "syslog-facility"],
-        "log lines go to standard error, and what starts the node keeps them",
+        "logs go to standard error; collect them with systemd or the container runtime",
     ),
     (
         &["requirepass"],
-        "requirepass-file names a file with the password that a new cluster begins with, and CONFIG SET requirepass \
-         changes it",
+        "use requirepass-file for the initial password of a new cluster, and CONFIG SET requirepass to \
+         change it",
     ),
-    (&["user", "aclfile"], "users are the cluster's: ACL SETUSER on any node makes them on all"),
-    (&["masterauth", "masteruser"], "nodes know each other by secret-file or by certificates, see peer-tls"),
-    (&["replicaof", "slaveof"], "peers forms a new cluster, and join adds a node to one"),
+    (&["user", "aclfile"], "users are replicated: run ACL SETUSER once, on any node"),
+    (
+        &["masterauth", "masteruser"],
+        "nodes authenticate each other with secret-file or with certificates (see peer-tls)",
+    ),
+    (&["replicaof", "slaveof"], "use peers to form a new cluster, or join to add a node to an existing one"),
     (
         &["daemonize", "supervised", "pidfile"],
-        "a node stays in the foreground, where systemd or a container looks after it",
+        "a node always runs in the foreground; supervise it with systemd or a container runtime",
     ),
-    (&["io-threads"], "threads is the number of threads for connections here"),
+    (&["io-threads"], "use threads"),
     (
         &["include", "loadmodule", "rename-command", "unixsocket", "unixsocketperm"],
-        "nothing stands for it here",
+        "Quorate has no equivalent; remove it",
     ),
 ];
 
@@ -41,11 +44,8 @@ pub(super) fn advice(name: &str) -> Option<String> {
     if let Some((_, advice)) = NAMES.iter().find(|(names, _)| names.contains(&name.as_str())) {
         return Some((*advice).to_owned());
     }
-    quorate_server::is_cluster_setting(&name).then(|| {
-        format!(
-            "it is a setting of the cluster, and not of a node: CONFIG SET {name} VALUE, once and on any node"
-        )
-    })
+    quorate_server::is_cluster_setting(&name)
+        .then(|| format!("it is a cluster setting: run CONFIG SET {name} VALUE once, on any node"))
 }
 
 /// Whether a text that is no TOML is in the format of `redis.conf`: a name, a space, and the value as it is.

@@ -40,7 +40,7 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             Outcome::Stuck(stuck) if verdict.describes(Kind::NotLinearizable) => {
                 let shown = smallest::smallest(entries, &stuck);
                 let text =
-                    format!("{key}: no order of these operations gives these replies; {}", stuck.text());
+                    format!("{key}: no order of these operations produces these replies; {}", stuck.text());
                 verdict.add(Kind::NotLinearizable, key, text, &shown);
             }
             Outcome::Stuck(_) => verdict.add(Kind::NotLinearizable, key, "", &[]),

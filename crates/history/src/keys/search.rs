@@ -53,7 +53,7 @@ impl Stuck {
         const SHOWN_MAX: usize = 4;
         let more = if self.values.len() > SHOWN_MAX { " …" } else { "" };
         let values = &self.values[..self.values.len().min(SHOWN_MAX)];
-        format!("before the last reply it held {}{more}", values.join(" or "))
+        format!("before the last reply the value was {}{more}", values.join(" or "))
     }
 }
 

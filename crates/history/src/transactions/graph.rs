@@ -24,10 +24,10 @@ pub(super) enum Edge {
 impl Edge {
     pub(super) fn text(self) -> &'static str {
         match self {
-            Self::WriteWrite => "it appended the element before (ww)",
-            Self::WriteRead => "the next read what it appended (wr)",
-            Self::ReadWrite => "it did not read what the next appended (rw)",
-            Self::RealTime => "it was over when the next began (rt)",
+            Self::WriteWrite => "it appended before the next one did (ww)",
+            Self::WriteRead => "the next one read its append (wr)",
+            Self::ReadWrite => "it did not see the next one's append (rw)",
+            Self::RealTime => "it completed before the next one started (rt)",
         }
     }
 }

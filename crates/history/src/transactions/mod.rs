@@ -65,8 +65,8 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     real_time(operations, &order, &mut graph);
     for circle in graph.circles() {
         let names: Vec<_> = circle.edges.iter().map(|edge| edge.text()).collect();
-        let why = if names.is_empty() { "too many to show them all".to_owned() } else { names.join(", ") };
-        let text = format!("each came before the next, and the last before the first: {why}");
+        let why = if names.is_empty() { "too many edges to list".to_owned() } else { names.join(", ") };
+        let text = format!("dependency cycle, in which each transaction must precede the next: {why}");
         let members: Vec<usize> = circle.members;
         let about = format!("{} transactions", members.len());
         verdict.add(circle.kind, &about, text, &members);
@@ -99,7 +99,7 @@ fn collect<'a>(
                 let elements: Vec<_> = reply.parts().iter().filter_map(Reply::as_text).collect();
                 let own = own.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
                 if !elements.ends_with(own) {
-                    let text = format!("{key}: a transaction does not read what it has just appended");
+                    let text = format!("{key}: a transaction did not read its own append");
                     verdict.add(Kind::IncompatibleOrder, key, text, &[at]);
                     continue;
                 }
@@ -121,24 +121,25 @@ fn is_sound(
     let mut known = HashSet::new();
     for element in &read.elements {
         let Some(append) = list.appends.get(element) else {
-            let text = format!("{key}: {element} was read, and nobody appended it");
+            let text = format!("{key}: {element} was read but never appended");
             verdict.add(Kind::NeverWritten, key, text, &[read.reader]);
             return false;
         };
         if !known.insert(element) {
-            let text = format!("{key}: {element} was appended once, and is there twice");
+            let text = format!("{key}: {element} was appended once but appears twice");
             verdict.add(Kind::Duplicate, key, text, &[append.writer, read.reader]);
             return false;
         }
         if operations[append.writer].is_refused() {
-            let text = format!("{key}: {element} was read, and its transaction refused");
+            let text =
+                format!("{key}: {element} was read, but the transaction that appended it was rejected");
             verdict.add(Kind::AbortedRead, key, text, &[append.writer, read.reader]);
             return false;
         }
     }
     let last = read.before.checked_sub(1).and_then(|last| list.appends.get(read.elements[last]));
     if let Some(append) = last.filter(|append| append.goes_on && append.writer != read.reader) {
-        let text = format!("{key}: a read ends in the middle of what another transaction appended");
+        let text = format!("{key}: a read saw only part of another transaction's appends");
         verdict.add(Kind::IntermediateRead, key, text, &[append.writer, read.reader]);
     }
     true
@@ -158,7 +159,7 @@ fn relate(
         let at = longest.elements.iter().zip(&other.elements).take_while(|(a, b)| a == b).count();
         let [one, two] = [longest.elements[at], other.elements[at]];
         let text =
-            format!("{key}: one read has {one} where another has {two}: an append is lost, or was moved");
+            format!("{key}: one read has {one} where another has {two}: an append was lost or reordered");
         let shown = [longest.reader, other.reader, writer(one), writer(two)];
         verdict.add(Kind::IncompatibleOrder, key, text, &shown);
         return;

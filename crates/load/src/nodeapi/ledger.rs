@@ -130,7 +130,7 @@ impl Counter {
         self.steps.push((value, amount));
         self.highest = self.highest.max(value);
         if value < floor + amount {
-            return Err(format!("a counter answered {value} after it had answered {floor}"));
+            return Err(format!("a counter returned {value} after it had returned {floor}"));
         }
         Ok(())
     }

@@ -148,12 +148,12 @@ impl Client {
         let node = &self.site.target.addresses[self.address];
         let mut state = self.site.state.borrow_mut();
         if replies.get(0).error().is_none() && replies.get(0).elements() == 0 {
-            state.ledger.wrong(format!("{node}: transfer {id} was acknowledged and is not there"));
+            state.ledger.wrong(format!("{node}: transfer {id} was acknowledged but is missing"));
         }
         if with_files && replies.get(2).error().is_none() {
             let (seen, known) = (replies.get(2).elements() as u64, files.min(1000));
             if seen < known {
-                let what = format!("{node}: transfer {id} has {seen} files, {known} were acknowledged");
+                let what = format!("{node}: transfer {id} has {seen} files, but {known} were acknowledged");
                 state.ledger.wrong(what);
             }
         }
@@ -203,7 +203,7 @@ impl Client {
         state.events_token = state.events_token.max(*last);
         for (number, event) in numbers.iter().zip(replies.get(0).items()) {
             if event.is_null() {
-                state.ledger.wrong(format!("{node}: event {number} is listed and is not there"));
+                state.ledger.wrong(format!("{node}: event {number} is listed but missing"));
             }
         }
         Ok(())

@@ -83,8 +83,8 @@ impl Compared {
         self.lost += u64::from(lost);
         self.too_many += u64::from(denied);
         match (lost, denied) {
-            (true, _) => Some("was acknowledged and is not all there"),
-            (_, true) => Some("was refused and is there"),
+            (true, _) => Some("was acknowledged but is missing or incomplete"),
+            (_, true) => Some("was rejected but is present"),
             _ => None,
         }
     }
@@ -121,7 +121,7 @@ pub(crate) async fn verify(
     let twice = ledger.sequence.duplicates() + ledger.event_sequence.duplicates();
     if twice > 0 {
         result.steps.too_many += twice;
-        result.say(format!("{twice} values of the counters were given out more than once"));
+        result.say(format!("{twice} counter values were returned more than once"));
     }
     for address in &target.addresses {
         let mut node = Node { address, prefix, label, base, ledger: &ledger, found: Verified::default() };
@@ -244,7 +244,7 @@ impl Node<'_> {
         let most = least + sum.unknown;
         if found < least || found > most {
             let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
-            self.wrong(&format!("{what} is {found}, not {expected}"));
+            self.wrong(&format!("{what} is {found}, expected {expected}"));
         }
         let unknown_done = found.saturating_sub(least).min(sum.unknown);
         (least.saturating_sub(found), found.saturating_sub(most), unknown_done)
@@ -254,8 +254,8 @@ impl Node<'_> {
         let now = asked.base(self.prefix).await?;
         let ledger = self.ledger;
         let sums = [
-            ("the counter of changes", now.sequence, self.base.sequence, &ledger.sequence),
-            ("the counter of events", now.event_sequence, self.base.event_sequence, &ledger.event_sequence),
+            ("the change counter", now.sequence, self.base.sequence, &ledger.sequence),
+            ("the event counter", now.event_sequence, self.base.event_sequence, &ledger.event_sequence),
         ];
         for (what, found, base, counter) in sums {
             let (lost, too_many, unknown_done) = self.sum(what, found, base, counter.sum);
@@ -266,15 +266,14 @@ impl Node<'_> {
             steps.too_many += too_many;
             steps.unknown_done += unknown_done;
             if found < counter.highest {
-                self.wrong(&format!("{what} is {found} and had been {}", counter.highest));
+                self.wrong(&format!("{what} is {found}, but was {} earlier", counter.highest));
             }
         }
         let mut listed = Sum::default();
         for event in &ledger.events {
             listed.note(event.listed, 1);
         }
-        let (_, too_many, _) =
-            self.sum("the length of the list of events", now.events, self.base.events, listed);
+        let (_, too_many, _) = self.sum("the length of the event list", now.events, self.base.events, listed);
         self.found.events.too_many += too_many;
         for (tenant, sum) in ledger.usage.iter().enumerate() {
             let what = format!("the usage of tenant {tenant}");
@@ -301,7 +300,7 @@ impl Node<'_> {
                 let parts = [(event.text, text), (event.listed, listed)];
                 if let Some(wrong) = self.found.events.note(&parts) {
                     let number = event.number;
-                    self.wrong(&format!("event {number} {wrong} (text there: {text}, listed: {listed})"));
+                    self.wrong(&format!("event {number} {wrong} (text present: {text}, listed: {listed})"));
                 }
             }
         }
@@ -333,7 +332,7 @@ impl Node<'_> {
                 }
                 let files = reply(3).integer().unwrap_or(0);
                 let (lost, too_many, done) =
-                    self.sum(&format!("the list of files of transfer {id}"), files, 0, transfer.files);
+                    self.sum(&format!("the file list of transfer {id}"), files, 0, transfer.files);
                 let counted = &mut self.found.files;
                 counted.acknowledged += transfer.files.acknowledged;
                 counted.unknown += transfer.files.unknown;
@@ -341,12 +340,7 @@ impl Node<'_> {
                 counted.too_many += too_many;
                 counted.unknown_done += done;
                 let completed = reply(4).integer().unwrap_or(0);
-                self.sum(
-                    &format!("the count of files of transfer {id}"),
-                    completed,
-                    0,
-                    transfer.files_completed,
-                );
+                self.sum(&format!("the file count of transfer {id}"), completed, 0, transfer.files_completed);
             }
         }
         Ok(())

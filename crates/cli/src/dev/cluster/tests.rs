@@ -200,7 +200,7 @@ async fn a_cluster_that_does_not_come_up_says_why() {
         (
             "echo the disk is full; exit 3",
             Duration::from_secs(30),
-            ["ended with status 3", "| the disk is full"],
+            ["exited with status 3", "| the disk is full"],
         ),
         (
             "exec cat",
