@@ -1,4 +1,5 @@
-# `just check` is the gate and changes nothing; `just fix` rewrites.
+# `just check` runs the formatting, lint, documentation, test and dependency checks without changing any file.
+# `just fix` applies automatic fixes and regenerates expected output.
 
 check: fmt-check clippy doc test deny
 

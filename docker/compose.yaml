@@ -1,5 +1,5 @@
-# Three nodes on one host, to try Quorate or to test against it. It keeps going when a container dies, and
-# does not when the host does: for that, run one node per host with the same settings.
+# A three-node cluster on one host, for evaluation and testing. It survives the loss of a container, but not
+# of the host. For high availability, run one node per host with the same settings.
 #
 #   mkdir -m 700 secrets
 #   for name in peer-secret admin-token; do openssl rand -hex 32 >secrets/$name; chmod 444 secrets/$name; done
@@ -8,19 +8,19 @@
 #   redis-cli -p 7003 get greeting
 #   docker compose exec node1 quorate cluster status --token-file /run/secrets/admin-token
 #
-# Variables, from the shell or from a file .env beside this one: QUORATE_IMAGE, QUORATE_SECRETS (a folder),
-# QUORATE_PUBLISH (the host's address for clients).
+# Variables, from the shell or from a .env file in this directory: QUORATE_IMAGE, QUORATE_SECRETS (a
+# directory), QUORATE_PUBLISH (the host address on which the client ports are published).
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate:latest}
   build:
     context: ..
     dockerfile: docker/Dockerfile
-  # After a crash it comes back by itself; after `docker stop` it does not.
+  # Restart after a crash, but not after `docker stop`.
   restart: unless-stopped
-  # More than drain-max, so that a planned stop can finish.
+  # Longer than drain-max, so that a graceful shutdown can finish.
   stop_grace_period: 30s
-  # The program writes to its volume and nowhere else, and needs no privilege.
+  # The node writes only to its volume and needs no privileges.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -30,7 +30,7 @@ x-node: &node
     options:
       max-size: 16m
       max-file: "4"
-  # The image's own check, only asked more often than it would be in production.
+  # The image's health check, with a shorter interval than in production.
   healthcheck:
     test: [CMD, quorate, health]
     interval: 2s
@@ -39,15 +39,15 @@ x-node: &node
     start_period: 60s
 
 x-environment: &environment
-  # The same list on every node: the cluster forms from it once. Names, because addresses change when a
-  # container is made anew.
+  # The initial members, the same on every node. Use host names, because a recreated container gets a new IP
+  # address.
   QUORATE_PEERS: 1=node1:16379,2=node2:16379,3=node3:16379
   QUORATE_SECRET_FILE: /run/secrets/peer-secret
   QUORATE_ADMIN_BIND: 0.0.0.0:8379
   QUORATE_ADMIN_TOKEN_FILE: /run/secrets/admin-token
-  # Clients come through a published port, so to the node they are all from another host, and without a
-  # password protected mode would refuse them. The ports below are published on loopback only. Before you
-  # publish them to others: redis-cli -p 7001 CONFIG SET requirepass …, and remove this line.
+  # Clients connect through a published port, so the node sees them as remote, and protected mode would reject
+  # them while no password is set. The ports below are published on loopback only. Before publishing them more
+  # widely, run `redis-cli -p 7001 CONFIG SET requirepass …` and remove this line.
   QUORATE_PROTECTED_MODE: "no"
 
 services:
@@ -78,13 +78,13 @@ services:
     volumes: ["node3:/var/lib/quorate"]
     ports: ["${QUORATE_PUBLISH:-127.0.0.1}:7003:6379"]
 
-# All data of a node. Replace a host's disk, not two: `docker compose down` keeps them, `down -v` does not.
+# One data volume per node. Replace only one at a time. `docker compose down` keeps them; `down -v` deletes them.
 volumes:
   node1:
   node2:
   node3:
 
-# One file per secret, 16 characters or more on one line, readable for user 6379 in the container.
+# One file per secret: one line of at least 16 characters, readable by user 6379 in the container.
 secrets:
   peer-secret:
     file: ${QUORATE_SECRETS:-./secrets}/peer-secret

@@ -1,11 +1,11 @@
-# The image of a Quorate node, from a program that is compiled already. Neither compiles nor downloads anything.
+# The image of a Quorate node, from a prebuilt binary. It compiles and downloads nothing.
 #
 #   docker build -t quorate-runtime -f docker/Dockerfile --target runtime .
 #   docker build -t quorate -f docker/prebuilt.Dockerfile --build-arg RUNTIME=quorate-runtime DIRECTORY
-#       takes the program `quorate` (executable) from DIRECTORY.
+#       copies the executable `quorate` from DIRECTORY.
 #
-# A file of its own, and no stage of the other: without BuildKit, Docker builds all stages before the one that is
-# wanted, and this one fails where there is no such program.
+# This is a separate file because Docker without BuildKit builds every stage before the target, and this stage
+# fails if the binary is missing.
 ARG RUNTIME=quorate-runtime
 FROM ${RUNTIME}
 COPY --chown=0:0 quorate /usr/local/bin/quorate

@@ -1,29 +1,30 @@
-# Made from a program that has been built:
+# Packages a prebuilt binary:
 #   rpmbuild -bb --define "program target/dist/quorate" --define "source ." --define "quorate_version 0.3.0" quorate.spec
 %global debug_package %{nil}
 %global _build_id_links none
-# Also where a distribution other than Fedora's runs rpmbuild.
+# Defined here so that rpmbuild also works on distributions other than Fedora.
 %global _unitdir /usr/lib/systemd/system
 
 Name:           quorate
 Version:        %{quorate_version}
 Release:        1
-Summary:        Replicated in-memory store that any Redis client uses as one Redis
+Summary:        Highly available, Redis-compatible in-memory store
 License:        Apache-2.0 OR MIT
 Requires(pre):  shadow-utils
 
 %description
-Three or more nodes hold the same data. A client connects to any of them as if
-to one Redis: what was acknowledged is on the disks of a majority, and the
-failure of a node is not seen by the clients of the others.
+Quorate replicates data across three or more nodes with Raft. Clients use any
+node as they would a single Redis server. Every acknowledged write is on disk on
+a majority of nodes, and clients of the other nodes stay connected when a node
+fails.
 
 %install
 install -D -m 755 %{program} %{buildroot}/usr/bin/quorate
 install -D -m 644 %{source}/packaging/systemd/quorate.service %{buildroot}%{_unitdir}/quorate.service
 install -D -m 640 %{source}/packaging/quorate.toml %{buildroot}/etc/quorate/quorate.toml
 install -D -m 644 -t %{buildroot}/usr/share/quorate/hsts %{source}/packaging/hsts/hsts.conf %{source}/packaging/hsts/quorate.toml
-# All of them, as they link to each other.
 install -D -m 755 -t %{buildroot}/usr/share/quorate %{source}/packaging/quorate-break
+# Install all documentation pages, because they link to each other.
 install -d %{buildroot}/usr/share/doc/quorate
 cp -R %{source}/docs/. %{buildroot}/usr/share/doc/quorate
 chmod -R u=rwX,go=rX %{buildroot}/usr/share/doc/quorate
@@ -43,7 +44,7 @@ getent passwd quorate >/dev/null || useradd --system --gid quorate --home-dir /v
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
 
 %preun
-# $1 is 0 when it is removed, and 1 when it is upgraded.
+# $1 is 0 on removal and 1 on upgrade.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl --no-reload disable --now quorate.service; fi
 
 %postun
