@@ -128,7 +128,7 @@ pub fn write(
     reply: &mut Reply,
 ) {
     let waits = write_or_wait(state, context, None, command, args, reply);
-    assert!(waits.is_none(), "a command waits only where it may");
+    assert!(waits.is_none(), "a command blocks only where blocking is allowed");
 }
 
 /// As [`write`](fn@write); where it may wait, a command that finds nothing to take (`BLPOP`) leaves a waiter and no reply.

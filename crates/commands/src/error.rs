@@ -2,8 +2,13 @@
 //!
 //! For: one typed variant per reaction of Redis; `Display` is the whole reply line without the `-`.
 //! Leaves to others: writing it to the client ([`crate::write`], [`crate::read`]).
+//!
+//! Invariant: a text that a script can see changes only through [`Error::reworded`].
 
 use std::borrow::Cow;
+
+/// The feature level from which [`Error::reworded`] uses the new text.
+const REWORDED_ERRORS: u32 = 5;
 
 /// Why a command failed. Its text begins with the RESP error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -73,6 +78,14 @@ impl Error {
     /// An error with this whole text, code included.
     pub fn text(text: impl Into<Cow<'static, str>>) -> Error {
         Error::Text(text.into())
+    }
+
+    /// An error whose text changed between versions.
+    ///
+    /// A script can store an error text through `redis.pcall`, so the text is part of the replicated state. It must
+    /// stay the same on replay and in a mixed-version cluster.
+    pub(crate) fn reworded(feature_level: u32, old: impl Into<String>, new: impl Into<String>) -> Error {
+        Error::text(if feature_level < REWORDED_ERRORS { old.into() } else { new.into() })
     }
 
     /// The RESP error code, the first word of the text.

@@ -279,7 +279,7 @@ fn policy(settings: &Settings) -> Option<(Among, First)> {
         "allkeys-lfu" => (Among::All, First::LeastFrequent),
         "allkeys-random" => (Among::All, First::Random),
         "noeviction" => return None,
-        other => unreachable!("{other} is none of the policies in the table of settings"),
+        other => unreachable!("{other} is not an eviction policy in the settings table"),
     })
 }
 

@@ -142,7 +142,7 @@ fn whole_text(mantissa: u64, exponent: u32) -> String {
     let mut text = String::with_capacity(limbs.len() * 9);
     for (i, limb) in limbs.iter().rev().enumerate() {
         let width = if i == 0 { 0 } else { 9 };
-        write!(text, "{limb:0width$}").expect("a string takes everything");
+        write!(text, "{limb:0width$}").expect("writing to a String cannot fail");
     }
     text
 }

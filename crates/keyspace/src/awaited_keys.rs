@@ -28,7 +28,7 @@ impl AwaitedKeys {
     pub(crate) fn add(&mut self, key: &[u8]) -> Arc<[u8]> {
         if let Some((shared, _)) = self.keys.get_key_value(key) {
             let shared = Arc::clone(shared);
-            self.keys.get_mut(key).expect("it was just found").count += 1;
+            self.keys.get_mut(key).expect("the awaited key was just found").count += 1;
             return shared;
         }
         let shared: Arc<[u8]> = key.into();
@@ -37,7 +37,7 @@ impl AwaitedKeys {
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) {
-        let waits = self.keys.get_mut(key).expect("only those who wait stop waiting");
+        let waits = self.keys.get_mut(key).expect("only a blocked client can be unblocked");
         waits.count -= 1;
         if waits.count == 0 {
             self.keys.remove(key);
@@ -55,7 +55,7 @@ impl AwaitedKeys {
     fn note_awaited(&mut self, key: &[u8]) {
         let Some(waits) = self.keys.get_mut(key) else { return };
         if !std::mem::replace(&mut waits.is_noted, true) {
-            let (shared, _) = self.keys.get_key_value(key).expect("it was just found");
+            let (shared, _) = self.keys.get_key_value(key).expect("the awaited key was just found");
             self.changed.push(Arc::clone(shared));
         }
     }

@@ -413,7 +413,7 @@ impl Db {
     pub(crate) fn remove_first_expiry(&mut self) -> Option<Blob> {
         let (at, key) = self.expiries.first()?.clone();
         let buried = self.bury_expired(self.map.seed().hash(&key), &key, at);
-        assert!(buried, "the index of expiries names stored keys and when they expire");
+        assert!(buried, "the expiry index matches the stored keys and their expiry times");
         Some(key)
     }
 
@@ -519,7 +519,7 @@ fn move_place(
     if let Some(old) = old {
         let removed = index.remove(place_of(index, old));
         let is_it = removed.is_some_and(|(at, name)| at == old && *name == *key);
-        assert!(is_it, "whatever expires is in the index");
+        assert!(is_it, "every key with an expiry is in the expiry index");
     }
     if let Some(new) = new {
         index.insert(place_of(index, new), (new, name()));

@@ -8,7 +8,9 @@ pub enum Error {
     #[error("not a keyspace snapshot")]
     Magic,
     /// A version that this build does not read.
-    #[error("keyspace snapshot of version {0}, which this build does not read")]
+    #[error(
+        "the keyspace snapshot has format version {0}, which this binary does not support; upgrade this node"
+    )]
     Version(u16),
     /// A record or value of a kind that this build does not know.
     #[error("unknown {what} {tag:#04x} in a keyspace snapshot")]
@@ -19,9 +21,9 @@ pub enum Error {
         tag: u8,
     },
     /// A block ended inside this.
-    #[error("keyspace snapshot cut off in {0}")]
+    #[error("keyspace snapshot truncated in {0}")]
     Truncated(&'static str),
     /// Something that no keyspace encodes.
-    #[error("damaged keyspace snapshot: {0}")]
+    #[error("corrupt keyspace snapshot: {0}")]
     Damaged(&'static str),
 }

@@ -219,7 +219,9 @@ impl HashValue {
                     timed.set_expires(field, expires);
                     true
                 }
-                Shared::Packed(_) | Shared::Table(_) => unreachable!("it was just made timed"),
+                Shared::Packed(_) | Shared::Table(_) => {
+                    unreachable!("the hash was just converted to the encoding with field expiration")
+                }
             }
         })
     }
@@ -255,7 +257,9 @@ impl HashValue {
             self.repr.change(|hash| match hash {
                 Shared::TimedPack(pack) => pack.remove_first(count),
                 Shared::TimedTable(timed) => timed.remove_first(count),
-                Shared::Packed(_) | Shared::Table(_) => unreachable!("nothing in it expires"),
+                Shared::Packed(_) | Shared::Table(_) => {
+                    unreachable!("this hash encoding has no field expiration")
+                }
             });
         }
         count

@@ -145,7 +145,7 @@ impl Keyspace {
             let first =
                 DbIndex::all().filter_map(|db| self.db(db).first_expiry().map(|(at, _)| (*at, db))).min();
             let Some((at, db)) = first.filter(|(at, _)| *at <= now) else { break };
-            let key = self.db_mut(db).remove_first_expiry().expect("its expiry was just read");
+            let key = self.db_mut(db).remove_first_expiry().expect("the key's expiry was just read");
             expired.push(Expired { db, key, at });
         }
         expired
@@ -160,12 +160,11 @@ impl Keyspace {
                 .filter_map(|db| self.db(db).first_field_expiry().map(|(at, _)| (*at, db)))
                 .min();
             let Some((_, db)) = first.filter(|(at, _)| *at <= now) else { break };
-            let (key, fields, is_emptied) =
-                self.db_mut(db).remove_first_fields(now, version, left).expect("its expiry was just read");
-            assert!(
-                fields > 0,
-                "the index of expiries names hashes and when the first of their fields expires"
-            );
+            let (key, fields, is_emptied) = self
+                .db_mut(db)
+                .remove_first_fields(now, version, left)
+                .expect("the key's expiry was just read");
+            assert!(fields > 0, "the field expiry index matches the hashes and their earliest field expiry");
             left = left.saturating_sub(fields);
             expired.push(ExpiredFields { db, key, fields, is_emptied });
         }

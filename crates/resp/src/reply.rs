@@ -50,7 +50,7 @@ const FRAMING_BYTES: usize = 24;
 
 /// Where a header goes whose count is known later.
 #[derive(Debug)]
-#[must_use = "without its header the reply is broken: give it to one of Reply's finish functions"]
+#[must_use = "the reply has no header yet: pass this value to one of Reply's finish functions"]
 pub struct Deferred {
     at: usize,
 }

@@ -24,7 +24,7 @@ pub struct Request {
 
 impl Request {
     pub(crate) fn new(frame: Bytes, args: ArgRanges) -> Self {
-        debug_assert!(args.iter().all(|range| slice(&frame, range).is_some()), "a range leaves its frame");
+        debug_assert!(args.iter().all(|range| slice(&frame, range).is_some()), "a range exceeds its frame");
         Self { frame, args }
     }
 
@@ -38,7 +38,7 @@ impl Request {
     {
         match Self::try_from_args(args) {
             Ok(request) => request,
-            Err(error) => panic!("arguments of a request made in this process: {error}"),
+            Err(error) => panic!("invalid arguments in a request built in this process: {error}"),
         }
     }
 

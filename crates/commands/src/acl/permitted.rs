@@ -49,7 +49,7 @@ impl CommandSet {
     /// Adds a command with its subcommands, or takes it out.
     pub(super) fn set(&mut self, command: &'static Command, permitted: bool) {
         for row in std::iter::once(command).chain(command.subcommands) {
-            let place = place(row).expect("it is a row of the table");
+            let place = place(row).expect("the command is in the command table");
             let bit = 1 << (place % 64);
             if permitted {
                 self.0[place / 64] |= bit;

@@ -241,7 +241,7 @@ impl Selector {
         }
         let argument = std::str::from_utf8(argument).map_err(|_| RuleError::Syntax)?.to_ascii_lowercase();
         self.note(&format!("{}|{argument}", command.name), true);
-        let place = permitted::place(command).expect("it is a row of the table");
+        let place = permitted::place(command).expect("the command is in the command table");
         let known = self.first_args.entry(place).or_default();
         if !known.contains(&argument) {
             known.push(argument);
@@ -263,7 +263,7 @@ impl Selector {
     fn set_command(&mut self, command: &'static Command, permitted: bool) {
         self.commands.set(command, permitted);
         self.all_commands &= permitted;
-        self.first_args.remove(&permitted::place(command).expect("it is a row of the table"));
+        self.first_args.remove(&permitted::place(command).expect("the command is in the command table"));
     }
 
     /// Notes a rule, and forgets those that it makes void: of the same name, and of its subcommands.

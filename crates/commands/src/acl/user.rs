@@ -60,7 +60,7 @@ impl User {
     pub(super) fn default_user() -> User {
         let mut user = User::new(Bytes::from_static(super::DEFAULT_USER), 0, true);
         for rule in ["+@all", "~*", "&*", "on", "nopass"] {
-            user.apply(rule.as_bytes(), false).expect("these are rules");
+            user.apply(rule.as_bytes(), false).expect("the built-in ACL rules are valid");
         }
         user
     }

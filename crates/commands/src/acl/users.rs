@@ -91,7 +91,10 @@ impl Users {
         })?;
         let known = self.get(name);
         if known.is_none() && self.len() >= USERS_MAX {
-            return Err(Error::text(format!("ERR There are no more than {USERS_MAX} users")));
+            return Err(Error::text(format!(
+                "ERR Cannot create the user: the limit of {USERS_MAX} users is reached. Remove unused \
+                 users with ACL DELUSER"
+            )));
         }
         let mut user = match known {
             Some(user) => User::clone(user),
@@ -107,12 +110,17 @@ impl Users {
         let bytes = name.len() + rules.iter().map(Vec::len).sum::<usize>();
         if bytes > RULES_BYTES_MAX || rules.len() > RULES_MAX {
             return Err(Error::text(format!(
-                "ERR The user has more than {RULES_MAX} rules, or they are longer than {RULES_BYTES_MAX} bytes"
+                "ERR The user's ACL is too large: the limits are {RULES_MAX} rules and {RULES_BYTES_MAX} \
+                 bytes. Use fewer or shorter rules"
             )));
         }
         // What a snapshot would bring back, so that nodes that began from one have the same user, or none has it.
         let user = User::restore(name, user.born(), rules.iter().map(Vec::as_slice));
-        self.insert(user.map_err(|error| Error::text(format!("ERR The rules do not go together: {error}")))?);
+        self.insert(
+            user.map_err(|error| {
+                Error::text(format!("ERR The ACL rules conflict with each other: {error}"))
+            })?,
+        );
         Ok(())
     }
 
@@ -121,14 +129,14 @@ impl Users {
         let mut user = User::clone(self.default_user());
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
         for rule in [&b"resetpass"[..], &rule] {
-            user.apply(rule, false).expect("these are rules");
+            user.apply(rule, false).expect("the built-in ACL rules are valid");
         }
         self.insert(user);
     }
 
     /// Removes a user; false if there is none of that name.
     pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
-        assert_ne!(name, DEFAULT_USER, "the default user stays");
+        assert_ne!(name, DEFAULT_USER, "the default user cannot be removed");
         self.get(name).is_some() && Arc::make_mut(&mut self.by_name).remove(name).is_some()
     }
 

@@ -227,7 +227,8 @@ pub(crate) fn encode(open: &CowTree<Open>) -> Vec<u8> {
         }
         out.extend_from_slice(&[hand_over.db.as_u8(), 0, 0, 0]);
         hand_over.taken.iter().for_each(|taken| taken::encode(taken, &mut out));
-        let bytes = u32::try_from(out.len() - start - 4).expect("they are bounded by OPEN_BYTES_MAX");
+        let bytes =
+            u32::try_from(out.len() - start - 4).expect("pending deliveries are bounded by OPEN_BYTES_MAX");
         out[start..start + 4].copy_from_slice(&bytes.to_le_bytes());
     }
     out

@@ -120,12 +120,12 @@ impl<D: Delivery> Service<'_, D> {
     }
 
     fn run_again(&mut self, ticket: Ticket) {
-        let waiter = Arc::clone(self.state.waiters.get(ticket).expect("it was just found"));
+        let waiter = Arc::clone(self.state.waiters.get(ticket).expect("the blocked client was just found"));
         let mut reply = self.reply(ticket);
         let args: Vec<&[u8]> = waiter.request.args().collect();
         let args = Args::new(&args);
         let Ok(command) = crate::resolve(args) else {
-            unreachable!("it was run before, or the snapshot's decoder has checked it")
+            unreachable!("a blocked command was validated when it first ran, or by the snapshot decoder")
         };
         let Service { state, version, rng, events, .. } = self;
         let now = state.clock;

@@ -98,14 +98,14 @@ impl Write<'_> {
     pub(crate) fn hand_over(&mut self, taken: Taken) {
         let (ticket, node, incarnation, deadline) = match self.waiting {
             Waiting::May(wait) => {
-                let deadline = wait.deadline.expect("a command says first that it may wait");
+                let deadline = wait.deadline.expect("a command declares that it may block before it pops");
                 (Ticket::of(self.version), wait.node, wait.incarnation, deadline)
             }
             Waiting::Again(ticket) => {
-                let waiter = self.state.waiters.get(ticket).expect("it is served");
+                let waiter = self.state.waiters.get(ticket).expect("the blocked command is being served");
                 (ticket, waiter.node, waiter.incarnation, waiter.deadline)
             }
-            Waiting::Never | Waiting::Does(_) => unreachable!("nothing is handed over"),
+            Waiting::Never | Waiting::Does(_) => unreachable!("there is no pending delivery"),
         };
         let (since, db, taken) = (self.now, self.db, vec![taken]);
         self.state.hand_overs.add(HandOver { ticket, node, incarnation, since, deadline, db, taken });
@@ -212,7 +212,7 @@ pub(super) fn decode(from: &mut &[u8]) -> Option<Taken> {
 }
 
 fn put_len(len: usize, out: &mut Vec<u8>) {
-    out.extend(u32::try_from(len).expect("they are bounded by OPEN_BYTES_MAX").to_le_bytes());
+    out.extend(u32::try_from(len).expect("pending deliveries are bounded by OPEN_BYTES_MAX").to_le_bytes());
 }
 
 fn put_text(text: &[u8], out: &mut Vec<u8>) {

@@ -106,7 +106,7 @@ impl Waiters {
         let due = self.by_look.iter().take_while(|(time, _)| *time <= now).map(|(_, ticket)| *ticket);
         let due: Vec<Ticket> = due.collect();
         for ticket in &due {
-            let (_, millis) = self.forget_look(*ticket).expect("each has its time");
+            let (_, millis) = self.forget_look(*ticket).expect("every blocked client has a timeout entry");
             self.note_look(*ticket, millis, now);
         }
         due
@@ -147,7 +147,7 @@ impl Waiters {
         }
         let place = self.place(ticket);
         is_new &= self.standing.get(place).is_none_or(|standing| standing.ticket != ticket);
-        assert!(is_new, "a ticket is given once");
+        assert!(is_new, "a ticket is issued only once");
         self.standing.insert(place, Standing { ticket, waiter: Arc::new(waiter) });
     }
 

@@ -36,7 +36,7 @@ impl Write<'_> {
         let ticket = match self.waiting {
             Waiting::Never => return false,
             Waiting::Again(ticket) => ticket,
-            Waiting::Does(_) => unreachable!("a command waits once"),
+            Waiting::Does(_) => unreachable!("a command blocks at most once"),
             Waiting::May(wait) => {
                 let ticket = Ticket::of(self.version);
                 let asked = (timeout_millis > 0).then(|| Millis(self.now.0.saturating_add(timeout_millis)));

@@ -50,7 +50,7 @@ pub(crate) fn pfdebug(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         }
         () => {
             let mut text = String::from("ERR Unknown PFDEBUG subcommand '");
-            write!(text, "{}'", String::from_utf8_lossy(&args[1])).expect("a string takes everything");
+            write!(text, "{}'", String::from_utf8_lossy(&args[1])).expect("writing to a String cannot fail");
             return Err(Error::text(text));
         }
     }

@@ -101,7 +101,7 @@ impl Write<'_> {
             return;
         }
         let elements: Vec<&[u8]> = elements.iter().rev().map(|element| &**element).collect();
-        self.push_elements(key, &elements, end).expect("it is a list, or nothing");
+        self.push_elements(key, &elements, end).expect("the key holds a list or does not exist");
         if is_new && expires.is_some() {
             self.set_expiry(key, expires);
         }

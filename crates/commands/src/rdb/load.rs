@@ -58,7 +58,7 @@ fn list(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
                 match reader.length()? {
                     NODE_PLAIN => push(&reader.string()?)?,
                     NODE_PACKED => packed::listpack(&reader.string()?, &mut push)?,
-                    _ => return Err(Error::Damaged("a list's node")),
+                    _ => return Err(Error::Damaged("a list node")),
                 }
             }
         }
@@ -75,7 +75,7 @@ fn set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Err
     let (mut set, budget) = (SetValue::new(), reader.budget());
     let mut insert = |member: &[u8]| match set.insert(member, limits, shape.seed) {
         true => budget.check(set.heap_bytes()),
-        false => Err(Error::Damaged("a set with a member twice")),
+        false => Err(Error::Damaged("a set with a duplicate member")),
     };
     match kind {
         SET => {
@@ -98,7 +98,7 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
     let mut expiring: Vec<(Vec<u8>, Millis)> = Vec::new();
     let mut insert = |field: &[u8], value: &[u8]| match hash.insert(field, value, limits, shape.seed) {
         true => budget.check(hash.heap_bytes()),
-        false => Err(Error::Damaged("a hash with a field twice")),
+        false => Err(Error::Damaged("a hash with a duplicate field")),
     };
     if kind == HASH {
         for _ in 0..reader.length()? {
@@ -131,7 +131,7 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Val
     let (mut set, budget) = (SortedSetValue::new(), reader.budget());
     let mut insert = |member: &[u8], score: f64| {
         if score.is_nan() || set.insert(member, score, limits, shape.seed).is_some() {
-            return Err(Error::Damaged("a sorted set with a member twice, or without a score"));
+            return Err(Error::Damaged("a sorted set with a duplicate member or a missing score"));
         }
         budget.check(set.heap_bytes())
     };

@@ -74,16 +74,16 @@ pub enum Error {
     #[error("payload version or checksum are wrong")]
     Payload,
     /// They end too soon.
-    #[error("the value is cut off")]
+    #[error("the value is truncated")]
     Truncated,
     /// Something that Redis does not write.
-    #[error("{0} is damaged")]
+    #[error("{0} is corrupt")]
     Damaged(&'static str),
     /// A type that is not read: a module's, or one that does not exist.
-    #[error("values of type {0} are not read")]
+    #[error("unsupported RDB value type {0}")]
     Type(u8),
     /// The value needs more memory than the reader allows.
-    #[error("the value is too large for the memory that is left")]
+    #[error("the value is too large for the remaining memory")]
     TooLarge,
 }
 

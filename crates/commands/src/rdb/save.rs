@@ -37,7 +37,7 @@ pub(super) fn kind(value: &Value, expiries: Expiries) -> u8 {
         Value::Set(_) => SET,
         Value::SortedSet(_) => SORTED_SET_2,
         Value::Stream(_) => STREAM_2,
-        other => unreachable!("there is no type {}", other.type_name()),
+        other => unreachable!("unknown value type {}", other.type_name()),
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn body(value: &Value, expiries: Expiries, out: &mut Vec<u8>) {
             }
         }
         Value::Stream(stream) => streams::save(stream, STREAM_2, out),
-        other => unreachable!("there is no type {}", other.type_name()),
+        other => unreachable!("unknown value type {}", other.type_name()),
     }
 }
 

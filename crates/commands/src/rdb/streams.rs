@@ -54,7 +54,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     for _ in 0..reader.length()? {
         let group = group(kind, reader, stream.entries())?;
         if !stream.add_group(group) {
-            return Err(Error::Damaged("a stream with a group twice"));
+            return Err(Error::Damaged("a stream with a duplicate consumer group"));
         }
     }
     if kind >= STREAM_4 {
@@ -81,7 +81,7 @@ fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Er
     }
     let mut producers = Producers::new(memory, added, duplicates);
     for (producer, message) in known {
-        producers.restore(&producer, message).ok_or(Error::Damaged("a stream's producer"))?;
+        producers.restore(&producer, message).ok_or(Error::Damaged("a stream producer"))?;
     }
     *stream.producers_mut() = producers;
     Ok(())
@@ -114,7 +114,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
         let active = if kind >= STREAM_3 { reader.millis()? } else { seen.0 };
         let consumer = Consumer::new(&name, seen, (active != -1).then_some(Millis(active)));
         if !group.add_consumer(consumer) {
-            return Err(Error::Damaged("a stream with a consumer twice"));
+            return Err(Error::Damaged("a stream with a duplicate consumer"));
         }
         for _ in 0..reader.length()? {
             let id = StreamId::from_bytes(reader.array()?);

@@ -251,7 +251,7 @@ fn what_is_wrong_is_told() {
     assert_eq!(load_bytes(b"\x04\x00").err(), Some(Error::Damaged("a hash")));
     assert_eq!(
         load_bytes(b"\x04\x02\x01a\x01b\x01a\x01c").err(),
-        Some(Error::Damaged("a hash with a field twice"))
+        Some(Error::Damaged("a hash with a duplicate field"))
     );
     assert_eq!(load_bytes(b"\x00\x05ab").err(), Some(Error::Truncated));
 }

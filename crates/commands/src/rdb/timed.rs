@@ -17,7 +17,7 @@ use super::kind::{HASH_LISTPACK_EX, HASH_LISTPACK_EX_BEFORE, HASH_METADATA, HASH
 use super::save::{length, string};
 use super::{Error, Maker, Reader, Source, packed};
 
-const DAMAGED: Error = Error::Damaged("a hash with expiries");
+const DAMAGED: Error = Error::Damaged("a hash with field expiration");
 
 /// Takes a field with its value, and when it expires, if ever.
 type Insert<'i> = &'i mut dyn FnMut(&[u8], &[u8], Option<Millis>) -> Result<(), Error>;

@@ -131,7 +131,7 @@ impl Kind {
                     let OutputLimit { hard_bytes, soft_bytes, soft_seconds } = limit;
                     let space = if text.is_empty() { "" } else { " " };
                     write!(text, "{space}{class} {hard_bytes} {soft_bytes} {soft_seconds}")
-                        .expect("a string takes everything");
+                        .expect("writing to a String cannot fail");
                 }
                 text
             }
@@ -206,7 +206,9 @@ fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
     let shown = shown.join(" ");
     // A snapshot has the text as it is shown, which may be longer than what was sent.
     if shown.len() > TEXT_BYTES_MAX {
-        return Err(format!("argument must be no longer than {TEXT_BYTES_MAX} bytes as it is shown").into());
+        return Err(
+            format!("argument must not be longer than {TEXT_BYTES_MAX} bytes after normalization").into()
+        );
     }
     Ok(Value::Text(shown.into()))
 }

@@ -86,17 +86,22 @@ struct Copied {
     bytes: usize,
     /// What the memory ceiling leaves for them.
     bytes_max: usize,
+    feature_level: u32,
 }
 
 impl Copied {
     fn new(state: &State) -> Copied {
-        Copied { bytes: 0, bytes_max: state.buffer_bytes_max() }
+        Copied { bytes: 0, bytes_max: state.buffer_bytes_max(), feature_level: state.feature_level }
     }
 
     fn add(&mut self, found: Option<Blob>) -> Result<Option<Blob>, Error> {
         self.bytes += size_of_val(&found) + found.as_deref().map_or(0, <[u8]>::len);
         if self.bytes > FOUND_BYTES_MAX {
-            return Err(Error::text("ERR SORT finds more than 512 MB by its patterns"));
+            return Err(Error::reworded(
+                self.feature_level,
+                "ERR SORT finds more than 512 MB by its patterns",
+                "ERR the BY and GET patterns of SORT match more than 512 MB of values; sort fewer elements",
+            ));
         }
         if self.bytes > self.bytes_max { Err(Error::MemoryCeiling) } else { Ok(found) }
     }

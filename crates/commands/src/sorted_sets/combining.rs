@@ -141,7 +141,7 @@ impl Query {
             let contents = read.get(key).map(Contents::of).transpose()?;
             sources.push(Source { contents: contents.unwrap_or(Contents::None), weight: 1.0 });
         }
-        check_repeats(&sources)?;
+        check_repeats(&sources, read.state.feature_level)?;
         let mut query = Query { aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
         let scored = operation != Operation::Difference && purpose != Purpose::Count;
         let mut i = count_at + 1 + keys.len();
@@ -178,14 +178,19 @@ impl Query {
 /// order, so that a repeat cannot be reckoned in at once.
 const REPEATED_MEMBERS_MAX: usize = 10_000_000;
 
-fn check_repeats(sources: &[Source<'_>]) -> Result<(), Error> {
+fn check_repeats(sources: &[Source<'_>], feature_level: u32) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
     let again = sources.iter().filter(|source| !seen.insert(source.contents.place()));
     let members = again.fold(0, |sum: usize, source| sum.saturating_add(source.contents.len()));
     if members > REPEATED_MEMBERS_MAX {
-        return Err(Error::text(format!(
-            "ERR the keys that are given again have more than {REPEATED_MEMBERS_MAX} members"
-        )));
+        return Err(Error::reworded(
+            feature_level,
+            format!("ERR the keys that are given again have more than {REPEATED_MEMBERS_MAX} members"),
+            format!(
+                "ERR repeated input keys have more than {REPEATED_MEMBERS_MAX} members in total; \
+                 list each key once"
+            ),
+        ));
     }
     Ok(())
 }

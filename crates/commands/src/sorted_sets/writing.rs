@@ -213,7 +213,7 @@ impl Write<'_> {
             for (given, member) in members {
                 let outcome = options.outcome(set.score(member), *given);
                 let score =
-                    tally.count(outcome.expect("a sum that is no number comes alone, and was refused"));
+                    tally.count(outcome.expect("a NaN sum occurs only with a single pair, and was rejected"));
                 if let Some(score) = score {
                     set.insert(member, score, limits, seed);
                 }

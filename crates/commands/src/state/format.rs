@@ -63,37 +63,39 @@ const _: () = assert!(1 + 15 + SUBSCRIPTION_BYTES_MAX <= 64 * 1024);
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The first block is not the head of a snapshot.
-    #[error("this is no snapshot of a state")]
+    #[error("not a state snapshot: the header is missing or has a wrong magic number")]
     NoSnapshot,
     /// Written by a later version.
-    #[error("the snapshot has format {found}, this version reads up to {VERSION}")]
+    #[error(
+        "the snapshot has format version {found}, but this binary supports up to {VERSION}; upgrade this node"
+    )]
     Version {
         /// The version in the head.
         found: u16,
     },
     /// A block ends too early.
-    #[error("a block of settings is cut short")]
+    #[error("a settings block in the snapshot is truncated")]
     Truncated,
     /// A setting that is not there or does not take the value.
-    #[error("the snapshot has a setting that is not valid here: {0}")]
+    #[error("invalid setting in the snapshot: {0}")]
     Setting(#[source] crate::Error),
     /// A script or library that does not load.
-    #[error("the snapshot has a script that does not load: {0}")]
+    #[error("cannot load a script from the snapshot: {0}")]
     Script(String),
     /// A user whose rules are not valid here.
-    #[error("the snapshot has a user that is not valid here: {0}")]
+    #[error("invalid ACL user in the snapshot: {0}")]
     User(#[source] crate::Error),
     /// A subscription of an unknown kind.
-    #[error("the snapshot has a subscription of the unknown kind {0}")]
+    #[error("unknown subscription kind {0} in the snapshot")]
     Subscription(u8),
     /// Waiters that are cut short, or wait for nothing.
-    #[error("the snapshot's waiters cannot be read")]
+    #[error("cannot decode the blocked clients in the snapshot")]
     Waiters,
     /// Hand-overs that are cut short, or of nothing.
-    #[error("the snapshot's hand-overs cannot be read")]
+    #[error("cannot decode the pending deliveries in the snapshot")]
     HandOvers,
     /// The keyspace's blocks.
-    #[error("the snapshot's keyspace cannot be read")]
+    #[error("cannot decode the keyspace in the snapshot")]
     Keyspace(#[from] quorate_keyspace::Error),
 }
 
@@ -349,7 +351,7 @@ impl StateDecoder {
     fn read_code(&mut self, part: &[u8]) -> Result<(), DecodeError> {
         let [kind, last, bytes @ ..] = part else { return Err(DecodeError::Truncated) };
         if self.code.len() + bytes.len() > SCRIPT_BYTES_MAX {
-            return Err(DecodeError::Script(format!("it is longer than {SCRIPT_BYTES_MAX} bytes")));
+            return Err(DecodeError::Script(format!("the script is longer than {SCRIPT_BYTES_MAX} bytes")));
         }
         self.code.extend_from_slice(bytes);
         if *last == 0 {
@@ -371,11 +373,11 @@ impl StateDecoder {
                     .iter()
                     .any(|function| self.scripts.function(function.name.as_bytes()).is_some());
                 if taken || self.scripts.library(library.name.as_bytes()).is_some() {
-                    return Err(DecodeError::Script("a name is taken".into()));
+                    return Err(DecodeError::Script("duplicate library or function name".into()));
                 }
                 self.scripts.add_library(library);
             }
-            _ => return Err(DecodeError::Script(format!("it is of the unknown kind {kind}"))),
+            _ => return Err(DecodeError::Script(format!("unknown script kind {kind}"))),
         }
         Ok(())
     }

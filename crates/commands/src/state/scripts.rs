@@ -132,10 +132,11 @@ impl Scripts {
         cache.bytes += script.code.len();
         cache.order.push_back(sha.to_owned());
         let replaced = cache.by_sha.insert(sha.to_owned(), script);
-        assert!(replaced.is_none(), "a script is kept once");
+        assert!(replaced.is_none(), "a script is cached only once");
         while cache.order.len() > SCRIPTS_MAX || cache.bytes > SCRIPTS_BYTES_MAX {
             let Some(oldest) = cache.order.pop_front() else { break };
-            let forgotten = cache.by_sha.remove(&oldest).expect("what is in the order is there");
+            let forgotten =
+                cache.by_sha.remove(&oldest).expect("every script in the eviction order is cached");
             cache.bytes -= forgotten.code.len();
         }
     }

@@ -90,7 +90,7 @@ impl Subscriptions {
                 part.insert(Bytes::copy_from_slice(name), Counts::new());
                 names.len += 1;
             }
-            part.get_mut(name).expect("it was just put there").insert(node, after);
+            part.get_mut(name).expect("the subscription was just inserted").insert(node, after);
         } else if let Some(counts) = part.get_mut(name) {
             counts.remove(&node);
             if counts.is_empty() {

@@ -267,7 +267,7 @@ enum Wanted {
 /// [key ...] id [id ...]`
 pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let options = Options::parse(args, "xreadgroup")?;
-    let (group, consumer) = options.group.expect("its absence is an error");
+    let (group, consumer) = options.group.expect("a missing stream or group was already rejected");
     if options.claim.is_some() {
         newer_option(write.state, "xreadgroup", "CLAIM")?;
     }
@@ -282,7 +282,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
             b">" => Wanted::New,
             text => match id::strict(text, 0)? {
                 StreamId::MAX => Wanted::New,
-                after => Wanted::Own(after.next().expect("it is not the largest")),
+                after => Wanted::Own(after.next().expect("the ID is not the maximum ID")),
             },
         };
         wanted.push((key, asked));
@@ -340,7 +340,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
 fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wanted)]) -> Result<(), Error> {
     /// What an entry takes while it is pending, and in the reply beside its fields.
     const ENTRY_BYTES: usize = 70;
-    let (name, _) = options.group.expect("the caller has checked it");
+    let (name, _) = options.group.expect("the caller has validated the stream and group");
     let (mut count, mut field_bytes) = (0_usize, 0_usize);
     for (key, _) in wanted.iter().filter(|(_, asked)| matches!(asked, Wanted::New)) {
         let Some(stream) = write.stream(key)? else { continue };
@@ -388,7 +388,7 @@ impl Delivery<'_> {
     ) -> usize {
         let place = reply.deferred();
         for pending in idle {
-            let entry = entries.get(pending.id).expect("only such are taken over");
+            let entry = entries.get(pending.id).expect("only pending entries are claimed");
             let delivered = (self.now.since(pending.delivered), pending.deliveries);
             write_entry_and(&entry, Some(delivered), reply);
             group.assign(pending.id, self.consumer, self.now, pending.deliveries.wrapping_add(1));
@@ -417,7 +417,7 @@ impl Delivery<'_> {
         group: &mut quorate_keyspace::Group,
         reply: &mut Reply,
     ) {
-        let consumer = group.consumer(self.consumer).expect("it was made, if need be");
+        let consumer = group.consumer(self.consumer).expect("the consumer was created if it was missing");
         let ids: Vec<StreamId> = consumer.pending_from(start).take(self.count_max).collect();
         reply.array(ids.len());
         for id in ids {
@@ -451,7 +451,9 @@ impl Write<'_> {
         }
         self.edit_group(key, group, |_, group| {
             if !no_ack {
-                own.iter().for_each(|id| assert!(group.confirm(*id), "it was just found pending"));
+                own.iter().for_each(|id| {
+                    assert!(group.confirm(*id), "the entry was just found in the pending list")
+                });
             }
             group.set_position(before.0, before.1);
         });

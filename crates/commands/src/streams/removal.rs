@@ -34,7 +34,7 @@ pub(crate) fn xdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]`
 pub(crate) fn xtrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let options = Options::parse(write.state, args, false)?;
-    let trim = options.trim.expect("its absence is an error");
+    let trim = options.trim.expect("a missing stream was already rejected");
     let key = &args[1];
     let found = write.stream(key)?.is_some();
     let count = if found { write.trim_stream(key, trim, options.references) } else { 0 };

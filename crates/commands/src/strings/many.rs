@@ -43,7 +43,7 @@ pub(crate) fn msetnx(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 pub(crate) fn msetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let count = args.integer(1).ok().and_then(|count| i32::try_from(count).ok()).filter(|count| *count > 0);
     let count = count.ok_or(Error::text("ERR invalid numkeys value or out of range"))?;
-    let options_at = usize::try_from(count).expect("it is positive").saturating_mul(2).saturating_add(2);
+    let options_at = usize::try_from(count).expect("numkeys is positive").saturating_mul(2).saturating_add(2);
     if options_at > args.len() {
         return Err(Error::Syntax);
     }

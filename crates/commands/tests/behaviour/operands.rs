@@ -49,10 +49,14 @@ fn sums_over_too_many_repeats_are_refused() {
     node.run(&format!("ZADD large {}", members.join(" ")));
     node.run("ZADD small 1 m:1");
     for request in ["ZUNIONSTORE to", "ZINTERSTORE to", "ZDIFFSTORE to", "ZUNION", "ZINTERCARD"] {
-        let refused = "ERR the keys that are given again have more than 10000000 members";
+        let refused = "ERR repeated input keys have more than 10000000 members in total; list each key once";
         let reply = run(&mut node, &format!("{request} {TIMES}"), "");
         assert_eq!(reply, Value::Error(refused.into()), "{request}");
     }
+    // Scripts can store the text, so older feature levels keep theirs.
+    node.state.feature_level = 4;
+    let older = "ERR the keys that are given again have more than 10000000 members";
+    assert_eq!(run(&mut node, &format!("ZUNION {TIMES}"), ""), Value::Error(older.into()));
     node.run("DEL large");
     assert_eq!(run(&mut node, &format!("ZUNIONSTORE to {TIMES}"), ""), Value::Integer(1));
     assert_eq!(node.run("ZSCORE to m:1"), Value::Double(TIMES as f64 / 2.0));
@@ -70,8 +74,12 @@ fn sorting_does_not_copy_one_text_without_end() {
         "SORT_RO list BY nosort GET text:*",
         "SORT list BY text:* ALPHA",
     ] {
-        let refused = "ERR SORT finds more than 512 MB by its patterns";
+        let refused =
+            "ERR the BY and GET patterns of SORT match more than 512 MB of values; sort fewer elements";
         assert_eq!(node.run(request), Value::Error(refused.into()), "{request}");
     }
+    node.state.feature_level = 4;
+    let older = "ERR SORT finds more than 512 MB by its patterns";
+    assert_eq!(node.run("SORT list BY nosort GET text:*"), Value::Error(older.into()));
     assert_eq!(node.run("SORT list BY nosort LIMIT 0 9 GET text:* STORE to"), Value::Integer(9));
 }

@@ -104,7 +104,7 @@ impl<T: TreeItem> CowTree<T> {
     /// # Panics
     /// If the index is beyond the end.
     pub fn insert(&mut self, index: usize, item: T) {
-        assert!(index <= self.len(), "an item is inserted at {index} of {}", self.len());
+        assert!(index <= self.len(), "insert index {index} is out of bounds for length {}", self.len());
         match &mut self.root {
             None => self.root = Some(Child::new(Node::Leaf(vec![item]))),
             Some(root) => {
@@ -150,7 +150,7 @@ impl<T: TreeItem> CowTree<T> {
     /// # Panics
     /// If `at` is beyond the end.
     pub fn split_off(&mut self, at: usize) -> CowTree<T> {
-        assert!(at <= self.len(), "a sequence of {} is cut at {at}", self.len());
+        assert!(at <= self.len(), "cannot split a sequence of length {} at {at}", self.len());
         if at == 0 {
             return std::mem::take(self);
         }
@@ -177,7 +177,7 @@ impl<T: TreeItem> CowTree<T> {
     /// # Panics
     /// If the range is not within the sequence.
     pub fn drain(&mut self, range: Range<usize>) -> CowTree<T> {
-        assert!(range.start <= range.end, "a range goes forward");
+        assert!(range.start <= range.end, "a range must not end before it starts");
         let upper = self.split_off(range.end);
         let taken = self.split_off(range.start);
         self.append(upper);

@@ -327,5 +327,5 @@ pub(super) fn place<E>(slots: &[E], mut number: usize, size: impl Fn(&E) -> usiz
             None => return (at, number),
         }
     }
-    unreachable!("a node's slots hold as many as its parent says")
+    unreachable!("a tree node holds as many items as its parent records")
 }

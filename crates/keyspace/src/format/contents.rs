@@ -130,7 +130,7 @@ impl Value {
                 let place = match from {
                     Place::Start => StreamPlace::default(),
                     Place::Stream(place) => *place,
-                    _ => unreachable!("a place belongs to one value"),
+                    _ => unreachable!("a position belongs to exactly one value"),
                 };
                 let walk = StreamWalk::new(stream, place);
                 Contents::Pieces(Walk::Stream(walk), stream.encoded_bytes())
@@ -185,7 +185,7 @@ impl<'a, V: Clone> MapWalk<'a, V> {
         let rest = match from {
             Place::After(hash, key) => map.iter_after(*hash, key),
             Place::Start => map.iter(),
-            _ => unreachable!("a place belongs to one value"),
+            _ => unreachable!("a position belongs to exactly one value"),
         };
         MapWalk { rest, last: None }
     }
@@ -207,7 +207,7 @@ impl<'a, T: TreeItem> TreeWalk<'a, T> {
         let next = match from {
             Place::Start => 0,
             Place::At(index) => *index,
-            _ => unreachable!("a place belongs to one value"),
+            _ => unreachable!("a position belongs to exactly one value"),
         };
         TreeWalk { rest: tree.range(next..tree.len()), next }
     }

@@ -47,13 +47,13 @@ impl Decoder {
         let mut bytes = Bytes(block);
         while let Some(kind) = bytes.next_kind() {
             if self.ended {
-                return Err(Error::Damaged("something after the end"));
+                return Err(Error::Damaged("data after the end marker"));
             }
             match (kind, self.keyspace.is_some(), self.partial.is_some()) {
                 (HEADER, false, _) => self.header(&mut bytes)?,
                 (_, false, _) => return Err(Error::Magic),
                 (MORE, _, true) => self.piece(&mut bytes)?,
-                (_, _, true) => return Err(Error::Damaged("an entry that does not go on")),
+                (_, _, true) => return Err(Error::Damaged("an incomplete entry")),
                 (DATABASE, ..) => self.database(&mut bytes)?,
                 (SWAPPED, ..) => self.swapped(&mut bytes)?,
                 (REMOVALS, ..) => self.removals(&mut bytes)?,
@@ -89,7 +89,7 @@ impl Decoder {
         let seed = Seed(bytes.array("the header")?);
         let [databases] = bytes.array("the header")?;
         if usize::from(databases) != DATABASES {
-            return Err(Error::Damaged("another number of databases"));
+            return Err(Error::Damaged("the database count does not match"));
         }
         self.keyspace = Some(Keyspace::new(seed));
         Ok(())
@@ -97,7 +97,7 @@ impl Decoder {
 
     fn database(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
         let [index] = bytes.array("a database")?;
-        let index = DbIndex::new(i64::from(index)).ok_or(Error::Damaged("a database out of range"))?;
+        let index = DbIndex::new(i64::from(index)).ok_or(Error::Damaged("a database index out of range"))?;
         if self.db.is_some_and(|before| before >= index) {
             return Err(Error::Damaged("databases out of order"));
         }
@@ -109,7 +109,7 @@ impl Decoder {
     }
 
     fn swapped(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
-        let version = u64::from_le_bytes(bytes.array("an exchange")?);
+        let version = u64::from_le_bytes(bytes.array("a database swap")?);
         let (keyspace, db) = self.place()?;
         keyspace.db_mut(db).removals.note_swap(crate::Version(version));
         Ok(())
@@ -137,7 +137,7 @@ impl Decoder {
             _ => Some(Millis(i64::from_le_bytes(bytes.array("an entry")?))),
         };
         if expires == Some(Millis(i64::MIN)) {
-            return Err(Error::Damaged("an expiry that stands for none"));
+            return Err(Error::Damaged("an expiry with the reserved value for none"));
         }
         let accessed = match tag & ACCESSED {
             0 => 0,
@@ -167,7 +167,7 @@ impl Decoder {
         let (keyspace, db) = self.place()?;
         let entry = Entry::new(value, partial.expires, partial.version, partial.accessed);
         if keyspace.db_mut(db).put(&partial.key, entry).is_some() {
-            return Err(Error::Damaged("a key twice"));
+            return Err(Error::Damaged("a duplicate key"));
         }
         self.keys += 1;
         Ok(())
@@ -175,7 +175,7 @@ impl Decoder {
 
     fn end(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
         if u64::from_le_bytes(bytes.array("the end")?) != self.keys {
-            return Err(Error::Damaged("another number of keys"));
+            return Err(Error::Damaged("the key count does not match"));
         }
         self.ended = true;
         Ok(())
@@ -288,7 +288,7 @@ impl Build {
             Parts::Stream(build) if rest.is_empty() => {
                 build.finish().map(Value::stream).ok_or(Error::Damaged("a stream"))
             }
-            Parts::Stream(_) => Err(Error::Damaged("a stream that is cut off")),
+            Parts::Stream(_) => Err(Error::Damaged("a truncated stream")),
         }
     }
 }
@@ -301,14 +301,14 @@ impl Parts {
             Parts::Pairs(map) => {
                 let Some((field, value, after)) = split_pair(bytes) else { return Ok(None) };
                 if map.insert(field, Blob::new(value)).is_some() {
-                    return Err(Error::Damaged("a field twice"));
+                    return Err(Error::Damaged("a duplicate field"));
                 }
                 Ok(Some(bytes.len() - after.len()))
             }
             Parts::Records(map, expiries) => {
                 let Some((record, after)) = Record::split(bytes) else { return Ok(None) };
                 if map.insert(record.field, Blob::new(record.value)).is_some() {
-                    return Err(Error::Damaged("a field twice"));
+                    return Err(Error::Damaged("a duplicate field"));
                 }
                 expiries.extend(record.expires.map(|at| (Blob::new(record.field), at)));
                 Ok(Some(bytes.len() - after.len()))
@@ -316,7 +316,7 @@ impl Parts {
             Parts::Members(map) => {
                 let Some((member, after)) = packed::split_one(bytes) else { return Ok(None) };
                 if map.insert(member, ()).is_some() {
-                    return Err(Error::Damaged("a member twice"));
+                    return Err(Error::Damaged("a duplicate member"));
                 }
                 Ok(Some(bytes.len() - after.len()))
             }
@@ -341,7 +341,7 @@ impl Parts {
 fn whole(tag: u8, bytes: Vec<u8>) -> Result<Value, Error> {
     match tag {
         INTEGER => {
-            let bytes = bytes.try_into().map_err(|_| Error::Damaged("a number of another width"))?;
+            let bytes = bytes.try_into().map_err(|_| Error::Damaged("an integer of the wrong width"))?;
             Ok(Value::integer(i64::from_le_bytes(bytes)))
         }
         BYTES => Ok(Value::String(StringValue::Bytes(Blob::from(bytes)))),
@@ -390,7 +390,7 @@ impl<'a> Bytes<'a> {
                 return Ok(number);
             }
         }
-        Err(Error::Damaged("a number without end"))
+        Err(Error::Damaged("an unterminated varint"))
     }
 
     /// At most `left` bytes off the front, and so many fewer left.

@@ -51,7 +51,8 @@ impl TimedTable {
 
     /// Where in the table's order the fields are that expire first, so many of them.
     pub(super) fn first_ranks(&self, count: usize) -> Vec<usize> {
-        let rank = |(field, _)| self.table.map.rank(field).expect("what expires is in the table");
+        let rank =
+            |(field, _)| self.table.map.rank(field).expect("every field with an expiry is in the table");
         let mut ranks: Vec<usize> = self.times.range(0..count).map(rank).collect();
         ranks.sort_unstable();
         ranks

@@ -149,7 +149,7 @@ impl Blocks {
 
     /// Puts another element in the place of the one of this index, which is there.
     pub(super) fn replace(&mut self, index: usize, element: &[u8], limit: ListLimit) {
-        let (at, rest) = self.tree.find_weight(index).expect("only an element that is there is replaced");
+        let (at, rest) = self.tree.find_weight(index).expect("the element to replace exists");
         let (bytes, len) = self.edit(at, |pack| {
             pack.replace(rest, element);
             (pack.redis_bytes(), pack.len())
@@ -170,11 +170,11 @@ impl Blocks {
 
     /// Removes the elements from `start` up to `end`; returns whole blocks that went.
     pub(super) fn remove_range(&mut self, start: usize, end: usize) -> Option<Blocks> {
-        assert!(start <= end && end <= self.len(), "only elements that are there are removed");
+        assert!(start <= end && end <= self.len(), "the elements to remove exist");
         if start == end {
             return None;
         }
-        let place = |index| self.tree.find_weight(index).expect("the element is there");
+        let place = |index| self.tree.find_weight(index).expect("the element exists");
         let (first, before) = place(start);
         let (last, kept) = place(end - 1);
         let kept = kept + 1;
@@ -271,7 +271,7 @@ impl Blocks {
 
     /// Takes a block out.
     fn take(&mut self, at: usize) -> Listpack {
-        let block = self.tree.remove(at).expect("only a block that is there is taken");
+        let block = self.tree.remove(at).expect("the block to take exists");
         self.discount(block.pack());
         Arc::unwrap_or_clone(block.0)
     }
@@ -290,7 +290,7 @@ impl Blocks {
         self.data_bytes = self.data_bytes - before + after;
         self.encoded_bytes =
             self.encoded_bytes - packed::encoded_bytes(before) + packed::encoded_bytes(after);
-        result.expect("only a block that is there is changed")
+        result.expect("the block to change exists")
     }
 
     fn count(&mut self, pack: &Listpack) {

@@ -124,7 +124,7 @@ impl Listpack {
     /// # Panics
     /// If there are not as many.
     pub(crate) fn remove_range(&mut self, start: usize, end: usize) {
-        assert!(start <= end && end <= self.len(), "only elements that are there are removed");
+        assert!(start <= end && end <= self.len(), "the elements to remove exist");
         let offsets = self.offset(start)..self.offset(end);
         self.data.drain(offsets);
         self.len -= (end - start) as u32;
@@ -182,7 +182,7 @@ impl Listpack {
     }
 
     fn bounds(&self, index: usize) -> (usize, usize) {
-        assert!(index < self.len(), "only an element that is there has a place");
+        assert!(index < self.len(), "the element index is in bounds");
         let start = self.offset(index);
         (start, start + entry::len(&self.data[start..]))
     }

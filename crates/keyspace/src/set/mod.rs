@@ -292,7 +292,7 @@ impl SetValue {
 
 /// Which form the members of a small set have, and their bytes.
 fn small(data: &[u8]) -> (u8, &[u8]) {
-    let (form, members) = data.split_last().expect("a small set says what it is");
+    let (form, members) = data.split_last().expect("a small set has a known encoding");
     (*form, members)
 }
 

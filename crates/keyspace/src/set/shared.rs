@@ -103,7 +103,7 @@ impl Shared {
             });
             *self = Shared::Table(Box::new(table));
         }
-        let Shared::Table(table) = self else { unreachable!("it was just made") };
+        let Shared::Table(table) = self else { unreachable!("the set was just created") };
         table
     }
 

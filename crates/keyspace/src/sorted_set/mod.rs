@@ -343,7 +343,7 @@ impl Shared {
             });
             *self = Shared::Tree(Box::new(tree));
         }
-        let Shared::Tree(tree) = self else { unreachable!("it was just made") };
+        let Shared::Tree(tree) = self else { unreachable!("the sorted set encoding was just created") };
         tree
     }
 }
@@ -370,9 +370,9 @@ impl Tree {
         };
         if old != score {
             let member = shared.clone();
-            self.order.remove(self.position(old, &member)).expect("what has a score has a place");
+            self.order.remove(self.position(old, &member)).expect("every member with a score has a rank");
             self.order.insert(self.position(score, &member), Scored { score, member: member.clone() });
-            *self.scores.get_mut(&member).expect("its score was just read") = score;
+            *self.scores.get_mut(&member).expect("the member's score was just read") = score;
             self.encoded_bytes -= packed_scores::encoded_bytes(old, member.len());
             self.encoded_bytes += packed_scores::encoded_bytes(score, member.len());
         }
@@ -381,7 +381,7 @@ impl Tree {
 
     fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let score = self.scores.remove(member)?;
-        self.order.remove(self.position(score, member)).expect("what has a score has a place");
+        self.order.remove(self.position(score, member)).expect("every member with a score has a rank");
         self.discount(member, score);
         Some(score)
     }
@@ -389,7 +389,7 @@ impl Tree {
     fn remove_range(&mut self, ranks: Range<usize>) {
         let taken = self.order.drain(ranks);
         for scored in &taken {
-            self.scores.remove(&scored.member).expect("what has a place has a score");
+            self.scores.remove(&scored.member).expect("every member with a rank has a score");
             self.discount(&scored.member, scored.score);
         }
     }

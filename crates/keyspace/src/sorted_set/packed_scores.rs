@@ -117,7 +117,7 @@ impl PackedScores {
         };
         let bytes = offset(ranks.start)..offset(ranks.end);
         self.data.drain(bytes);
-        self.members -= u32::try_from(ranks.len()).expect("the ranks are there");
+        self.members -= u32::try_from(ranks.len()).expect("the ranks are in bounds");
         slots::give_back(&mut self.data);
     }
 

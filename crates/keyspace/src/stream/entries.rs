@@ -80,7 +80,7 @@ impl StreamEntries {
     /// # Panics
     /// If the id is not greater than the last.
     pub fn append(&mut self, id: StreamId, pairs: &[&[u8]], limits: StreamLimits) {
-        assert!(id > self.last_id, "ids grow");
+        assert!(id > self.last_id, "stream IDs increase");
         let entry_bytes: usize = pairs.iter().map(|item| item.len()).sum();
         let last = self.blocks.len().checked_sub(1);
         let open = last.filter(|last| {

@@ -232,7 +232,7 @@ impl Group {
         let at = self.pending_place(id);
         let pending = Pending { id, consumer: owner, delivered, deliveries };
         match &before {
-            Some(_) => *self.state().pending.get_mut(at).expect("it was found here") = pending,
+            Some(_) => *self.state().pending.get_mut(at).expect("the pending entry was just found") = pending,
             None => self.state().pending.insert(at, pending),
         }
         if before.as_deref() == Some(consumer) {

@@ -115,7 +115,7 @@ impl<'a> StreamWalk<'a> {
                     None => StreamPlace::Pending(at, 0),
                 },
                 StreamPlace::Pending(at, index) => {
-                    let group = groups.get(at).expect("its consumers were written");
+                    let group = groups.get(at).expect("the group's consumers were written");
                     match group.pending_at(index) {
                         Some(pending) => {
                             let rank = group.consumer_place(&pending.consumer) as u32;
@@ -306,7 +306,7 @@ impl StreamBuild {
 
     fn close(&mut self) -> Result<(), Error> {
         match self.group.take() {
-            Some(group) => self.builder.group(group).ok_or(Error::Damaged("a group twice")),
+            Some(group) => self.builder.group(group).ok_or(Error::Damaged("a duplicate consumer group")),
             None => Ok(()),
         }
     }

@@ -252,7 +252,7 @@ impl Producers {
             let result = change(producer);
             (result, before, producer.by_entry.len())
         });
-        let (result, before, after) = changed.expect("it is there, or was inserted");
+        let (result, before, after) = changed.expect("the producer exists or was just inserted");
         state.known = state.known + after - before;
         result
     }
