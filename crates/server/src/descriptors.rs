@@ -53,7 +53,7 @@ impl Places {
             tracing::warn!(
                 open_files_max,
                 maxclients = places.max,
-                "the limit on open files leaves room for few clients: raise it (ulimit -n, LimitNOFILE)"
+                "the open file limit is too low for maxclients; raise it (ulimit -n, LimitNOFILE)"
             );
         }
         places
@@ -88,7 +88,7 @@ fn raise_limit() -> u64 {
     match setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }) {
         Ok(()) => wanted,
         Err(error) => {
-            tracing::warn!(%error, wanted, "the limit on open files cannot be raised");
+            tracing::warn!(%error, wanted, "cannot raise the open file limit");
             current
         }
     }

@@ -98,7 +98,9 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
         if is_local && !bound.contains(&localhost) && !bound.contains(&everywhere) {
             match bind(localhost, true, BACKLOG) {
                 Ok(socket) => sockets.push(socket),
-                Err(error) => tracing::info!(address = %localhost, %error, "not listening there"),
+                Err(error) => {
+                    tracing::info!(address = %localhost, %error, "cannot bind IPv6 loopback; continuing without it")
+                }
             }
         }
     }

@@ -80,19 +80,29 @@ impl Collector for Scrape {
         let stats = &self.node.front().stats;
         let leads = facts.leader == Some(facts.node) && facts.node != 0;
 
-        w.gauge("ready", "Whether the node serves clients", None, report.ready.into())?;
-        w.gauge("draining", "Whether the node drains for a planned stop", None, report.draining.into())?;
-        w.gauge("uptime", "Time since the start", Some(&Unit::Seconds), report.uptime_seconds)?;
-        w.gauge("leader", "Whether the node leads", None, leads.into())?;
-        w.gauge("term", "Raft term", None, report.term)?;
-        w.gauge("log_last_index", "Last entry in the log", None, report.last_log)?;
-        w.gauge("committed_index", "Last committed entry that the node knows of", None, facts.committed)?;
-        w.gauge("applied_index", "Last applied entry", None, report.applied)?;
-        w.gauge("snapshot_index", "Last entry in the newest snapshot", None, report.snapshot)?;
-        w.gauge("log", "Log on disk", Some(&Unit::Bytes), report.log_bytes)?;
-        w.counter("log_syncs", "Times that the log was synced to the device", log.syncs)?;
-        w.counter("log_groups", "Groups of records written to the log", log.groups)?;
-        w.gauge("members", "Members of the cluster", None, facts.members.len() as u64)?;
+        w.gauge("ready", "1 if the node is ready to serve clients, otherwise 0", None, report.ready.into())?;
+        w.gauge(
+            "draining",
+            "1 if the node is draining for a graceful shutdown, otherwise 0",
+            None,
+            report.draining.into(),
+        )?;
+        w.gauge("uptime", "Time since the node started", Some(&Unit::Seconds), report.uptime_seconds)?;
+        w.gauge("leader", "1 if the node is the Raft leader, otherwise 0", None, leads.into())?;
+        w.gauge("term", "Current Raft term", None, report.term)?;
+        w.gauge("log_last_index", "Index of the last entry in the Raft log", None, report.last_log)?;
+        w.gauge("committed_index", "Highest commit index known to this node", None, facts.committed)?;
+        w.gauge("applied_index", "Index of the last applied entry", None, report.applied)?;
+        w.gauge("snapshot_index", "Index of the last entry in the newest snapshot", None, report.snapshot)?;
+        w.gauge("log", "Size of the Raft log on disk", Some(&Unit::Bytes), report.log_bytes)?;
+        w.counter("log_syncs", "Number of fsyncs of the Raft log", log.syncs)?;
+        w.counter("log_groups", "Number of group commits written to the Raft log", log.groups)?;
+        w.gauge(
+            "members",
+            "Number of cluster members, including learners",
+            None,
+            facts.members.len() as u64,
+        )?;
         let voters = || facts.members.iter().filter(|member| member.voter);
         let is_healthy = |member: &&MemberFacts| {
             if member.id == facts.node { report.ready } else { member.alive && !member.closed }
@@ -102,35 +112,50 @@ impl Collector for Scrape {
         w.gauge("failures_tolerated", help, None, tolerated as u64)?;
         w.counter(
             "log_lines_dropped",
-            "Lines for standard error that could not be written",
+            "Log lines dropped because standard error was blocked or closed",
             LOG_LINES_DROPPED.load(Relaxed),
         )?;
         self.encode_clocks(&mut w)?;
 
-        w.gauge("keys", "Keys in all databases", None, report.keys)?;
-        w.gauge("data", "Accounted size of the data", Some(&Unit::Bytes), report.memory_bytes)?;
+        w.gauge("keys", "Number of keys in all databases", None, report.keys)?;
+        w.gauge("data", "Accounted size of the dataset", Some(&Unit::Bytes), report.memory_bytes)?;
         w.counter("expired_keys", "Expired keys removed", facts.expired_keys)?;
-        w.counter("evicted_keys", "Keys evicted at the memory limit", facts.evicted_keys)?;
+        w.counter("evicted_keys", "Keys evicted because of maxmemory", facts.evicted_keys)?;
         if let Some(memory) = (self.hooks.memory)() {
-            w.gauge("memory_allocated", "Live allocations", Some(&Unit::Bytes), memory.allocated_bytes)?;
-            w.gauge("memory_resident", "Physical memory", Some(&Unit::Bytes), memory.resident_bytes)?;
+            w.gauge(
+                "memory_allocated",
+                "Memory allocated on the heap",
+                Some(&Unit::Bytes),
+                memory.allocated_bytes,
+            )?;
+            w.gauge(
+                "memory_resident",
+                "Resident set size (RSS) of the process",
+                Some(&Unit::Bytes),
+                memory.resident_bytes,
+            )?;
         }
 
         w.gauge("clients", "Open client connections", None, report.clients)?;
         w.counter("connections", "Client connections accepted", stats.connections.load(Relaxed))?;
         w.counter(
             "connections_rejected",
-            "Client connections refused",
+            "Client connections rejected",
             stats.connections_rejected.load(Relaxed),
         )?;
         w.counter("commands", "Commands executed for clients", stats.commands_processed.load(Relaxed))?;
-        w.counter("error_replies", "Error replies to clients", stats.error_replies())?;
+        w.counter("error_replies", "Error replies sent to clients", stats.error_replies())?;
         w.counter("applied_writes", "Write commands applied from the log", self.node.applied_writes())?;
-        w.gauge("batches_in_flight", "Batches sent and not yet applied here", None, pipeline.open as u64)?;
-        w.gauge("groups_waiting", "Groups of requests that wait for a batch", None, pipeline.waiting as u64)?;
+        w.gauge(
+            "batches_in_flight",
+            "Write batches submitted to the leader and not yet applied on this node",
+            None,
+            pipeline.open as u64,
+        )?;
+        w.gauge("groups_waiting", "Request groups queued for a write batch", None, pipeline.waiting as u64)?;
         w.gauge(
             "waiting",
-            "Requests that wait for a batch",
+            "Size of the requests queued for a write batch",
             Some(&Unit::Bytes),
             pipeline.waiting_bytes as u64,
         )?;
@@ -141,7 +166,7 @@ impl Collector for Scrape {
             .sum();
         w.counter(
             "unsupported_commands",
-            "Commands of Redis refused because Quorate lacks them",
+            "Calls of Redis commands that Quorate does not support",
             unsupported,
         )?;
         self.encode_tls(&mut w)
@@ -154,7 +179,7 @@ impl Scrape {
         if clocks.is_empty() {
             return Ok(());
         }
-        let help = "By how much a voter's wall clock is ahead of the agreed time, as this node knows it";
+        let help = "Clock skew: how far a voter's wall clock is ahead of cluster time, as seen by this node";
         let unit = Some(&Unit::Seconds);
         let mut family = w.0.encode_descriptor("clock_ahead", help, unit, MetricType::Gauge)?;
         for (node, ahead_ms) in clocks {
@@ -179,7 +204,7 @@ impl Scrape {
         });
         let ends: Vec<_> = ends.collect();
         if !ends.is_empty() {
-            let help = "Time until the first of the certificates in use expires; below 0 it has";
+            let help = "Time until the earliest expiry of the certificates in use; negative once expired";
             let mut family = w.0.encode_descriptor(
                 "tls_certificate_expires_in",
                 help,
@@ -193,7 +218,7 @@ impl Scrape {
         }
         let refused: Vec<_> = self.tls.iter().flat_map(|one| one.refused()).collect();
         if !refused.is_empty() {
-            let help = "Connections refused at the TLS handshake";
+            let help = "Connections rejected during the TLS handshake";
             let mut family =
                 w.0.encode_descriptor("tls_handshakes_refused", help, None, MetricType::Counter)?;
             for (port, count) in refused {

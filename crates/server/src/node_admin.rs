@@ -95,7 +95,7 @@ impl AdminBackend for NodeAdmin {
             let unavailable = |detail| Refusal { kind: RefusalKind::Unavailable, detail };
             let reply = self.client.execute(&["CONFIG", "GET", "*"]).await;
             let Value::Map(pairs) = reply.map_err(|error| unavailable(error.to_string()))? else {
-                return Err(unavailable("the settings cannot be read".into()));
+                return Err(unavailable("cannot read the settings: unexpected reply to CONFIG GET".into()));
             };
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let shown = |(name, value): &(Value, Value)| {
@@ -111,7 +111,11 @@ impl AdminBackend for NodeAdmin {
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
         async move {
             if changes.is_empty() {
-                return Ok(Done { changed: false, message: "nothing is set".into(), nodes: Vec::new() });
+                return Ok(Done {
+                    changed: false,
+                    message: "no settings were given".into(),
+                    nodes: Vec::new(),
+                });
             }
             let mut args = vec!["CONFIG".to_owned(), "SET".to_owned()];
             let names = changes.keys().cloned().collect::<Vec<_>>().join(", ");
@@ -123,7 +127,9 @@ impl AdminBackend for NodeAdmin {
                 }
                 Err(ClientError::Unknown) => Err(Refusal {
                     kind: RefusalKind::Timeout,
-                    detail: "the outcome is unknown; see the settings".into(),
+                    detail:
+                        "the outcome is unknown; read the settings to check whether the change was applied"
+                            .into(),
                 }),
                 Err(error) => Err(Refusal { kind: RefusalKind::Unavailable, detail: error.to_string() }),
             }

@@ -247,22 +247,22 @@ impl<'a> HostPort<'a> {
     /// # Errors
     /// With a sentence that says what is wrong, for a person.
     pub fn parse(text: &'a str) -> Result<Self, OptionsError> {
-        let wrong = |why: &str| OptionsError(format!("{text:?} is no address host:port: {why}"));
+        let wrong = |why: &str| OptionsError(format!("invalid address {text:?}, expected HOST:PORT: {why}"));
         if text.contains(',') {
-            return Err(wrong("it holds several addresses, and one is taken"));
+            return Err(wrong("only one address is allowed here"));
         }
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(wrong(&format!(
-                "the host is missing; 0.0.0.0:{text} takes all addresses of this machine"
-            )));
+            return Err(wrong(&format!("the host is missing; use 0.0.0.0:{text} for all interfaces")));
         }
-        let no_port = || wrong(&format!("the port is missing, as in {text}:PORT"));
+        let no_port = || wrong(&format!("the port is missing; use {text}:PORT"));
         let (host, port) = text.rsplit_once(':').ok_or_else(no_port)?;
-        let port = port.parse().map_err(|_| wrong("the port is not a number from 0 to 65535"))?;
+        let port = port.parse().map_err(|_| wrong("the port must be a number from 0 to 65535"))?;
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = match bracketed {
             Some(inner) => inner,
-            None if host.contains(':') => return Err(wrong("an IPv6 host stands in brackets, [::1]:6379")),
+            None if host.contains(':') => {
+                return Err(wrong("an IPv6 host must be in brackets, as in [::1]:6379"));
+            }
             None => host,
         };
         if host.is_empty() {
@@ -270,11 +270,11 @@ impl<'a> HostPort<'a> {
         }
         if host == "*" {
             return Err(wrong(&format!(
-                "0.0.0.0:{port} takes all addresses of IPv4, and [::]:{port} those of IPv6"
+                "use 0.0.0.0:{port} for all IPv4 interfaces, or [::]:{port} for all IPv6 interfaces"
             )));
         }
         if host.chars().any(|c| c.is_whitespace() || c == '/') {
-            return Err(wrong("the host holds a character that no host has"));
+            return Err(wrong("the host must not contain whitespace or a slash"));
         }
         Ok(Self { host, port })
     }
@@ -335,8 +335,9 @@ impl ServeOptions {
             return Ok(());
         }
         Err(OptionsError(format!(
-            "this node has no cluster yet ({} is of none): name --peers for a new cluster, or --join HOST:PORT for one \
-             that exists; `quorate dev` runs a whole one here, to try things",
+            "this node has no cluster yet (data-dir {} holds no cluster data): pass --peers to form a new \
+             cluster, or --join HOST:PORT to join an existing one; to try Quorate locally, run `quorate \
+             dev`",
             self.data_dir.display()
         )))
     }
@@ -385,7 +386,8 @@ impl ServeOptions {
             _ if !bound.is_unspecified() => bound.host,
             _ => {
                 return Err(OptionsError(format!(
-                    "{name}-bind {bind} names no host that others can reach: set announce-host (or announce-{name})"
+                    "{name}-bind {bind} is a wildcard address, which cannot be advertised: set \
+                     announce-host (or announce-{name})"
                 )));
             }
         };
@@ -408,17 +410,19 @@ impl ServeOptions {
             let binds = Binds::parse(bind).map_err(|e| OptionsError(format!("{name}: {e}")))?;
             if binds.best().is_none() {
                 return Err(OptionsError(format!(
-                    "{name}: {bind:?} holds no address; leave it empty to serve nothing there"
+                    "{name}: {bind:?} contains no address; give HOST:PORT, or an empty value to disable the port"
                 )));
             }
             for address in binds.all() {
                 let same = taken.iter().find(|(_, other)| other == address && address.port != 0);
                 match same {
                     Some((other, _)) if other == name => {
-                        return Err(OptionsError(format!("{name}: {address} is given twice")));
+                        return Err(OptionsError(format!("{name}: {address} is listed twice")));
                     }
                     Some((other, _)) => {
-                        let why = format!("{other} and {name} are the same address {address}");
+                        let why = format!(
+                            "{other} and {name} use the same address {address}; give each its own port"
+                        );
                         return Err(OptionsError(why));
                     }
                     None => {}
@@ -427,7 +431,7 @@ impl ServeOptions {
             }
         }
         if self.peer_bind.is_empty() {
-            return Err(OptionsError("peer-bind: a node cannot do without its peer port".into()));
+            return Err(OptionsError("peer-bind: the peer port cannot be disabled; give HOST:PORT".into()));
         }
         let announced = [
             ("announce-resp", &self.announce_resp),
@@ -444,10 +448,15 @@ impl ServeOptions {
         let wrong =
             |name: &&String| name.is_empty() || name.chars().any(|c| c.is_whitespace() || c.is_control());
         if let Some(name) = self.sentinel_names.iter().find(wrong) {
-            return Err(OptionsError(format!("sentinel-names: {name:?} is no name of a set")));
+            return Err(OptionsError(format!(
+                "sentinel-names: invalid master name {name:?}: expected a non-empty name without \
+                 whitespace or control characters"
+            )));
         }
         if self.sentinel_names.is_empty() && self.has_sentinel() {
-            return Err(OptionsError("sentinel-names: name at least one set, such as mymaster".into()));
+            return Err(OptionsError(
+                "sentinel-names: at least one master name is required, such as mymaster".into(),
+            ));
         }
         Ok(())
     }
@@ -455,20 +464,23 @@ impl ServeOptions {
     fn check_membership(&self) -> Result<(), OptionsError> {
         if !self.peers.is_empty() && !self.join.is_empty() {
             return Err(OptionsError(
-                "peers and join exclude each other: peers forms a cluster, join enters one that exists"
+                "peers and join are mutually exclusive: use peers to form a new cluster, or join to join \
+                 an existing one"
                     .into(),
             ));
         }
         if self.node == Some(0) || self.peers.contains_key(&0) {
-            return Err(OptionsError("node: numbers start at 1".into()));
+            return Err(OptionsError("node: invalid node number 0: numbers start at 1".into()));
         }
         if !self.peers.is_empty() {
             let Some(node) = self.node else {
-                return Err(OptionsError("node: say which of the peers this node is".into()));
+                return Err(OptionsError(
+                    "node: required with peers; set it to this node's number in that list".into(),
+                ));
             };
             if !self.peers.contains_key(&node) {
                 return Err(OptionsError(format!(
-                    "peers: node {node} itself is missing; every node is given the same full list"
+                    "peers: this node (node {node}) is not in the list; give every node the same complete list"
                 )));
             }
         }
@@ -476,7 +488,9 @@ impl ServeOptions {
             check_reachable(&format!("peers: node {number}"), address)?;
             let twin = self.peers.iter().find(|(n, a)| *n < number && *a == address);
             if let Some((other, _)) = twin {
-                return Err(OptionsError(format!("peers: nodes {other} and {number} share {address}")));
+                return Err(OptionsError(format!(
+                    "peers: nodes {other} and {number} have the same address {address}; give each node its own"
+                )));
             }
         }
         for address in &self.join {
@@ -489,13 +503,15 @@ impl ServeOptions {
         let public = |bind: &str| Binds::parse(bind).is_ok_and(|binds| binds.is_public());
         if public(&self.peer_bind) && self.secret_file.is_none() && self.peer_tls != PeerTls::Yes {
             return Err(OptionsError(format!(
-                "secret-file: the peer port {} is open to other hosts, so the nodes need a shared secret, or peer-tls",
+                "secret-file: the peer port {} is reachable from other hosts, so the nodes must \
+                 authenticate each other; set secret-file or peer-tls",
                 self.peer_bind
             )));
         }
         if public(&self.admin_bind) && self.admin_token_file.is_none() {
             return Err(OptionsError(format!(
-                "admin-token-file: the admin port {} is open to other hosts, so it needs a token",
+                "admin-token-file: the admin port {} is reachable from other hosts, so it needs a token; \
+                 set admin-token-file, or bind the port to loopback",
                 self.admin_bind
             )));
         }
@@ -526,7 +542,7 @@ impl ServeOptions {
         // Fewer than three heartbeats in an election timeout turn one lost packet into an election.
         if self.election_ms < self.heartbeat_ms.saturating_mul(3) {
             return Err(OptionsError(format!(
-                "election: {} ms is less than three heartbeats of {} ms",
+                "election: {} ms is less than three heartbeats of {} ms; raise election or lower heartbeat",
                 self.election_ms, self.heartbeat_ms
             )));
         }
@@ -538,7 +554,9 @@ impl ServeOptions {
 fn check_reachable(name: &str, address: &str) -> Result<(), OptionsError> {
     let parsed = HostPort::parse(address).map_err(|e| OptionsError(format!("{name}: {e}")))?;
     if parsed.is_unspecified() || parsed.port == 0 {
-        return Err(OptionsError(format!("{name}: nobody can connect to {address}")));
+        return Err(OptionsError(format!(
+            "{name}: {address} is not a reachable address: expected a specific host and a port other than 0"
+        )));
     }
     Ok(())
 }

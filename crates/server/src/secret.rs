@@ -41,7 +41,11 @@ impl Secret {
     pub fn read_all(name: &'static str, path: &Path) -> Result<Vec<Self>, ServeError> {
         let bytes = contents(name, path)?;
         let wrong = |detail: &str| wrong(name, path, detail);
-        let too_short = || wrong(&format!("holds fewer than {SECRET_BYTES_MIN} characters on a line"));
+        let too_short = || {
+            wrong(&format!(
+                "the secret is too short: expected at least {SECRET_BYTES_MIN} characters on each line"
+            ))
+        };
         let lines =
             bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
         let mut all = Vec::new();
@@ -50,7 +54,7 @@ impl Secret {
                 return Err(too_short());
             }
             if !line.iter().all(u8::is_ascii_graphic) {
-                return Err(wrong("must be visible ASCII without spaces"));
+                return Err(wrong("the secret must be printable ASCII without spaces"));
             }
             all.push(Self(String::from_utf8_lossy(line).into_owned()));
         }
@@ -83,10 +87,10 @@ impl Secret {
 pub fn password(name: &'static str, path: &Path) -> Result<String, ServeError> {
     let bytes = contents(name, path)?;
     let wrong = |detail: &str| wrong(name, path, detail);
-    let text = std::str::from_utf8(&bytes).map_err(|_| wrong("is no text in UTF-8"))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| wrong("the file is not valid UTF-8"))?;
     match text.lines().next() {
         Some(line) if !line.is_empty() => Ok(line.to_owned()),
-        _ => Err(wrong("its first line is empty")),
+        _ => Err(wrong("the first line is empty: expected the password")),
     }
 }
 

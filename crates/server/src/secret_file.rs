@@ -71,11 +71,7 @@ impl SecretFile {
         match Secret::read_all(self.name, &self.path) {
             Ok(known) if known == self.known => self.trouble.clear(),
             Ok(known) => {
-                tracing::info!(
-                    secrets = known.len(),
-                    "{}: the file has changed and is used from now on",
-                    self.name
-                );
+                tracing::info!(secrets = known.len(), "{}: the file has changed and was reloaded", self.name);
                 (self.used_by)(&known);
                 self.known = known;
                 self.trouble.clear();
@@ -83,7 +79,7 @@ impl SecretFile {
             Err(error) => {
                 let trouble = error.to_string();
                 if trouble != self.trouble {
-                    tracing::warn!("{trouble}; what it held before stays in use");
+                    tracing::warn!("{trouble}; the previous contents stay in use");
                     self.trouble = trouble;
                 }
             }

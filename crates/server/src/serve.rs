@@ -54,7 +54,7 @@ pub enum ServeError {
         detail: String,
     },
     /// Certificates, keys or CAs cannot be used: mend the files.
-    #[error("TLS of the {0}")]
+    #[error("invalid TLS configuration for the {0}")]
     Tls(&'static str, #[source] quorate_tls::Error),
     /// A port cannot be bound: free it or choose another.
     #[error("{name}: cannot listen on {address}")]
@@ -67,11 +67,12 @@ pub enum ServeError {
         source: std::io::Error,
     },
     /// The data directory is locked, unreadable, or of another cluster or format: look at it.
-    #[error("data-dir: cannot be used")]
+    #[error("data-dir: cannot use the data directory")]
     DataDirectory(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A file of the node is damaged, and none of its data is used: let the others have it copied.
     #[error(
-        "data-dir: {what}; move {} away and start the node with an empty one: it copies everything from the others",
+        "data-dir: {what}; move {} away and restart the node with an empty directory: it then copies the \
+         data from the other nodes",
         path.display()
     )]
     Damaged {
@@ -224,12 +225,12 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     };
     if is_starting && !has_failed {
         if tokio::time::timeout(STARTING_END_TIMEOUT, ending).await.is_err() {
-            tracing::info!("the start is abandoned");
+            tracing::info!("startup aborted by shutdown");
         }
     } else if !has_failed {
         ending.await;
     } else if tokio::time::timeout(FAILED_END_MAX, ending).await.is_err() {
-        tracing::warn!("the node has not ended in order");
+        tracing::warn!("graceful shutdown timed out");
     }
     outcome
 }
@@ -273,7 +274,7 @@ fn facade(node: &Node, options: &ServeOptions, places: Places) -> Arc<Facade<Nod
         let node = leading.clone();
         tokio::spawn(async move {
             if let Err(refusal) = node.admin(Call::Transfer { to: None }).await {
-                tracing::warn!(%refusal, "SENTINEL FAILOVER: the leadership stays");
+                tracing::warn!(%refusal, "SENTINEL FAILOVER: leadership transfer failed");
             }
         });
     })
@@ -336,7 +337,7 @@ fn warn_of_open_files(options: &ServeOptions) {
         if let Some(path) = path.as_deref().filter(|path| is_open_to_all(path)) {
             let path = path.display();
             tracing::warn!(
-                "{name}: every user of this machine can read it; mend that with: chmod o-r {path}"
+                "{name}: every user on this host can read the file; fix it with: chmod o-r {path}"
             );
         }
     }
@@ -417,7 +418,7 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
     ];
     let own: Vec<_> = own.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
     if let Err(error) = settings.set_node(&own) {
-        tracing::warn!(%error, "CONFIG GET will not show this node's own settings");
+        tracing::warn!(%error, "cannot register this node's settings; CONFIG GET will show their defaults");
     }
     settings
 }

@@ -85,7 +85,7 @@ mod tests {
         for (wrong, why) in [
             ("127.0.0.1 -::1", "the port is missing"),
             ("a:1,::1:6379", "brackets"),
-            ("*:6379", "0.0.0.0:6379 takes all addresses of IPv4"),
+            ("*:6379", "use 0.0.0.0:6379 for all IPv4 interfaces"),
             ("-", "the port is missing"),
         ] {
             let error = Binds::parse(wrong).expect_err(wrong).to_string();

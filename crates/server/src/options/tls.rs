@@ -34,8 +34,7 @@ impl ServeOptions {
         };
         if clients != ClientCertificates::No && self.tls_ca_cert_file.is_none() {
             return Err(OptionsError(
-                "tls-ca-cert-file: clients are to show certificates, and it says who may have signed them; \
-                 tls-auth-clients = no asks for none"
+                "tls-ca-cert-file: required to verify client certificates; set it, or set tls-auth-clients = no"
                     .into(),
             ));
         }
@@ -55,7 +54,7 @@ impl ServeOptions {
         clients: ClientCertificates,
     ) -> Result<ServerOptions, OptionsError> {
         let (Some(cert), Some(key)) = (self.tls_cert_file.clone(), self.tls_key_file.clone()) else {
-            return Err(OptionsError(format!("{setting}: TLS needs tls-cert-file and tls-key-file")));
+            return Err(OptionsError(format!("{setting}: TLS requires tls-cert-file and tls-key-file")));
         };
         let protocols = Protocols::parse(&self.tls_protocols)
             .map_err(|error| OptionsError(format!("tls-protocols: {error}")))?;
@@ -69,7 +68,7 @@ impl ServeOptions {
             return Ok(None);
         }
         let file = |own: &Option<PathBuf>, shared: &Option<PathBuf>, name: &str| {
-            let missing = || OptionsError(format!("peer-tls: nodes need peer-tls-{name} (or tls-{name})"));
+            let missing = || OptionsError(format!("peer-tls: requires peer-tls-{name} (or tls-{name})"));
             own.clone().or_else(|| shared.clone()).ok_or_else(missing)
         };
         let files = Files {
@@ -87,7 +86,9 @@ impl ServeOptions {
         ];
         for (name, port, bind, plain) in ports {
             if !port.is_empty() && bind.is_none() {
-                return Err(OptionsError(format!("{name}: as there is no {plain}, give HOST:PORT")));
+                return Err(OptionsError(format!(
+                    "{name}: expected HOST:PORT, because {plain} is not set and cannot supply the host"
+                )));
             }
         }
         self.client_tls()?;
@@ -100,16 +101,17 @@ impl ServeOptions {
         let Some(peers) = self.peers_tls()?.filter(|_| self.secret_file.is_none()) else { return Ok(()) };
         if peers.both {
             return Err(OptionsError(
-                "peer-tls: both takes plain connections too, so the nodes need a shared secret (secret-file)"
+                "peer-tls: the mode both also accepts plaintext connections, so the nodes need a shared \
+                 secret; set secret-file"
                     .into(),
             ));
         }
         let clients = self.client_tls()?.filter(|clients| clients.clients != ClientCertificates::No);
         if clients.is_some_and(|clients| clients.files.ca == peers.files.ca) {
             return Err(OptionsError(
-                "peer-tls-ca-cert-file: the CA that signs clients would let each of them in as a node; name another \
-                 one that signs nodes alone, or give the nodes a shared secret (secret-file), or ask clients for no \
-                 certificates (tls-auth-clients = no)"
+                "peer-tls-ca-cert-file: this CA also signs client certificates, so any client could \
+                 authenticate as a node; use a separate CA for nodes, set a shared secret (secret-file), \
+                 or disable client certificates (tls-auth-clients = no)"
                     .into(),
             ));
         }

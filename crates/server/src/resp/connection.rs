@@ -348,7 +348,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let bytes = self.output.bytes();
         let uncounted_and_few = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
         if bytes > uncounted_and_few && self.session.must_authenticate() {
-            tracing::warn!(client = %self.client.origin.addr, bytes, "closed: it reads no replies, and has not authenticated");
+            tracing::warn!(client = %self.client.origin.addr, bytes, "closing an unauthenticated client that does not read its replies");
             return Err(End::Killed);
         }
         self.note_soft_limit();
@@ -532,7 +532,7 @@ fn show_output(client: &ConnectedClient, front: &Front, output: &Output) {
 fn check_output(client: &ConnectedClient, tunables: &Tunables, output: &Output) -> Result<(), End> {
     let bytes = output.bytes();
     if tunables.output_limits.are_exceeded(client, bytes) {
-        tracing::warn!(client = %client.origin.addr, bytes, "closed: beyond client-output-buffer-limit");
+        tracing::warn!(client = %client.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
         return Err(End::Killed);
     }
     Ok(())

@@ -38,7 +38,7 @@ const REFUSAL_MAX: Duration = Duration::from_secs(1);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
-const DRAINING: &str = "-ERR this node is being stopped, connect to another one\r\n";
+const DRAINING: &str = "-ERR this node is draining, connect to another node\r\n";
 const PROTECTED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no \
     password is set for the default user. In this mode connections are only accepted from the loopback interface. \
     If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just \
@@ -180,7 +180,10 @@ impl Listener {
         // Nobody is to hold up the stop by waiting for what others may do.
         backend.dismiss();
         if tokio::time::timeout(options.drain_max, connections.wait()).await.is_err() {
-            tracing::warn!(open = connections.len(), "clients are cut off: their requests took too long");
+            tracing::warn!(
+                open = connections.len(),
+                "drain-max expired; disconnecting clients with unfinished requests"
+            );
             now.cancel();
             connections.wait().await;
         }
@@ -254,7 +257,7 @@ impl<B: Backend> Shared<B> {
             return;
         }
         if let Err(error) = prepare(&stream, &tunables) {
-            tracing::debug!(%peer, %error, "a client's socket cannot be set up");
+            tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
         let session = Session::new(Arc::clone(&self.backend), origin(&stream, peer));
@@ -299,7 +302,7 @@ impl<B: Backend> Shared<B> {
         }
         let socket = stream.get_ref().0;
         if let Err(error) = prepare(socket, &tunables) {
-            tracing::debug!(%peer, %error, "a client's socket cannot be set up");
+            tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
         let session = Session::new(Arc::clone(&self.backend), origin(socket, peer));
@@ -358,7 +361,7 @@ async fn accept_unix<B: Backend>(socket: UnixListener, path: PathBuf, shared: Sh
         }
     }
     if let Err(error) = std::fs::remove_file(&path) {
-        tracing::debug!(path = %path.display(), %error, "the Unix socket cannot be removed");
+        tracing::debug!(path = %path.display(), %error, "cannot remove the Unix socket");
     }
 }
 
@@ -366,7 +369,7 @@ async fn accept_unix<B: Backend>(socket: UnixListener, path: PathBuf, shared: Sh
 /// trying at once would only make worse.
 async fn pause_after(error: &io::Error) {
     if error.kind() != io::ErrorKind::ConnectionAborted {
-        tracing::warn!(%error, "a client cannot be accepted");
+        tracing::warn!(%error, "cannot accept a client connection");
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 }

@@ -23,7 +23,9 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// Between two lines about refused clients.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a port that speaks TLS answers to clients that speak plainly, that of the admin API included.
+/// The reply of a TLS port, including the admin port, to a plaintext client.
+///
+/// Do not reword: the command line of every released version recognises a TLS port by exactly these bytes.
 pub const TLS_ONLY: &[u8] = b"-ERR this port takes connections with TLS only\r\n";
 
 /// Accepts the clients of a port that speaks TLS.
@@ -76,7 +78,7 @@ impl TlsAcceptor {
         let failure = match made {
             Ok(Ok(stream)) => return stream,
             Ok(Err(error)) => explain(&error),
-            Err(_) => format!("it takes longer than {} s", HANDSHAKE_MAX.as_secs()),
+            Err(_) => format!("the handshake timed out after {} s", HANDSHAKE_MAX.as_secs()),
         };
         self.server.note_refused(self.port);
         self.log(peer, &failure);
@@ -92,7 +94,10 @@ impl TlsAcceptor {
                 let _told = stream.try_write(TLS_ONLY);
                 // What it has sent is taken, so that the system does not drop our words with it.
                 let _dropped = stream.try_read(&mut [0; 4096]);
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "what it sends is not TLS"));
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "the client sent plaintext instead of a TLS handshake",
+                ));
             }
             _ => {}
         }
@@ -109,6 +114,14 @@ impl TlsAcceptor {
         let more = std::mem::take(&mut logged.left_out);
         logged.at = Some(now);
         drop(logged);
-        tracing::info!(%peer, port = self.port, more, "TLS: a client is refused: {failure}");
+        tracing::info!(%peer, port = self.port, more, "TLS: client handshake failed: {failure}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reply_that_released_command_lines_match_is_unchanged() {
+        assert_eq!(super::TLS_ONLY, b"-ERR this port takes connections with TLS only\r\n");
     }
 }

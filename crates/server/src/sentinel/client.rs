@@ -200,12 +200,18 @@ impl Client {
                 self.shared.names().iter().for_each(|name| reply.bulk(name.as_bytes()));
             }
             "acl" if args.is(1, "whoami") => reply.bulk(self.user.as_deref().unwrap_or(DEFAULT_USER)),
-            "acl" => return Err(Error::text("ERR ACL is served on the Redis port")),
+            "acl" => {
+                return Err(Error::text("ERR ACL is not available on the Sentinel port; use the Redis port"));
+            }
             "publish" if args.at(1) == b"__sentinel__:hello" => reply.integer(1),
             "publish" => {
                 return Err(Error::text("ERR Only HELLO messages are accepted by Sentinel instances."));
             }
-            "shutdown" => return Err(Error::text("ERR the Sentinel port ends with its node")),
+            "shutdown" => {
+                return Err(Error::text(
+                    "ERR SHUTDOWN is not available on the Sentinel port; stop the node instead",
+                ));
+            }
             "reset" => self.reset(reply),
             _quit => {
                 reply.ok();
@@ -224,7 +230,7 @@ impl Client {
             let user = self.user(tunables).or(open);
             let user = user.ok_or_else(|| Error::text("NOAUTH Authentication required."))?;
             // What moves the leadership of a Redis is this command on the Redis port.
-            let command = quorate_commands::lookup(b"failover").expect("the table has it");
+            let command = quorate_commands::lookup(b"failover").expect("the command is in the command table");
             let request = Args::new(&[b"failover"]);
             user.check(command, request).map_err(|denied| {
                 Error::text(format!("NOPERM {}", denied.text(user, command, request, false)))
@@ -251,7 +257,9 @@ impl Client {
 
     fn subscribe(&mut self, name: &str, names: &[&[u8]], reply: &mut Reply) -> Result<(), Error> {
         if self.channels.len() + self.patterns.len() + names.len() > SUBSCRIPTIONS_MAX {
-            return Err(Error::text("ERR too many subscriptions"));
+            return Err(Error::text(format!(
+                "ERR too many subscriptions on this connection (the limit is {SUBSCRIPTIONS_MAX})"
+            )));
         }
         for channel in names {
             let set = if name == "subscribe" { &mut self.channels } else { &mut self.patterns };

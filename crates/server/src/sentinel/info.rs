@@ -40,7 +40,7 @@ fn capitalised(name: &str) -> String {
 
 fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
     let written = write!(text, "{line}\r\n");
-    debug_assert!(written.is_ok(), "a string takes all text");
+    debug_assert!(written.is_ok(), "writing to a String cannot fail");
 }
 
 fn server(shared: &Shared, view: &View, text: &mut String) {

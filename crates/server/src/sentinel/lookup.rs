@@ -17,37 +17,37 @@ const REFRESH_MS: i64 = 100;
 
 const HELP: [&str; 34] = [
     "CKQUORUM <master-name>",
-    "    Whether a majority of the nodes is there.",
+    "    Check whether a quorum of the nodes is reachable.",
     "CONFIG GET <param>",
-    "    Settings of the Sentinel port, as Sentinel names them.",
+    "    Return the settings of the Sentinel port, under their Sentinel names.",
     "CONFIG SET <param> <value>",
-    "    Refused: they are settings of the node.",
+    "    Not supported: change the node's settings instead.",
     "DEBUG [<param> <value> ...]",
-    "    Times in milliseconds; they cannot be changed.",
+    "    Return Sentinel's timing parameters in milliseconds. They are read-only.",
     "GET-MASTER-ADDR-BY-NAME <master-name>",
-    "    Host and port of the master.",
+    "    Return the host and port of the master.",
     "FAILOVER <master-name>",
-    "    Hands the leadership to another node.",
+    "    Transfer leadership to another node.",
     "FLUSHCONFIG",
-    "    Does nothing: there is nothing to write.",
+    "    Accepted without effect: there is no Sentinel configuration file.",
     "INFO-CACHE [<master-name> ...]",
-    "    INFO of this node, by set.",
+    "    Return this node's INFO for each master name.",
     "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
-    "    Whether this node is without a leader, if it is the master there.",
+    "    Report the master at this address as down if this node has no leader.",
     "MASTER <master-name>",
-    "    The state of a set's master.",
+    "    Show the state of the named master.",
     "MASTERS",
-    "    The state of all sets' masters.",
+    "    Show the state of all masters.",
     "MYID",
-    "    The id of this node's Sentinel port.",
+    "    Return the ID of this node's Sentinel port.",
     "PENDING-SCRIPTS",
-    "    Empty: there are no scripts.",
+    "    Return an empty list: Sentinel scripts are not supported.",
     "REPLICAS <master-name>",
-    "    The state of the other nodes.",
+    "    Show the state of the other nodes.",
     "RESET <pattern>",
-    "    How many sets match; nothing is reset.",
+    "    Return the number of matching master names. Nothing is reset.",
     "SENTINELS <master-name>",
-    "    The Sentinel ports of the other nodes.",
+    "    Show the Sentinel ports of the other nodes.",
     "HELP",
     "    Prints this help.",
 ];
@@ -141,7 +141,7 @@ pub(super) fn answer(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Resu
             reply.count(names.filter(|name| glob::matches(args.at(2), name.as_bytes())).count());
         }
         b"config" => config(&view, args, reply)?,
-        b"set" | b"monitor" | b"remove" => return Err(of_the_node("sets and their names")),
+        b"set" | b"monitor" | b"remove" => return Err(of_the_node("monitored masters")),
         _ => about_itself(&view, &sub, args, reply)?,
     }
     Ok(Wish::None)
@@ -190,7 +190,9 @@ fn wrong_arity() -> Error {
 }
 
 fn of_the_node(what: &str) -> Error {
-    Error::text(format!("ERR {what} are settings of the node: see sentinel-names and roles of quorate serve"))
+    Error::text(format!(
+        "ERR {what} cannot be changed at runtime: see the settings sentinel-names and roles of quorate serve"
+    ))
 }
 
 fn address(address: &Address, reply: &mut Reply) {

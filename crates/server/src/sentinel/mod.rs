@@ -169,7 +169,7 @@ impl<B: Backend> Facade<B> {
             match accepted {
                 Ok((stream, from)) => self.take(stream, from, acceptor, &connections, &end),
                 Err(error) => {
-                    tracing::warn!(%error, "a client of the Sentinel port cannot be accepted");
+                    tracing::warn!(%error, "cannot accept a connection on the Sentinel port");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }

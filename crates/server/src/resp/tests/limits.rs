@@ -49,7 +49,7 @@ async fn a_draining_node_takes_no_new_clients() {
     open.ask("PING", "+PONG\r\n").await;
     served.solo.set_admission(Admission::Draining);
     let refused = served.connect().await.rest().await;
-    assert_eq!(refused, "-ERR this node is being stopped, connect to another one\r\n");
+    assert_eq!(refused, "-ERR this node is draining, connect to another node\r\n");
     open.ask("SET a 1", "+OK\r\n").await;
     served.solo.set_admission(Admission::Open);
     served.connect().await.ask("PING", "+PONG\r\n").await;

@@ -114,7 +114,7 @@ async fn the_wrong_port_says_so() {
     let stream = TcpStream::connect(secure.served.addresses[0]).await.expect("it listens");
     let refused =
         within(secure.client.connect("localhost", stream)).await.expect_err("no TLS there").to_string();
-    assert!(refused.contains("what it sends is not TLS"), "{refused}");
+    assert!(refused.contains("plaintext instead of a TLS handshake"), "{refused}");
     secure.served.stop().await;
 }
 
