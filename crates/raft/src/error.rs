@@ -13,25 +13,25 @@ pub enum Error {
         leader: Option<NodeId>,
     },
     /// A change of membership is under way; one at a time.
-    #[error("another change of membership is under way")]
+    #[error("another membership change is in progress")]
     InProgress,
     /// The change would endanger the cluster, or is impossible as asked.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Unsafe(String),
     /// Not done in time; it may still happen.
-    #[error("not done within {0:?}; it may still happen")]
+    #[error("timed out after {0:?}; the operation may still complete")]
     Timeout(std::time::Duration),
     /// This node's Raft has stopped, with the reason.
     #[error("Raft has stopped on this node: {0}")]
     Stopped(crate::Fault),
     /// There is no leader or no quorum now.
-    #[error("unavailable now: {0}")]
+    #[error("temporarily unavailable: {0}")]
     Unavailable(String),
     /// The node belongs to a formed cluster already.
-    #[error("the cluster is formed already")]
+    #[error("the cluster is already formed")]
     AlreadyFormed,
     /// Options that cannot work.
-    #[error("option {name}: {reason}")]
+    #[error("invalid option {name}: {reason}")]
     Option {
         /// Name of the option.
         name: &'static str,
@@ -55,7 +55,7 @@ pub enum Error {
 }
 
 fn hint(leader: &Option<NodeId>) -> String {
-    leader.map(|leader| format!("; node {leader} is")).unwrap_or_default()
+    leader.map(|leader| format!("; the leader is node {leader}")).unwrap_or_default()
 }
 
 /// How to react to an [`Error`].
@@ -111,10 +111,10 @@ pub enum Refused {
         leader: Option<NodeId>,
     },
     /// This node leads, or did so just now, but cannot prove it to itself at the moment, or hands leadership over.
-    #[error("the leader cannot accept it now: {0}")]
+    #[error("the leader cannot accept the request now: {0}")]
     Retry(&'static str),
     /// The entry was in this node's log and lost its place to another leader's; it may commit all the same.
-    #[error("the entry was discarded on a change of leader; its outcome is unknown")]
+    #[error("the entry was discarded after a leader change; its outcome is unknown")]
     Discarded {
         /// The leader since, if known.
         leader: Option<NodeId>,

@@ -92,7 +92,7 @@ impl RaftOptions {
             return bad("election_max", "must be longer than election_min");
         }
         if self.append_entries_max == 0 || self.append_inflight_max == 0 || self.append_bytes_max == 0 {
-            return bad("append_entries_max", "limits of replication must not be 0");
+            return bad("append_entries_max", "replication limits must not be 0");
         }
         if !(1024..=16 << 20).contains(&self.snapshot_chunk_bytes) {
             return bad("snapshot_chunk_bytes", "must be between 1 KiB and 16 MiB");

@@ -172,7 +172,8 @@ impl Policy {
                 free_bytes,
                 reserved_bytes,
                 log_bytes,
-                "no room for the log; writes are rejected until you free space in data-dir or grow its volume"
+                "no disk space for the log; writes are rejected until you free space in data-dir or grow \
+                 its volume"
             );
             self.full = Some((now, log.last.map_or(0, |last| last.index)));
         } else if !is_full && self.full.take().is_some() {
@@ -249,7 +250,7 @@ fn measure(shared: &Shared, log: &LogState, applied: Option<u64>) -> Usage {
             usage.low_water_bytes = space.low_water_bytes;
         }
         // A log that finds no space still reports it.
-        Err(error) => tracing::debug!(%error, "the free space is unknown"),
+        Err(error) => tracing::debug!(%error, "cannot measure the free disk space"),
     }
     usage
 }
@@ -281,6 +282,6 @@ async fn delete_unneeded_snapshots(shared: &Shared, usage: &Usage, applied: Opti
         if has_older { store.delete_older(1).map(drop) } else { Ok(()) }
     };
     if let Err(error) = blocking(shared.executor, delete).await {
-        tracing::warn!(%error, "old snapshots cannot be removed");
+        tracing::warn!(%error, "cannot remove old snapshots");
     }
 }

@@ -206,10 +206,9 @@ impl Raft {
             match self.raft.initialize(members).await {
                 Ok(()) => Ok(()),
                 Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(Error::AlreadyFormed),
-                Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(Error::Unsafe(format!(
-                    "node {} is not among the members to begin with",
-                    self.shared.node
-                ))),
+                Err(RaftError::APIError(InitializeError::NotInMembers(_))) => {
+                    Err(Error::Unsafe(format!("node {} is not among the initial members", self.shared.node)))
+                }
                 Err(RaftError::Fatal(fatal)) => Err(self.stopped(&fatal)),
             }
         })
@@ -361,7 +360,7 @@ impl Raft {
             // The metrics may be behind what the machine has applied, and what it has told of.
             let applied = self.metrics().applied.max(*self.shared.committed.lock());
             let Some(applied) = applied else {
-                return Err(Error::Unavailable("nothing is applied yet".to_owned()));
+                return Err(Error::Unavailable("no entry has been applied yet".to_owned()));
             };
             let limit = self.shared.options.snapshot_install_timeout;
             let mut failures = self.shared.snapshot_failed.subscribe();
@@ -435,7 +434,7 @@ async fn repair(log: &Log, snapshots: &SnapshotStore) -> Result<(), Error> {
     let newest = snapshots.list().first().and_then(|info| info.manifest.last_log_id);
     let (Some(snapshot), Some(last)) = (newest, log.state().last) else { return Ok(()) };
     if last < snapshot && last.index >= snapshot.index {
-        tracing::warn!(%snapshot, %last, "the log conflicts with the installed snapshot and is cut");
+        tracing::warn!(%snapshot, %last, "the log conflicts with the installed snapshot; truncating it");
         let (sender, done) = tokio::sync::oneshot::channel();
         log.truncate_after(log.state().purged, |_| {});
         log.purge(snapshot, move |result| {

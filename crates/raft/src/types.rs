@@ -94,7 +94,7 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RefusalResponder {
             Err(ClientWriteError::LogEntryDiscarded(forward)) => {
                 refused(Refused::Discarded { leader: forward.leader_id.map(NodeId) });
             }
-            Err(_) => refused(Refused::Retry("the leader does not take proposals now")),
+            Err(_) => refused(Refused::Retry("the leader is not accepting proposals")),
         }
     }
 }
@@ -103,8 +103,8 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RefusalResponder {
 pub(crate) fn refusal(forward: &ForwardToLeader<TypeConfig>) -> Refused {
     match forward.reason {
         ForwardReason::NotLeader => Refused::NotLeader { leader: forward.leader_id.map(NodeId) },
-        ForwardReason::LeadershipTransfer => Refused::Retry("leadership is being handed over"),
-        ForwardReason::LeaseExpired => Refused::Retry("no quorum has confirmed it yet"),
+        ForwardReason::LeadershipTransfer => Refused::Retry("a leadership transfer is in progress"),
+        ForwardReason::LeaseExpired => Refused::Retry("a quorum has not confirmed the leader yet"),
     }
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn o_entry(entry: Entry) -> Result<OEntry, Error> {
         }
         None => {
             // Skipping it would make this node's state another than its peers'.
-            let reason = format!("kind {} of entry {} is unknown to this program", entry.kind, entry.id);
+            let reason = format!("unknown kind {} of entry {}; upgrade this node", entry.kind, entry.id);
             return Err(Error::Format { what: "a log entry", reason });
         }
     };

@@ -63,10 +63,10 @@ pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Res
     let damaged = |reason: &str| Error::corrupt(file, 0, reason);
     let field = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     let (Some(head), Some(body)) = (bytes.get(..16), bytes.get(HEADER_BYTES..)) else {
-        return Err(damaged("the structure is cut off"));
+        return Err(damaged("the structure is truncated"));
     };
     if !head.starts_with(kind.magic) {
-        return Err(damaged("the structure has a wrong magic"));
+        return Err(damaged("the structure has a wrong magic number"));
     }
     let mut crc = Crc::new();
     crc.update(head);
@@ -83,7 +83,7 @@ pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Res
     }
     match bincode::decode_from_slice(body, config()) {
         Ok((value, used)) if used == body.len() => Ok(value),
-        _ => Err(damaged("the structure has a right checksum and a wrong shape")),
+        _ => Err(damaged("the structure has a valid checksum but is malformed")),
     }
 }
 

@@ -121,11 +121,11 @@ impl DurableSled {
         match (existed, sentinel.as_deref() == Some(SENTINEL_VALUE)) {
             (_, true) => Ok((store, Found::Existing)),
             (true, false) if !store.is_empty()? => {
-                Err(Error::corrupt(name, 0, "the database lost its sentinel"))
+                Err(Error::corrupt(name, 0, "the database's marker key is missing"))
             }
             // A crash before the first commit leaves a database without content; one that had content had a sentinel.
             (true, false) if store.db.was_recovered() => {
-                Err(Error::corrupt(name, 0, "the database lost its content"))
+                Err(Error::corrupt(name, 0, "the database's contents are missing"))
             }
             (_, false) => {
                 let mut changes = Changes::new();
@@ -269,7 +269,7 @@ impl Drop for DurableSled {
     fn drop(&mut self) {
         // Nothing is pending; this only tells of a folder that went away.
         if let Err(error) = sync_tree(&self.folder) {
-            tracing::debug!(%error, "the database's folder cannot be synced");
+            tracing::debug!(%error, "cannot fsync the database directory");
         }
     }
 }

@@ -19,7 +19,7 @@ pub enum Error {
         source: io::Error,
     },
     /// There is no room. Nothing was written, and the call may succeed once there is room.
-    #[error("no room on the disk for {what}{}", if *.needed_bytes > 0 { format!(" ({} bytes needed)", .needed_bytes) } else { String::new() })]
+    #[error("not enough disk space for {what}{}", if *.needed_bytes > 0 { format!(" ({} bytes needed)", .needed_bytes) } else { String::new() })]
     DiskFull {
         /// What did not fit.
         what: &'static str,
@@ -27,13 +27,13 @@ pub enum Error {
         needed_bytes: u64,
     },
     /// An earlier write or sync failed, so what is on disk is unknown until a restart reads it.
-    #[error("the log is poisoned by an earlier failure: {reason}")]
+    #[error("the log is unusable until a restart because of an earlier failure: {reason}")]
     Poisoned {
         /// The first failure.
         reason: String,
     },
     /// Stored bytes are not what was written.
-    #[error("{file} is damaged at byte {offset}: {reason}")]
+    #[error("{file} is corrupt at byte {offset}: {reason}")]
     Corrupt {
         /// The file, relative to the data directory. For a log segment, its name holds the segment's number.
         file: String,
@@ -43,7 +43,7 @@ pub enum Error {
         reason: String,
     },
     /// A file that was named is another kind of file than it should be.
-    #[error("{file} is no {expected}")]
+    #[error("{file} is not a {expected}")]
     Foreign {
         /// The file, as it was named.
         file: String,
@@ -51,7 +51,9 @@ pub enum Error {
         expected: &'static str,
     },
     /// A file was written by a version that this one cannot read.
-    #[error("{file} has format version {found}, and this program reads up to {supported}")]
+    #[error(
+        "{file} has format version {found}, but this binary supports up to {supported}; use a newer binary"
+    )]
     Version {
         /// The file, relative to the data directory.
         file: String,
@@ -76,14 +78,15 @@ pub enum Error {
     },
     /// The log is kept by another engine than the one configured.
     #[error(
-        "the data directory has its log in {folder}/, kept by another engine: what keeps the log is fixed once there is one"
+        "the data directory has its log in {folder}/, written by another log engine; restore the previous \
+         log-engine setting, or start with an empty data directory"
     )]
     OtherEngine {
         /// Where that log is.
         folder: &'static str,
     },
     /// Entries were appended that do not follow the log's last one.
-    #[error("entry {found} cannot be appended, the next index is {expected}")]
+    #[error("cannot append entry {found}: expected index {expected}")]
     NotContiguous {
         /// The index that would have followed.
         expected: u64,
@@ -91,7 +94,7 @@ pub enum Error {
         found: u64,
     },
     /// One item is larger than the format can hold.
-    #[error("{what} of {bytes} bytes is larger than {bytes_max}")]
+    #[error("{what} of {bytes} bytes exceeds the limit of {bytes_max} bytes")]
     TooLarge {
         /// What is too large.
         what: &'static str,
@@ -104,7 +107,7 @@ pub enum Error {
     #[error("the log is closed")]
     Closed,
     /// A name that the caller asked for is not there.
-    #[error("there is no {0}")]
+    #[error("{0} not found")]
     NotFound(String),
     /// This combination is not offered.
     #[error("not supported: {0}")]

@@ -96,19 +96,19 @@ impl Ledger {
         let folder = data_dir.join("ledger");
         let (opened, reason) = match open_compact(&folder) {
             Ok((store, Found::Existing)) => return Self::with(store, None),
-            Ok((store, Found::New)) => return Self::with(store, Some("there was no ledger".into())),
+            Ok((store, Found::New)) => return Self::with(store, Some("the ledger was missing".into())),
             Err(error @ Error::DiskFull { .. }) => {
-                (Err(error), "there is no free space to open the ledger".to_owned())
+                (Err(error), "not enough disk space to open the ledger".to_owned())
             }
             Err(error) => {
-                tracing::warn!(%error, "the ledger is damaged, it is set aside and made anew");
+                tracing::warn!(%error, "the ledger is corrupt; quarantining and recreating it");
                 (set_aside(&folder).and_then(|()| SledStore::open(&folder)), error.to_string())
             }
         };
         match opened {
             Ok((store, _)) => Self::with(store, Some(reason)),
             Err(error) => {
-                tracing::error!(%error, "no ledger can be made, the node goes on without one");
+                tracing::error!(%error, "cannot create the ledger; continuing without it");
                 (Self::off(), Some(reason))
             }
         }
@@ -296,7 +296,7 @@ fn set_aside(folder: &Path) -> Result<(), Error> {
     let aside: PathBuf = folder.with_extension("bad");
     remove_folder(&aside)
         .and_then(|()| fs::rename(folder, &aside))
-        .map_err(|error| Error::io("set aside", "ledger", error))
+        .map_err(|error| Error::io("quarantine", "ledger", error))
 }
 
 fn snapshot_key(id: &SnapshotId) -> Vec<u8> {

@@ -52,13 +52,13 @@ impl LedgerVerdict {
         match self {
             Self::Fine | Self::Rebuilt(_) => None,
             Self::SnapshotLost { purged, snapshot } => Some(format!(
-                "the log begins after entry {}, and the newest snapshot ends at {}",
+                "the log begins after entry {}, but the newest snapshot ends at {}",
                 purged.index,
                 snapshot.map_or_else(|| "nothing".to_owned(), |snapshot| format!("entry {}", snapshot.index))
             )),
-            Self::LogRolledBack { ledger, log } => Some(format!(
-                "the log holds {log:?}, which is older than the {ledger:?} that the ledger remembers"
-            )),
+            Self::LogRolledBack { ledger, log } => {
+                Some(format!("the log holds {log:?}, which is older than {ledger:?} recorded in the ledger"))
+            }
         }
     }
 }
@@ -135,7 +135,7 @@ impl DataDir {
 
 fn failed(path: &str) -> impl FnOnce(io::Error) -> Error {
     let path = path.to_owned();
-    move |error| Error::io("set aside", path, error)
+    move |error| Error::io("quarantine", path, error)
 }
 
 /// The folder that a move to has begun and not ended.

@@ -58,7 +58,7 @@ impl SnapshotId {
     pub fn parse(name: &str) -> Result<Self, Error> {
         let is_fine = |byte: u8| byte == b'-' || byte.is_ascii_digit() || byte.is_ascii_lowercase();
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_fine) {
-            return Err(Error::NotFound(format!("snapshot of the name {name:?}")));
+            return Err(Error::NotFound(format!("snapshot {name:?}")));
         }
         Ok(Self(name.to_owned()))
     }
@@ -152,7 +152,7 @@ impl SnapshotStore {
                 match SnapshotId::parse(id).and_then(|id| reader::load_info(disk.as_ref(), &id)) {
                     Ok(info) => finished.push(info),
                     Err(error @ Error::Corrupt { .. }) => {
-                        tracing::error!(%error, "a snapshot is damaged, it is set aside");
+                        tracing::error!(%error, "a snapshot is corrupt; quarantining it");
                         disk.rename(&path, &format!("{path}.bad"))
                             .map_err(|error| Error::io("rename", path, error))?;
                     }

@@ -100,7 +100,7 @@ impl MachineStore {
                 .map_err(Fault::new)?;
             if entries.first().is_none_or(|first| first.id.index != next) {
                 return Err(Fault::new(format!(
-                    "entry {next} is committed, but neither in the log nor in a snapshot"
+                    "entry {next} is committed, but is missing from both the log and the snapshots"
                 )));
             }
             let entries =
@@ -210,7 +210,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let so_far = replay.so_far();
         replay.covered(so_far, Duration::ZERO);
         drop(replay);
-        tracing::info!(%last, "a snapshot is installed");
+        tracing::info!(%last, "snapshot installed");
         Ok(())
     }
 
@@ -339,7 +339,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {
                 // Not a fault: the log still has everything. openraft ignores a snapshot older than it knows.
-                tracing::warn!(%error, "there is no room for a snapshot");
+                tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir or grow its volume");
                 self.shared.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;
                     *reason = error.to_string();
@@ -376,6 +376,6 @@ fn write(
     let info = writer.finish(last, membership.into(), agreed_ms)?;
     let reader = shared.snapshots.open_snapshot(&info.id)?;
     shared.snapshots.delete_older(shared.options.snapshots_kept)?;
-    tracing::info!(id = %info.id, bytes = info.file_bytes, "a snapshot is written");
+    tracing::info!(id = %info.id, bytes = info.file_bytes, "snapshot written");
     Ok(reader)
 }

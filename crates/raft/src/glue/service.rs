@@ -121,7 +121,7 @@ impl RaftService for Service {
                     Ok(Bytes::copy_from_slice(&[tag]))
                 }
                 message::ECHO => Ok(body),
-                _ => Err(format!("message {kind} is unknown to Raft")),
+                _ => Err(format!("unknown Raft message kind {kind}")),
             }
         })
     }
@@ -138,8 +138,9 @@ impl RaftService for Service {
             let (waiting, hearing) = (Arc::clone(&unanswered), Arc::clone(&shared));
             // A message that cannot be read ends the stream, and with it the connection.
             let requests = messages.scan((), move |(), (id, message)| {
-                let request = message::decode_append(message)
-                    .inspect_err(|error| tracing::warn!(%error, "a peer's append message is refused"));
+                let request = message::decode_append(message).inspect_err(
+                    |error| tracing::warn!(%error, "rejected a malformed AppendEntries message from a peer"),
+                );
                 if let Ok(request) = &request {
                     hearing.hearing.message();
                     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);

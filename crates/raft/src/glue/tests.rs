@@ -221,7 +221,7 @@ async fn a_snapshot_without_room_is_no_fault_and_one_with_room_is_durable_when_r
     let nothing = builder.build_snapshot().await.expect("no fault");
     assert_eq!(nothing.meta.last_log_id, None);
     assert!(failures.has_changed().expect("still there"));
-    assert!(failures.borrow_and_update().1.contains("room"));
+    assert!(failures.borrow_and_update().1.contains("not enough disk space"));
     assert_eq!(*shared.fault.lock(), None);
 
     disk.set_capacity(None);

@@ -73,7 +73,7 @@ pub(super) async fn send(client: &Client, vote: OVote, snapshot: OSnapshot) -> S
         let answer = call(message::SNAPSHOT_CHUNK, body, options.snapshot_chunk_timeout).await?;
         let (next, _) = message::decode_offset(answer).map_err(unreadable)?;
         if next <= offset {
-            return Err(unreadable(format!("the peer does not take the snapshot beyond byte {offset}")));
+            return Err(unreadable(format!("the peer did not accept the snapshot beyond byte {offset}")));
         }
         offset = next;
     }
@@ -93,7 +93,7 @@ async fn read(
     let chunk = blocking(executor, move || reader.read_at(offset, bytes)).await.map_err(unreadable)?;
     if chunk.is_empty() {
         return Err(StreamingError::Network(NetworkError::from_string(
-            "the snapshot is shorter than it says",
+            "the snapshot is shorter than its declared size",
         )));
     }
     Ok(chunk)
@@ -215,7 +215,7 @@ impl Receiving {
             message::SNAPSHOT_BEGIN => self.begin(raft, from, body).await,
             message::SNAPSHOT_CHUNK => self.chunk(from, body).await,
             message::SNAPSHOT_END => self.end(raft, from, body).await,
-            _ => Err(format!("snapshot message {kind} is unknown")),
+            _ => Err(format!("unknown snapshot message kind {kind}")),
         }
     }
 
@@ -251,7 +251,7 @@ impl Receiving {
             Some(taken) if taken.from == from => Ok(taken.receiver),
             other => {
                 *current = other;
-                Err("no snapshot of this sender is being received".to_owned())
+                Err("no snapshot transfer from this sender is in progress".to_owned())
             }
         }
     }
@@ -285,7 +285,7 @@ impl Receiving {
         let answer = raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;
         let (store, kept) = (self.shared.snapshots.clone(), self.shared.options.snapshots_kept);
         if let Err(error) = blocking(self.shared.executor, move || store.delete_older(kept)).await {
-            tracing::warn!(%error, "old snapshots cannot be removed");
+            tracing::warn!(%error, "cannot remove old snapshots");
         }
         Ok(message::encode_plain_vote(&answer.vote))
     }

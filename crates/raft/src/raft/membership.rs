@@ -59,7 +59,7 @@ impl Raft {
     ) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if voters.is_empty() {
-                return Err(Error::Unsafe("a cluster needs a voter".to_owned()));
+                return Err(Error::Unsafe("a cluster needs at least one voter".to_owned()));
             }
             let stays = voters.contains(&self.shared.node);
             self.change(ChangeMembers::ReplaceAllVoters(ids(voters)), retain_old_as_learners).await?;
@@ -79,7 +79,7 @@ impl Raft {
         Box::pin(async move {
             let members = self.members();
             if let Some(voter) = nodes.iter().find(|node| members.is_voter(**node)) {
-                return Err(Error::Unsafe(format!("node {voter} votes; change the voters first")));
+                return Err(Error::Unsafe(format!("node {voter} is a voter; demote it first")));
             }
             if nodes.iter().all(|node| !members.nodes.contains_key(node)) {
                 return Ok(());
@@ -96,7 +96,7 @@ impl Raft {
         Box::pin(async move {
             let known = self.members.borrow().nodes.get(&id).cloned();
             match known {
-                None => Err(Error::Unsafe(format!("node {id} is no member"))),
+                None => Err(Error::Unsafe(format!("node {id} is not a member"))),
                 Some(known) if known == info => Ok(()),
                 Some(_) => {
                     self.change(ChangeMembers::SetNodes(BTreeMap::from([(id.0, info.into())])), true).await
@@ -140,7 +140,7 @@ impl Raft {
             ClientWriteError::ChangeMembershipError(error) => Error::Unsafe(error.to_string()),
             ClientWriteError::PreconditionFailed(_) => Error::InProgress,
             ClientWriteError::LogEntryDiscarded(_) => {
-                Error::Unavailable("the leader changed meanwhile; the outcome is unknown".to_owned())
+                Error::Unavailable("the leader changed during the request; the outcome is unknown".to_owned())
             }
         }
     }
@@ -164,7 +164,7 @@ impl Raft {
                 return Ok(());
             }
             if !self.members.borrow().is_voter(to) {
-                return Err(Error::Unsafe(format!("node {to} does not vote")));
+                return Err(Error::Unsafe(format!("node {to} is not a voter")));
             }
             self.check_target(&metrics, to)?;
             let mut leadership = self.leadership();
@@ -187,12 +187,12 @@ impl Raft {
             return Err(Error::Unsafe(format!("node {to} lags by {lag} entries")));
         }
         if metrics.full_peers.contains(&to) {
-            return Err(Error::Unsafe(format!("node {to} has no room on its disk")));
+            return Err(Error::Unsafe(format!("the disk of node {to} is full")));
         }
         match metrics.last_answer.get(&to).copied().flatten() {
             Some(since) if since <= options.election_max => Ok(()),
-            Some(since) => Err(Error::Unsafe(format!("node {to} has not answered for {since:?}"))),
-            None => Err(Error::Unsafe(format!("node {to} has not answered yet"))),
+            Some(since) => Err(Error::Unsafe(format!("node {to} has not responded for {since:?}"))),
+            None => Err(Error::Unsafe(format!("node {to} has not responded yet"))),
         }
     }
 }
@@ -219,7 +219,7 @@ pub(crate) async fn hand_over(raft: &ORaft, shared: &Shared, written: u64) -> Op
     if matched < written || lag > shared.options.transfer_lag_max {
         return None;
     }
-    tracing::info!(%to, "this node hands leadership over");
+    tracing::info!(%to, "transferring leadership");
     raft.trigger().transfer_leader(to.0).await.ok()?;
     Some(*to)
 }

@@ -43,7 +43,7 @@ pub(super) async fn resolve(
         let Some(missing) = *shared.missing.lock() else { return };
         if shared.log.state().durable >= Some(missing) {
             *shared.missing.lock() = None;
-            tracing::info!("the log has passed the corrupt record, and this node votes normally");
+            tracing::info!("the log has advanced past the corrupt record; this node votes normally again");
             return;
         }
         let voters = members.borrow().voter_ids();
@@ -67,8 +67,9 @@ pub(super) async fn resolve(
             tracing::warn!(
                 entry = missing.index,
                 ?unreachable,
-                "this node lost an entry to corruption, and votes for no node that lacks it. Start the unreachable \
-                 voters. If their disks are lost and there is no leader, make a new cluster with `quorate recover`"
+                "this node lost an entry to corruption and will not vote for a node that lacks it. Start \
+                 the unreachable voters. If their disks are lost and there is no leader, create a new \
+                 cluster with `quorate recover`"
             );
         }
         sleep(POLL_INTERVAL).await;

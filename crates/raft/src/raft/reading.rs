@@ -74,7 +74,7 @@ const HEDGE: Duration = Duration::from_millis(5);
 /// How long a lease lasts: less than the promises behind it, by as much as clocks may differ in speed.
 const LEASE: Duration = Duration::from_millis(PROMISE.as_millis() as u64 / 8 * 7);
 
-const NO_QUORUM: Refused = Refused::Retry("no quorum confirms it");
+const NO_QUORUM: Refused = Refused::Retry("a quorum has not confirmed the leader");
 
 /// A follower's word that its vote was with this leader when it was given, and with nobody else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

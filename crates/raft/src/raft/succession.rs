@@ -143,7 +143,7 @@ async fn succeed(raft: &ORaft, shared: &Shared, transport: &Transport, leader: F
         }
         let better = agreeing.iter().filter(|other| is_better(**other, me)).count();
         if better <= round {
-            tracing::info!(leader = %leader.node(), "the leader is gone, this node stands for election");
+            tracing::info!(leader = %leader.node(), "the leader is down; starting an election");
             shared.promises_over().await;
             let (vote, last) = (types::o_vote(leader.0), me.0.map(types::o_log_id));
             let request = TransferLeaderRequest::new(vote, shared.node.0, last);

@@ -70,7 +70,7 @@ impl Mpsc for Queues {
     type WeakSender<T: Send> = WeakSender<T>;
 
     fn channel<T: Send>(capacity: usize) -> (Sender<T>, Receiver<T>) {
-        assert!(capacity > 0, "a queue has room for a message");
+        assert!(capacity > 0, "a queue's capacity is at least 1");
         let state = Arc::new(Mutex::new(State {
             messages: VecDeque::new(),
             capacity,
@@ -98,7 +98,7 @@ impl<T> Sender<T> {
             return Poll::Pending;
         }
         turn.made_progress();
-        let message = message.take().expect("a future is not polled after its end");
+        let message = message.take().expect("a future is not polled after completion");
         if !state.has_receiver {
             return Poll::Ready(Err(SendError(message)));
         }

@@ -217,7 +217,7 @@ impl Name {
 }
 
 fn no_address() -> io::Error {
-    io::Error::new(ErrorKind::NotFound, "the name has no address")
+    io::Error::new(ErrorKind::NotFound, "the host name resolves to no address")
 }
 
 #[cfg(test)]

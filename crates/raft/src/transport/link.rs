@@ -82,10 +82,12 @@ impl Target {
             return Ok(());
         }
         if answered.cluster == 0 {
-            return Err(Failure::Rejected("the node there is starting, or has lost its data".to_owned()));
+            return Err(Failure::Rejected(
+                "the node at this address is starting, or has lost its data".to_owned(),
+            ));
         }
         let other = if answered.cluster == self.from.cluster { "" } else { " of another cluster" };
-        Err(Failure::Rejected(format!("node {}{other} answers there", answered.node)))
+        Err(Failure::Rejected(format!("this address belongs to node {}{other}", answered.node)))
     }
 }
 
@@ -121,10 +123,10 @@ async fn shake(port: &Inner, target: &Target, place: &str) -> Result<Halves, Cal
         Ok(Err(Failure::Io(error))) => Err(unreachable(error.to_string())),
         Ok(Err(Failure::Rejected(reason))) => Err(CallError::Rejected { peer: peer(), reason }),
         Err(_) if is_connected => Err(unreachable(format!(
-            "it takes the connection, and no node answers within {:?}; is that its peer port?",
+            "connected, but the handshake timed out after {:?}; check that this is the node's peer port",
             options.connect_timeout
         ))),
-        Err(_) => Err(unreachable(format!("no connection within {:?}", options.connect_timeout))),
+        Err(_) => Err(unreachable(format!("connection timed out after {:?}", options.connect_timeout))),
     }
 }
 
@@ -288,7 +290,7 @@ async fn read<R: AsyncRead + Unpin>(
             Ok(Some(received)) => received,
             Ok(None) => break,
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                tracing::info!(%peer, "a peer is silent, its connection is closed");
+                tracing::info!(%peer, "peer unresponsive; closing its connection");
                 break;
             }
             Err(error) => {

@@ -93,20 +93,20 @@ pub(super) async fn listen(inner: Arc<Inner>, mut listener: Box<dyn Listener>) {
         let connection = match accepted {
             Ok(connection) => connection,
             Err(error) => {
-                tracing::warn!(%error, "a peer's connection cannot be taken");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let Ok(place) = Arc::clone(&inner.connections).try_acquire_owned() else {
-            tracing::warn!(peer = %connection.peer, "too many connections of peers, one more is closed");
+            tracing::warn!(peer = %connection.peer, "too many peer connections; closing the new one");
             continue;
         };
         let inner = Arc::clone(&inner);
         tokio::spawn(async move {
             let peer = connection.peer;
             if let Err(error) = serve(&inner, connection).await {
-                tracing::debug!(%peer, %error, "a peer's connection ended");
+                tracing::debug!(%peer, %error, "peer connection closed");
             }
             drop(place);
         });
@@ -135,7 +135,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         Ok(Err(Failure::Io(error))) => return Err(error),
         Ok(Err(Failure::Rejected(reason))) => {
             if inner.refusals.is_news(&reason, Instant::now()) {
-                tracing::info!(peer = %addr, %reason, "a peer's connection is refused");
+                tracing::info!(peer = %addr, %reason, "rejected a peer connection");
             }
             return Ok(());
         }
@@ -174,7 +174,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
 /// Whether a peer may open this channel.
 fn judge(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
     let channel =
-        Channel::from_byte(hello.channel).ok_or_else(|| format!("channel {} is unknown", hello.channel))?;
+        Channel::from_byte(hello.channel).ok_or_else(|| format!("unknown channel {}", hello.channel))?;
     if visits::is_visit(me, hello) {
         // The connection is closed right after the handshake.
         return Ok(channel);
@@ -190,7 +190,7 @@ fn judge(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
         return Err("only members of the cluster may open this channel".to_owned());
     }
     if formed && hello.from.node == me.node {
-        return Err(format!("node {} is this node itself", me.node));
+        return Err(format!("the connecting node has the same ID as this node ({})", me.node));
     }
     Ok(channel)
 }

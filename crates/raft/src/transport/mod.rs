@@ -178,7 +178,7 @@ pub enum CallError {
         reason: String,
     },
     /// The peer does not want this connection. The request was not sent.
-    #[error("{peer} refuses the connection: {reason}")]
+    #[error("{peer} refused the connection: {reason}")]
     Rejected {
         /// Node or address.
         peer: String,
@@ -186,10 +186,10 @@ pub enum CallError {
         reason: String,
     },
     /// The connection broke, or too many requests wait. Whether the peer acted on the request is unknown.
-    #[error("the connection to {0} broke")]
+    #[error("the connection to {0} was lost")]
     Broken(String),
     /// No answer in time. Whether the peer acted on the request is unknown.
-    #[error("no answer from {peer} within {timeout:?}")]
+    #[error("no response from {peer} within {timeout:?}")]
     Timeout {
         /// Node or address.
         peer: String,
@@ -200,7 +200,7 @@ pub enum CallError {
     #[error("{0}")]
     Remote(String),
     /// The message is larger than the protocol allows.
-    #[error("a message of {bytes} bytes is larger than {bytes_max}")]
+    #[error("a message of {bytes} bytes exceeds the limit of {bytes_max} bytes")]
     TooLarge {
         /// Its size.
         bytes: usize,
@@ -284,7 +284,7 @@ impl Inner {
         let reason = error.to_string();
         let is_refusal = matches!(error, CallError::Rejected { .. });
         if is_refusal && self.troubles.is_news(&reason, Instant::now()) {
-            tracing::warn!("no connection: {reason}");
+            tracing::warn!("peer connection failed: {reason}");
         }
         self.state.write().troubles.insert(to, reason);
     }

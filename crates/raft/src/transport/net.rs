@@ -115,7 +115,7 @@ impl Net for TcpNet {
 
     fn connect(&self, from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>> {
         Box::pin(async move {
-            let mut error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+            let mut error = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
             for addr in tokio::net::lookup_host(addr).await? {
                 match Self::connect_one(from, addr).await {
                     Ok(connection) => return Ok(connection),

@@ -32,7 +32,8 @@ pub(super) async fn connect(inner: &Inner, addr: &str, resolved: &[String]) -> R
         Ok(stream) => Ok(whole(stream, peer)),
         Err(PeerFailure::Plain(_)) if tls.takes_plain() => Ok(inner.dialer.connect(addr, resolved).await?),
         Err(PeerFailure::Plain(error)) => Err(Failure::Rejected(format!(
-            "TLS: it ends the connection where TLS begins, as if it did not speak it ({error})"
+            "TLS: the peer closed the connection during the handshake; check that it has peer-tls enabled \
+             ({error})"
         ))),
         Err(PeerFailure::Refused(reason)) => Err(Failure::Rejected(format!("TLS: {reason}"))),
     }
@@ -58,7 +59,10 @@ async fn answer(
     let first = connection.reader.read_u8().await?;
     let Some(tls) = tls else {
         if first == FIRST_BYTE {
-            return Err(Failure::Rejected("it uses TLS, and this node does not (peer-tls)".to_owned()));
+            return Err(Failure::Rejected(
+                "the peer uses TLS, but this node does not; set peer-tls consistently on all nodes"
+                    .to_owned(),
+            ));
         }
         connection.reader = Box::new(Peeked::new(Some(first), connection.reader));
         return Ok((connection, None));
@@ -66,7 +70,9 @@ async fn answer(
     if first != FIRST_BYTE {
         if !tls.takes_plain() {
             return Err(Failure::Rejected(
-                "TLS: it connects plainly, and only TLS is taken (peer-tls)".to_owned(),
+                "TLS: the peer connected in plaintext, but this node requires TLS; set peer-tls \
+                 consistently on all nodes"
+                    .to_owned(),
             ));
         }
         connection.reader = Box::new(Peeked::new(Some(first), connection.reader));
@@ -94,7 +100,7 @@ pub(super) fn check(
         if let Some(tls) = &inner.options.tls {
             tls.note_refused();
         }
-        Err(format!("TLS: it says that it is node {node}: {reason}"))
+        Err(format!("TLS: cannot verify that the peer is node {node}: {reason}"))
     })
 }
 

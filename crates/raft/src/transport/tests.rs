@@ -155,7 +155,7 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
         (PeerIdentity::default(), true, Some("only members")),
         (PeerIdentity { cluster: 78, ..identity(2) }, false, Some("another cluster")),
         (PeerIdentity { node: NodeId(0), ..identity(2) }, true, Some("only members")),
-        (identity(1), false, Some("this node itself")),
+        (identity(1), false, Some("the same ID as this node")),
         (identity(2), true, None),
     ];
     for (who, admin, control) in cases {
@@ -312,7 +312,7 @@ async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
             "from TLS to plain",
             good("a", false),
             plain(),
-            Some("TLS: it ends the connection where TLS begins"),
+            Some("TLS: the peer closed the connection during the handshake"),
         ),
         (
             "to a wrong host",
@@ -324,7 +324,7 @@ async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
             "from a wrong host",
             secure("a", &ours, "10.0.0.1", true),
             good("b", true),
-            Some("TLS: it says that it is node 1: its certificate does not name 127.0.0.1, but"),
+            Some("TLS: cannot verify that the peer is node 1: its certificate does not name 127.0.0.1, but"),
         ),
         (
             "to a foreign one",

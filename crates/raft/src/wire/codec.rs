@@ -17,7 +17,7 @@ pub(crate) fn encode<T: Serialize>(version: u16, value: &T) -> Vec<u8> {
     let mut bytes = version.to_le_bytes().to_vec();
     let config = bincode::config::legacy();
     bincode::serde::encode_into_std_write(value, &mut bytes, config)
-        .expect("plain structures encode into memory without fail");
+        .expect("encoding a plain structure into memory cannot fail");
     bytes
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn encode<T: Serialize>(version: u16, value: &T) -> Vec<u8> {
 pub(crate) fn split_version<'a>(what: &'static str, bytes: &'a [u8]) -> Result<(u16, &'a [u8]), Error> {
     let (version, rest) = bytes
         .split_first_chunk::<2>()
-        .ok_or_else(|| Error::Format { what, reason: "it is too short for a version".into() })?;
+        .ok_or_else(|| Error::Format { what, reason: "too short to hold a version".into() })?;
     Ok((u16::from_le_bytes(*version), rest))
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> R
     let (value, read) = bincode::serde::decode_from_slice(bytes, config)
         .map_err(|error| Error::Format { what, reason: error.to_string() })?;
     if read != bytes.len() {
-        return Err(Error::Format { what, reason: format!("{} bytes too many", bytes.len() - read) });
+        return Err(Error::Format { what, reason: format!("{} trailing bytes", bytes.len() - read) });
     }
     Ok(value)
 }

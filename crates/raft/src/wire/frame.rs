@@ -119,9 +119,11 @@ pub(crate) fn decode(buffer: &mut BytesMut, body_bytes_max: usize) -> io::Result
     let crc = u32::from_le_bytes([c0, c1, c2, c3]);
     let body_bytes = usize::try_from(length).map_err(|_| invalid("frame too long".into()))?;
     if body_bytes > body_bytes_max {
-        return Err(invalid(format!("a frame of {body_bytes} bytes is larger than {body_bytes_max}")));
+        return Err(invalid(format!(
+            "a frame of {body_bytes} bytes exceeds the limit of {body_bytes_max} bytes"
+        )));
     }
-    let class = Class::from_byte(class).ok_or_else(|| invalid(format!("unknown class {class}")))?;
+    let class = Class::from_byte(class).ok_or_else(|| invalid(format!("unknown frame class {class}")))?;
     let missing = (HEADER_BYTES + body_bytes).saturating_sub(buffer.len());
     if missing > 0 {
         return Ok(Err(missing));
@@ -129,7 +131,7 @@ pub(crate) fn decode(buffer: &mut BytesMut, body_bytes_max: usize) -> io::Result
     let header = buffer.split_to(HEADER_BYTES);
     let body = buffer.split_to(body_bytes);
     if checksum(&header[..16], std::iter::once(&body[..])) != crc {
-        return Err(invalid(format!("frame {id} is damaged")));
+        return Err(invalid(format!("frame {id} is corrupt: checksum mismatch")));
     }
     Ok(Ok(Received { class, kind, id, body }))
 }
@@ -240,7 +242,7 @@ impl Buf for Parts {
     fn advance(&mut self, mut count: usize) {
         self.remaining -= count;
         while count > 0 {
-            let front = self.parts.front_mut().expect("no more is taken than there is");
+            let front = self.parts.front_mut().expect("advance stays within the remaining bytes");
             if count < front.len() {
                 front.advance(count);
                 return;

@@ -142,10 +142,10 @@ fn encode_hello(hello: &Hello) -> [u8; HELLO_BYTES] {
 
 fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, Failure> {
     if &bytes[..8] != MAGIC {
-        return Err(invalid("this is not the peer protocol"));
+        return Err(invalid("the client does not use the Quorate peer protocol"));
     }
     if bytes[72..76] != crc(&bytes[..72]) {
-        return Err(invalid("the hello is damaged"));
+        return Err(invalid("the handshake request is corrupt"));
     }
     let from = PeerIdentity {
         cluster: u128_at(bytes, 16),
@@ -219,10 +219,12 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     let mut answer = [0; ANSWER_BYTES];
     stream.read_exact(&mut answer).await?;
     if &answer[..8] != MAGIC {
-        return Err(invalid("the other side does not speak the peer protocol"));
+        return Err(invalid(
+            "the remote side does not use the Quorate peer protocol; check that this is its peer port",
+        ));
     }
     if answer[96..100] != crc(&answer[..96]) {
-        return Err(invalid("the answer to the hello is damaged"));
+        return Err(invalid("the handshake response is corrupt"));
     }
     let reason_bytes = usize::from(u16_at(&answer, 12)).min(REASON_BYTES_MAX);
     let mut reason = vec![0; reason_bytes];
@@ -230,9 +232,13 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     match (answer[8], secrets) {
         (REFUSED, _) => return Err(Failure::Rejected(String::from_utf8_lossy(&reason).into_owned())),
         (ACCEPTED, []) => {}
-        (ACCEPTED, _) => return Err(invalid("the peer does not know the cluster's secret")),
+        (ACCEPTED, _) => {
+            return Err(invalid(
+                "the peer does not have the cluster's secret; use the same secret-file on all nodes",
+            ));
+        }
         (PROVE, [_, ..]) => prove(stream, secrets, &hello, &answer).await?,
-        _ => return Err(invalid("the peer answers in an unknown way")),
+        _ => return Err(invalid("unexpected handshake response from the peer")),
     }
     let version = u16_at(&answer, 10);
     if !(VERSION_MIN..=VERSION_MAX).contains(&version) {
@@ -255,11 +261,13 @@ async fn prove<S: AsyncRead + AsyncWrite + Unpin>(
     let is_theirs =
         |secret: &&Bytes| proof(secret, b"server", hello, answer).verify_slice(&answer[64..96]).is_ok();
     let secret = secrets.iter().find(is_theirs);
-    let secret = secret.ok_or_else(|| invalid("the peer does not know the cluster's secret"))?;
+    let secret = secret.ok_or_else(|| {
+        invalid("the peer does not have the cluster's secret; use the same secret-file on all nodes")
+    })?;
     stream.write_all(&proof(secret, b"client", hello, answer).finalize().into_bytes()).await?;
     stream.flush().await?;
     if stream.read_u8().await? != ACCEPTED {
-        return Err(invalid("the peer does not accept our secret"));
+        return Err(invalid("the peer rejected this node's secret; use the same secret-file on all nodes"));
     }
     Ok(())
 }
@@ -279,11 +287,12 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     let version = hello.versions.1.min(VERSION_MAX);
     let verdict = if version < hello.versions.0.max(VERSION_MIN) {
         Err(format!(
-            "protocol versions {} to {} are offered, {VERSION_MIN} to {VERSION_MAX} are spoken here",
+            "no common peer protocol version: the connecting node supports {} to {}, the accepting node \
+             {VERSION_MIN} to {VERSION_MAX}; upgrade the older node",
             hello.versions.0, hello.versions.1
         ))
     } else if secret.is_some() && !hello.has_secret {
-        Err("this cluster asks for a shared secret".to_owned())
+        Err("this cluster requires a shared secret; set secret-file".to_owned())
     } else {
         judge(&hello)
     };
@@ -303,7 +312,9 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         stream.write_u8(if good { ACCEPTED } else { REFUSED }).await?;
         stream.flush().await?;
         if !good {
-            return Err(invalid("the peer does not know the cluster's secret"));
+            return Err(invalid(
+                "the peer does not have the cluster's secret; use the same secret-file on all nodes",
+            ));
         }
     }
     Ok((hello, channel, version))
@@ -352,11 +363,11 @@ mod tests {
         assert_eq!(meet(&[], &[], true).await, (true, String::new()));
         assert_eq!(meet(secret, secret, true).await, (true, String::new()));
         let (accepted, reason) = meet(&[], secret, true).await;
-        assert!(!accepted && reason.contains("asks for a shared secret"), "{reason}");
+        assert!(!accepted && reason.contains("requires a shared secret"), "{reason}");
         let (_, reason) = meet(secret, &[], true).await;
-        assert!(reason.contains("does not know"), "{reason}");
+        assert!(reason.contains("does not have the cluster's secret"), "{reason}");
         let (accepted, reason) = meet(&["other"], secret, true).await;
-        assert!(!accepted && reason.contains("does not know"), "{reason}");
+        assert!(!accepted && reason.contains("does not have the cluster's secret"), "{reason}");
     }
 
     #[tokio::test]

@@ -125,7 +125,7 @@ pub fn decode_stored(bytes: &[u8]) -> Result<(Option<LogId>, Members), Error> {
 }
 
 fn unknown(version: u16) -> Error {
-    Error::Format { what: WHAT, reason: format!("version {version} is unknown to this program") }
+    Error::Format { what: WHAT, reason: format!("unsupported format version {version}; upgrade this node") }
 }
 
 #[cfg(test)]

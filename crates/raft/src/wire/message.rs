@@ -75,7 +75,7 @@ const ENTRY_HEADER_BYTES: usize = 32;
 type Result<T> = std::result::Result<T, Error>;
 
 fn short() -> Error {
-    Error::Format { what: "a peer's message", reason: "it is too short".into() }
+    Error::Format { what: "a peer's message", reason: "the message is truncated".into() }
 }
 
 fn bad(reason: impl Into<String>) -> Error {
@@ -167,7 +167,7 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<Type
     for next in (first..).take(count) {
         let id = LogId::new(u64_of(&mut body)?, u64_of(&mut body)?, u64_of(&mut body)?);
         if id.index != next {
-            return Err(bad(format!("entry {id} stands where index {next} belongs")));
+            return Err(bad(format!("found entry {id} where index {next} was expected")));
         }
         let kind = u8_of(&mut body)?;
         if body.len() < 7 {
@@ -208,7 +208,7 @@ pub(crate) fn decode_append_answer(mut body: Bytes) -> Result<(StreamAppendResul
         (0, id) => Ok(id),
         (1, Some(id)) => Err(StreamAppendError::Conflict(id)),
         (2, _) => Err(StreamAppendError::HigherVote(vote)),
-        _ => return Err(bad(format!("append answer {tag}"))),
+        _ => return Err(bad(format!("invalid AppendEntries response with tag {tag}"))),
     };
     Ok((result, disk_full))
 }
@@ -277,7 +277,7 @@ pub(crate) fn decode_begin(mut body: Bytes) -> Result<SnapshotBegin> {
     let vote = vote_of(&mut body)?;
     let last = log_id_of(&mut body)?;
     let total_bytes = u64_of(&mut body)?;
-    let name = String::from_utf8(body.to_vec()).map_err(|_| bad("a snapshot's name is not UTF-8"))?;
+    let name = String::from_utf8(body.to_vec()).map_err(|_| bad("the snapshot name is not valid UTF-8"))?;
     Ok(SnapshotBegin { vote, last, total_bytes, name })
 }
 

@@ -113,7 +113,7 @@ async fn with_full_disks_readers_keep_their_leader_and_room_heals_everything() {
     leader.until("the news of full disks", |now| now.full_peers.len() == 2 && now.is_full(&members)).await;
 
     let refused = leader.raft.transfer_leader(NodeId(full[0])).await.expect_err("it could not lead");
-    assert!(refused.to_string().contains("no room"), "{refused}");
+    assert!(refused.to_string().contains("is full"), "{refused}");
     stays_readable(leader).await;
     assert_eq!((leader.raft.metrics().term, leader.raft.metrics().role), (term, Role::Leader));
 

@@ -136,7 +136,7 @@ impl Segments {
         let append =
             if Mutation::Unsynced.is_on() { <dyn File>::write_at } else { <dyn File>::append_durably };
         append(file.as_ref(), end, &encoded.slices())
-            .map_err(|source| Error::io("write and sync", path, source))?;
+            .map_err(|source| Error::io("write and fsync", path, source))?;
         Ok(encoded)
     }
 

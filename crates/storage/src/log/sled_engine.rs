@@ -381,7 +381,7 @@ fn read_entries(store: &DurableSled, range: Range<u64>, bytes_max: usize) -> Res
         take(index, value);
     }
     match damaged {
-        Some(index) => Err(Error::corrupt(FOLDER, index, "the entry of this index is damaged")),
+        Some(index) => Err(Error::corrupt(FOLDER, index, "the entry at this index is corrupt")),
         None => Ok(entries),
     }
 }

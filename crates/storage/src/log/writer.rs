@@ -30,7 +30,7 @@ use crate::{
 const FULL_RETRY: Duration = Duration::from_millis(25);
 
 /// What is said to have panicked.
-const WRITER: &str = "the log's writer";
+const WRITER: &str = "the log writer";
 
 struct Shared {
     state: Mutex<State>,
@@ -108,7 +108,7 @@ impl Handle {
                     }
                 };
                 let thread = thread::Builder::new().name("quorate-log".into()).spawn(body);
-                Some(thread.map_err(|error| Error::io("start", "the log's writer thread", error))?)
+                Some(thread.map_err(|error| Error::io("start", "the log writer thread", error))?)
             }
         };
         Ok((Self { shared, writer: Mutex::new(writer) }, recovered))
@@ -399,7 +399,7 @@ impl Shared {
         self.metrics.disk_full.fetch_add(1, Relaxed);
         if !std::mem::replace(&mut state.disk_full, true) {
             // Usually a snapshot is about to free space. The caller knows whether it is, and warns if not.
-            tracing::debug!(%error, waits, "a log write found no free space");
+            tracing::debug!(%error, waits, "a log write failed: no free disk space");
         }
         let has_appends = group.iter().any(|operation| operation.is_append);
         if waits {
@@ -423,7 +423,7 @@ impl Shared {
     }
 
     fn poison(&self, state: &mut MutexGuard<'_, State>, group: Vec<Operation>, error: Error) {
-        tracing::error!(%error, "the log cannot be written, it is poisoned until a restart");
+        tracing::error!(%error, "cannot write the log; it is unusable until a restart. Check the disk");
         state.poisoned = Some(error.to_string());
         let queued = state.queue.drain(..);
         let group = group.into_iter().chain(queued).collect();

@@ -63,10 +63,10 @@ pub(super) fn check_header(file: &str, bytes: &[u8]) -> Result<u32, Error> {
     let (Some(head), Some(version), Some(min_reader), Some(crc)) =
         (bytes.get(..28), u32_at(bytes, 8), u32_at(bytes, 12), u32_at(bytes, 28))
     else {
-        return Err(Error::corrupt(file, 0, "the header is cut off"));
+        return Err(Error::corrupt(file, 0, "the header is truncated"));
     };
     if !head.starts_with(MAGIC) || crc32c(head) != crc {
-        return Err(Error::corrupt(file, 0, "the header is not that of a snapshot"));
+        return Err(Error::corrupt(file, 0, "the header is not a valid snapshot header"));
     }
     if min_reader > FORMAT_VERSION {
         return Err(Error::Version { file: file.into(), found: version, supported: FORMAT_VERSION });
@@ -119,7 +119,7 @@ pub(super) fn encode_trailer(manifest_offset: u64, manifest_bytes: u32) -> Vec<u
 
 /// Offset and length of the manifest.
 pub(super) fn decode_trailer(file: &str, at: u64, bytes: &[u8]) -> Result<(u64, u32), Error> {
-    let damaged = || Error::corrupt(file, at, "the trailer is damaged");
+    let damaged = || Error::corrupt(file, at, "the trailer is corrupt");
     let offset = bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes)).ok_or_else(damaged)?;
     let length = u32_at(bytes, 8).ok_or_else(damaged)?;
     let head = bytes.get(..12).ok_or_else(damaged)?;

@@ -78,7 +78,11 @@ impl SnapshotReader {
     pub fn verify(&self) -> Result<(), Error> {
         let found = verify(self.file.as_ref(), &self.path)?;
         if found != self.info {
-            return Err(Error::corrupt(self.path.as_str(), 0, "the snapshot is not the one of its name"));
+            return Err(Error::corrupt(
+                self.path.as_str(),
+                0,
+                "the snapshot ID does not match the file name",
+            ));
         }
         Ok(())
     }
@@ -90,7 +94,7 @@ pub(super) fn load_info(disk: &dyn Disk, id: &SnapshotId) -> Result<SnapshotInfo
     let file = disk.open(&path).map_err(|error| Error::io("open", path.as_str(), error))?;
     let (info, _) = read_ends(file.as_ref(), &path)?;
     if info.id != *id {
-        return Err(Error::corrupt(path, 0, "the snapshot is not the one of its name"));
+        return Err(Error::corrupt(path, 0, "the snapshot ID does not match the file name"));
     }
     Ok(info)
 }
@@ -102,13 +106,13 @@ fn read_ends(file: &dyn File, path: &str) -> Result<(SnapshotInfo, u64), Error> 
     let trailer_at = file_bytes
         .checked_sub(TRAILER_BYTES)
         .filter(|at| *at >= HEADER_BYTES)
-        .ok_or_else(|| Error::corrupt(path, file_bytes, "the file is cut off"))?;
+        .ok_or_else(|| Error::corrupt(path, file_bytes, "the file is truncated"))?;
     let header = read_exact_at(file, 0, HEADER_BYTES as usize).map_err(io)?;
     let version = format::check_header(path, &header)?;
     let trailer = read_exact_at(file, trailer_at, TRAILER_BYTES as usize).map_err(io)?;
     let (offset, length) = format::decode_trailer(path, trailer_at, &trailer)?;
     if offset.checked_add(u64::from(length)) != Some(trailer_at) {
-        return Err(Error::corrupt(path, trailer_at, "the trailer does not fit the file"));
+        return Err(Error::corrupt(path, trailer_at, "the trailer does not match the file"));
     }
     let frame = read_exact_at(file, offset, length as usize).map_err(io)?;
     let manifest = format::decode_manifest(version, &frame, path)?;
@@ -129,7 +133,7 @@ pub(crate) fn verify(file: &dyn File, path: &str) -> Result<SnapshotInfo, Error>
     let manifest = &info.manifest;
     let is_whole = offset + BLOCK_HEADER_BYTES as u64 == manifest_offset;
     if !is_whole || (blocks, bytes, crc.finish()) != (manifest.blocks, manifest.bytes, manifest.crc) {
-        return Err(Error::corrupt(path, offset, "the blocks are not those that the manifest counts"));
+        return Err(Error::corrupt(path, offset, "the blocks do not match the manifest"));
     }
     Ok(info)
 }
@@ -137,7 +141,7 @@ pub(crate) fn verify(file: &dyn File, path: &str) -> Result<SnapshotInfo, Error>
 /// The block at `offset`; `None` at the end of the blocks.
 pub(super) fn next_block(file: &dyn File, path: &str, offset: u64) -> Result<Option<Bytes>, Error> {
     let io = |error: std::io::Error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => Error::corrupt(path, offset, "the file is cut off"),
+        std::io::ErrorKind::UnexpectedEof => Error::corrupt(path, offset, "the file is truncated"),
         _ => Error::io("read", path, error),
     };
     let damaged = || Error::corrupt(path, offset, "the block has a wrong checksum");

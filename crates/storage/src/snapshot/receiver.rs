@@ -110,11 +110,15 @@ impl SnapshotReceiver {
 
     fn verify(&self) -> Result<SnapshotInfo, Error> {
         if self.offset != self.total_bytes {
-            return Err(Error::corrupt(self.path.as_str(), self.offset, "the snapshot is not complete"));
+            return Err(Error::corrupt(self.path.as_str(), self.offset, "the snapshot is incomplete"));
         }
         let info = reader::verify(self.file.as_ref(), &self.path)?;
         if info.id != self.id {
-            return Err(Error::corrupt(self.path.as_str(), 0, format!("this is snapshot {}", info.id)));
+            return Err(Error::corrupt(
+                self.path.as_str(),
+                0,
+                format!("received a different snapshot, {}", info.id),
+            ));
         }
         Ok(info)
     }

@@ -88,7 +88,7 @@ impl SegmentHeader {
     pub(super) fn decode(file: &str, bytes: &[u8]) -> Result<Self, Error> {
         let damaged = |reason: &str| Error::corrupt(file, 0, reason);
         let (Some(head), Some(crc)) = (bytes.get(..60), u32_at(bytes, 60)) else {
-            return Err(damaged("the segment header is cut off"));
+            return Err(damaged("the segment header is truncated"));
         };
         if !head.starts_with(MAGIC) {
             return Err(damaged("this is not a log segment"));
@@ -98,7 +98,7 @@ impl SegmentHeader {
         }
         let fields = (u32_at(head, 8), u32_at(head, 12), u64_at(head, 16), u64_at(head, 24));
         let (Some(version), Some(salt), Some(number), Some(file_bytes)) = fields else {
-            return Err(damaged("the segment header is cut off"));
+            return Err(damaged("the segment header is truncated"));
         };
         if version != FORMAT_VERSION {
             return Err(Error::Version { file: file.into(), found: version, supported: FORMAT_VERSION });
@@ -326,7 +326,7 @@ pub(super) fn decode_body(kind: u8, body: &Bytes, file: &str, offset: u64) -> Re
             });
         }
     };
-    record.ok_or_else(|| Error::corrupt(file, offset, "a record has a right checksum and a wrong shape"))
+    record.ok_or_else(|| Error::corrupt(file, offset, "a record has a valid checksum but is malformed"))
 }
 
 fn put_log_id(bytes: &mut Vec<u8>, id: &LogId) {

@@ -133,8 +133,9 @@ struct Plan {
 impl Plan {
     fn read(&self, first: u64) -> Result<Vec<Entry>, Error> {
         let io = |error| Error::io("read", self.path.as_str(), error);
-        let length = usize::try_from(self.end - self.start)
-            .map_err(|_| Error::corrupt(self.path.as_str(), self.start, "more than the memory can hold"))?;
+        let length = usize::try_from(self.end - self.start).map_err(|_| {
+            Error::corrupt(self.path.as_str(), self.start, "the record is too large to fit in memory")
+        })?;
         let mut buffer = vec![0; length];
         let read = self.file.read_at(self.start, &mut buffer).map_err(io)?;
         buffer.truncate(read);
@@ -142,7 +143,11 @@ impl Plan {
         let mut entries = Vec::with_capacity(self.offsets.len());
         for (index, offset) in (first..).zip(&self.offsets) {
             let damaged = || {
-                Error::corrupt(self.path.as_str(), self.start + offset, format!("entry {index} is not here"))
+                Error::corrupt(
+                    self.path.as_str(),
+                    self.start + offset,
+                    format!("entry {index} is not at its indexed position"),
+                )
             };
             let position = usize::try_from(*offset).map_err(|_| damaged())?;
             let parsed = Parsed::at(&bytes, position, self.salt).ok_or_else(damaged)?;

@@ -210,7 +210,7 @@ impl Stock {
         while !state.stop {
             if let Some(number) = state.wanted {
                 parking_lot::MutexGuard::unlocked(&mut state, || {
-                    let made = caught("what makes segments", || self.make(number, self.source(0)?));
+                    let made = caught("segment creation", || self.make(number, self.source(0)?));
                     let mut state = self.state.lock();
                     state.made = Some(made);
                     state.wanted = None;
@@ -218,7 +218,7 @@ impl Stock {
                 });
             } else if state.retired.len() > state.retired_max(self.recycled_max) {
                 let result = parking_lot::MutexGuard::unlocked(&mut state, || {
-                    caught("what removes segments", || self.remove_surplus(false))
+                    caught("segment removal", || self.remove_surplus(false))
                 });
                 if let Err(error) = result {
                     // Nothing is lost: the next start finds the files again and retires them.

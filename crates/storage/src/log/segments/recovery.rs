@@ -201,7 +201,7 @@ impl Replay {
                 let index = entry.id.index;
                 if let Some(expected) = view.next_index().filter(|expected| *expected != index) {
                     if view.len() > 0 || index < expected {
-                        let reason = format!("entry {index} follows where {expected} should");
+                        let reason = format!("found entry {index} where entry {expected} was expected");
                         return Err(Error::corrupt(path, offset, reason));
                     }
                     // The entries between were in segments that a later purge or truncation gave up.
@@ -236,7 +236,7 @@ impl Replay {
             // With no group known there is nothing that could be torn.
             if self.group.is_none() || record.header.group > self.next_group() {
                 let reason = format!(
-                    "group {} is missing, group {} is at {} of {}",
+                    "commit group {} is missing, but group {} is at byte {} of {}",
                     self.next_group(),
                     record.header.group,
                     record.start,
@@ -280,7 +280,7 @@ impl Replay {
         let next = view.purged().map(|purged| purged.index.saturating_add(1));
         let starts_at = if view.len() > 0 { view.indexes().start } else { 0 };
         if self.group.is_none() || next.is_none_or(|next| next < self.missing_before || next < starts_at) {
-            let reason = format!("the segment is missing, though entries are purged only before {next:?}");
+            let reason = format!("the segment is missing, although entries were purged only before {next:?}");
             return Err(Error::corrupt(segment_path(first - 1), 0, reason));
         }
         Ok(())
@@ -294,7 +294,7 @@ impl Replay {
             tracing::error!(
                 file,
                 offset,
-                "the last group of the log is corrupt and is dropped; check the disk"
+                "the last commit group of the log is corrupt and was dropped; check the disk"
             );
         }
         CorruptTail::update(disk, self.corrupt_tail, self.recovery.view.last(), self.recovery.vote)?;
@@ -327,7 +327,7 @@ impl Replay {
 fn write_again(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
     let mut scanner = Scanner::open(disk, number)?;
     let segment = scanner.segment.clone();
-    let io = |error| Error::io("write and sync", segment.path.as_str(), error);
+    let io = |error| Error::io("write and fsync", segment.path.as_str(), error);
     for start in group.clone().step_by(BUFFER_BYTES as usize) {
         segment.file.write_at(start, &[IoSlice::new(scanner.bytes(start..group.end)?)]).map_err(io)?;
     }
@@ -335,8 +335,11 @@ fn write_again(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Er
     // The kernel may have dropped such pages since they were checked. The next start then finds the group torn.
     let (mut scanner, mut at) = (Scanner::of(segment.clone()), group.start);
     while at < group.end {
-        let changed =
-            || io(std::io::Error::other("the last group changed while it was read; start the node again"));
+        let changed = || {
+            io(std::io::Error::other(
+                "the last commit group changed while it was being read; restart the node",
+            ))
+        };
         at = scanner.record_at(at)?.ok_or_else(changed)?.end();
     }
     Ok(())

@@ -73,11 +73,14 @@ impl Scanner {
             return Err(Error::corrupt(
                 path,
                 16,
-                format!("the segment says that it is number {}", header.number),
+                format!(
+                    "the segment header has number {}, which does not match the file name",
+                    header.number
+                ),
             ));
         }
         if header.file_bytes != file_bytes {
-            return Err(Error::corrupt(path, file_bytes, "the segment is cut off"));
+            return Err(Error::corrupt(path, file_bytes, "the segment is truncated"));
         }
         Ok(Self::of(Segment::new(number, path, file, header.salt, file_bytes)))
     }
