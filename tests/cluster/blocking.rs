@@ -82,7 +82,7 @@ fn those_who_wait_do_not_hold_up_a_planned_stop() {
     let started = Instant::now();
     cluster.stop(stopped);
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
-    assert!(!cluster.has_logged(stopped, "clients are cut off"));
+    assert!(!cluster.has_logged(stopped, "disconnecting clients with unfinished requests"));
     assert!(waiting.iter_mut().all(|client| client.receive().is_err()), "they are closed without an answer");
     let mut producer = cluster.client((stopped + 1) % 3);
     assert_eq!(producer.integer(&["RPUSH", "queue", "x"]), 1);

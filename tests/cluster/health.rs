@@ -90,7 +90,7 @@ fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
             reading.is_finished().then_some(())
         });
     });
-    assert!(!cluster.has_logged(2, "its clock is wrong"));
+    assert!(!cluster.has_logged(2, "clock skew detected"));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_follower_that_cannot_forward_writes_is_not_ready() {
     writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
     until("a follower is not ready", COMES_UP, || {
         let mut causes = cluster.nodes.iter().filter_map(|node| node.get("/readyz").err());
-        causes.any(|cause| cause.contains("writes of this node do not reach the log")).then_some(())
+        causes.any(|cause| cause.contains("writes from this node do not reach the log")).then_some(())
     });
     proxies.iter().for_each(|proxy| proxy.set(Fault::None));
     cluster.wait_ready();
@@ -240,7 +240,7 @@ fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
     }
     (0..2).for_each(|i| cluster.spawn(i));
     for i in 0..2 {
-        wait_not_ready(&cluster, i, "members of its former cluster look for it: 3");
+        wait_not_ready(&cluster, i, "members of its former cluster are contacting it: 3");
         assert_eq!(status(&cluster, i)["cluster"], "");
     }
     // The way out that the message names.

@@ -21,7 +21,7 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     let about = format!("node={}", follower + 1);
 
     cluster.kill(follower);
-    until("the leader misses the node", COMES_UP, || (told(&cluster, "not heard of") > 0).then_some(()));
+    until("the leader misses the node", COMES_UP, || (told(&cluster, "peer unreachable") > 0).then_some(()));
     let mut client = cluster.client(leader);
     for _ in 0..SECONDS {
         // It begins and ends with an entry of the log.
@@ -31,6 +31,6 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     assert_eq!(told(&cluster, &about), 1, "{}", cluster.log_tail(number));
 
     cluster.spawn(follower);
-    until("the leader hears of it", COMES_UP, || (told(&cluster, "heard of again") > 0).then_some(()));
+    until("the leader hears of it", COMES_UP, || (told(&cluster, "peer reachable again") > 0).then_some(()));
     assert_eq!(told(&cluster, &about), 2, "{}", cluster.log_tail(number));
 }

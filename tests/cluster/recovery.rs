@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{QUORATE, calm};
 
-const WAITS_FOR_ENTRY: &str = "votes for no node that lacks it";
+const WAITS_FOR_ENTRY: &str = "will not vote for a node that lacks it";
 const GOES_ON_WITHOUT: &str = "no voter has an intact copy";
 
 fn set(cluster: &Cluster, node: usize, key: &str, value: &str) {
@@ -73,7 +73,7 @@ fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
     cluster.spawn(leader);
     cluster.wait_ready();
     assert_eq!(get(&cluster, behind, "last").as_deref(), Some("acknowledged"));
-    cluster.wait_logged(follower, "the log has passed the corrupt record");
+    cluster.wait_logged(follower, "the log has advanced past the corrupt record");
 }
 
 fn reported_uptime(cluster: &Cluster, node: usize) -> u64 {
@@ -115,7 +115,7 @@ fn a_single_node_starts_with_a_corrupt_last_record() {
     flip_bit(&cluster, 0, "acknowledged");
     cluster.spawn(0);
     cluster.wait_ready();
-    cluster.wait_logged(0, "the last group of the log is corrupt");
+    cluster.wait_logged(0, "the last commit group of the log is corrupt");
     assert_eq!(get(&cluster, 0, "before").as_deref(), Some("v"));
 }
 
@@ -277,7 +277,7 @@ fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
         Limited::start(&cluster, &log).dies();
     }
     let logged = fs::read_to_string(&log).expect("a log");
-    let index = number_after(&logged, "died while applying entry ");
+    let index = number_after(&logged, "crashed while applying entry ");
     assert!(logged.contains(&format!("FILE --before {index}`")), "{logged}");
 
     let file = cluster.folder().join("backup");

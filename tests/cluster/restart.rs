@@ -76,7 +76,7 @@ fn a_node_whose_disk_was_put_back_comes_back_as_one_that_lost_it() {
     cluster.spawn(node);
     cluster.wait_ready();
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 31);
-    cluster.wait_logged(node, "it is an older copy");
+    cluster.wait_logged(node, "the data directory is an older copy");
 }
 
 /// A disk that has never done what it had confirmed. The ledger, which knows better, is gone.
@@ -102,7 +102,7 @@ fn a_node_that_has_lost_what_it_had_confirmed_comes_back_as_one_that_lost_its_di
     cluster.spawn(node);
     cluster.wait_ready();
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 32);
-    cluster.wait_logged(node, "its end is lost");
+    cluster.wait_logged(node, "the end of the log is lost");
 }
 
 #[test]
@@ -122,8 +122,8 @@ fn a_node_whose_log_is_damaged_says_what_to_do() {
     std::fs::write(&segment, bytes).expect("it is written");
     cluster.spawn(node);
     until("the node has ended", COMES_UP, || cluster.has_ended(node).then_some(()));
-    cluster.wait_logged(node, "is damaged at byte");
-    cluster.wait_logged(node, "start the node with an empty one");
+    cluster.wait_logged(node, "is corrupt at byte");
+    cluster.wait_logged(node, "restart the node with an empty directory");
     // So it is done.
     cluster.kill(node);
     cluster.lose_disk(node);
@@ -149,12 +149,12 @@ fn a_copy_of_a_running_node_ends_and_says_why() {
         let ended = clone.arg("--data-dir").arg(&copied).output().expect("it starts");
         let said = String::from_utf8_lossy(&ended.stderr).into_owned();
         assert_eq!(ended.status.code(), Some(1), "{said}");
-        assert!(said.contains("another process serves as this node"), "{said}");
+        assert!(said.contains("another process is running as this node"), "{said}");
         for node in 0..3 {
             assert!(cluster.client(node).integer(&["INCR", "n"]) > 0);
         }
     }
-    cluster.wait_logged(0, "a copy of this node's data directory has been started elsewhere");
+    cluster.wait_logged(0, "runs with a copy of this node's data directory");
 }
 
 fn copy(from: &Path, to: &Path) {

@@ -123,8 +123,8 @@ fn a_living_cluster_moves_to_tls() {
     cluster.spawn(2);
     until("node 3 is refused", COMES_UP, || {
         let says = |i: usize, text: &str| cluster.has_logged(i, text);
-        (says(0, "it connects plainly, and only TLS is taken")
-            && says(0, "it ends the connection where TLS begins"))
+        (says(0, "the peer connected in plaintext, but this node requires TLS")
+            && says(0, "the peer closed the connection during the handshake"))
         .then_some(())
     });
     write(&mut cluster.client(0), "moved", "on");
@@ -181,7 +181,7 @@ fn certificates_that_end_and_refused_clients_are_told() {
     assert_eq!((refused("clients"), refused("peers")), (Some(0), Some(0)));
     assert!(tls_client(&cluster, 0, "elsewhere.example").is_err(), "the client refuses the certificate");
     until("the refused client is counted", COMES_UP, || (refused("clients") == Some(1)).then_some(()));
-    cluster.wait_logged(0, "TLS: a client is refused");
+    cluster.wait_logged(0, "TLS: client handshake failed");
 
     ca.issue(cluster.folder(), "node0", &["127.0.0.1"], Valid::Past);
     cluster.reload(0);

@@ -154,7 +154,7 @@ def under_writes(here, there, nodes, port):
                 moved += 1
                 there("INCRBY", b"sum:" + key, there("GET", key))
             else:
-                assert reply == b"NOKEY" or b"changed each time" in reply.encode(), reply
+                assert reply == b"NOKEY" or b"modified during every transfer attempt" in reply.encode(), reply
             # Of one that stays the target may have an earlier state.
             there("DEL", key)
     stop.set()

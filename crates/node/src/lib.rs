@@ -1,13 +1,18 @@
-//! Quorate embedded: a replicated Redis-compatible store inside a Rust program.
+//! Embed Quorate, a highly available, Redis-compatible in-memory store, in a Rust application.
 //!
-//! A [`Node`] is one member of a cluster. It needs no socket for clients: sessions run in the process.
+//! A [`Node`] is one member of a Raft cluster. Configure it with [`NodeOptions`], start it with [`Node::start`], and
+//! send it Redis commands through a [`Client`]. The client runs in the same process, so the node listens only on its
+//! peer port.
+//!
+//! Any node accepts reads and writes. A write is acknowledged once a quorum has fsynced it, and reads are linearizable
+//! by default. After an error, [`ClientError::had_no_effect`] reports whether the command is safe to retry.
 //!
 //! ```no_run
 //! use quorate::{Components, Membership, Node, NodeOptions};
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // A cluster of one. Of three, each has its own number and address, and the same peers.
+//!     // A single-node cluster. With three nodes, give each its own number and address, and the same peers.
 //!     let peers = [(1, "127.0.0.1:16379".to_owned())].into();
 //!     let options = NodeOptions::new("data", Membership::Static { number: 1, peers }, "127.0.0.1:16379");
 //!     let node = Node::start(options, Components::real()).await?;

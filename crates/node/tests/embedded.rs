@@ -41,7 +41,7 @@ async fn a_node_that_has_set_its_data_aside_forms_no_cluster() {
     std::fs::write(aside.join("reason"), "for the test").expect("written");
     let node = Node::start(options.clone(), Components::real()).await.expect("a node");
     let mut phase = node.phase();
-    let waits = |phase: &Phase| !matches!(phase, Phase::Starting(why) if !why.contains("set aside"));
+    let waits = |phase: &Phase| !matches!(phase, Phase::Starting(why) if !why.contains("quarantined"));
     let settled = phase.wait_for(waits).await.expect("it lives").clone();
     assert!(matches!(settled, Phase::Starting(_)), "{settled:?}");
     node.stop().await;

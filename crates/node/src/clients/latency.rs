@@ -140,7 +140,8 @@ impl Series {
         let oldest = self.samples.front().map_or(0, |sample| sample.unix_seconds);
         let period = unix_time().as_secs().saturating_sub(oldest).max(1);
         format!(
-            "{count} delays (average {average}ms, mean deviation {}ms, one in {:.2} seconds), the longest ever {}ms",
+            "{count} latency spikes (average {average}ms, mean deviation {}ms, period {:.2} sec), \
+             all-time maximum {}ms",
             deviation / count,
             period as f64 / count as f64,
             self.longest_ms
@@ -186,24 +187,26 @@ fn age(seconds: u64) -> String {
 /// What is to be said of all events; `threshold` is what is watched for, if anything is.
 pub(crate) fn report(events: &BTreeMap<&'static str, Series>, threshold: Option<Duration>) -> String {
     match (events.is_empty(), threshold) {
-        (true, None) => {
-            "Delays are not watched on this node. CONFIG SET latency-monitor-threshold <milliseconds> switches it on \
-             for the cluster.\n"
-                .to_owned()
-        }
+        (true, None) => "Latency monitoring is disabled. Enable it for the whole cluster with CONFIG SET \
+             latency-monitor-threshold <milliseconds>.\n"
+            .to_owned(),
         (true, Some(threshold)) => {
-            format!("Nothing has taken {} milliseconds or more on this node.\n", threshold.as_millis())
+            format!(
+                "No latency spike of {} milliseconds or more was observed on this node.\n",
+                threshold.as_millis()
+            )
         }
         (false, _) => {
-            let mut text = String::from("Delays that were seen on this node:\n\n");
+            let mut text = String::from("Latency spikes observed on this node:\n\n");
             for (i, (event, series)) in events.iter().enumerate() {
-                writeln!(text, "{}. {event}: {}.", i + 1, series.summary()).expect("a string takes everything");
+                writeln!(text, "{}. {event}: {}.", i + 1, series.summary())
+                    .expect("writing to a String cannot fail");
             }
             text.push_str(
-                "\n- SLOWLOG GET shows which commands took long. Large values that are read or deleted in one piece are \
-                 the usual reason; UNLINK, SCAN and ranges are gentler.\n- If fast commands are among them, the machine \
-                 is short of processor time.\n- What replication and the disk take is in INFO and in the metrics of the \
-                 admin API, not here.\n",
+                "\n- SLOWLOG GET lists the slow commands. The usual cause is reading or deleting a large \
+                 value in one command; use UNLINK, SCAN and ranges instead.\n- If the list includes fast \
+                 commands, the host is short of CPU.\n- Replication and fsync latency are not included \
+                 here; see INFO and the Prometheus metrics.\n",
             );
             text
         }

@@ -166,7 +166,7 @@ impl ConnectedClient {
         let Some(waiting) = self.mailbox.push(mail) else { return false };
         let bytes = waiting + self.output_bytes.load(Relaxed);
         if waiting > MAIL_BYTES_MAX || limits.are_exceeded(self, bytes) {
-            tracing::warn!(client = %self.origin.addr, bytes, "closed: beyond client-output-buffer-limit");
+            tracing::warn!(client = %self.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
             self.over_limit.store(true, Relaxed);
             self.mailbox.close();
             self.kill();

@@ -125,7 +125,7 @@ impl Cluster {
             if is_news(&place, &info.peer) {
                 let addresses = Addresses { peer: place.clone(), ..Addresses::default() };
                 self.change(Call::SetAddresses { node: node.0, addresses }).await?;
-                tracing::info!(%node, before = info.peer, now = place, "the peer port of a node has moved");
+                tracing::info!(%node, before = info.peer, now = place, "the peer address of a node has changed");
             }
         }
         Ok(())

@@ -91,7 +91,10 @@ impl Cluster {
 
     async fn elsewhere(&self, node: NodeId, call: &Call) -> Result<Done, Refusal> {
         if !self.raft.members().nodes.contains_key(&node) {
-            return Err(refuse(RefusalKind::NotFound, format!("there is no node {}", node.0)));
+            return Err(refuse(
+                RefusalKind::NotFound,
+                format!("node {} is not a member of the cluster", node.0),
+            ));
         }
         self.peers.call(node, call, CALL_MAX).await
     }
@@ -100,7 +103,7 @@ impl Cluster {
     async fn on_leader(&self, call: Call) -> Result<Done, Refusal> {
         for _ in 0..HANDOVERS_MAX {
             let Some(leader) = self.leader_other_than(None, CALL_MAX).await else {
-                let detail = "no leader is known; is a majority of the voters up?";
+                let detail = "no leader is known; check that a majority of the voters is running";
                 return Err(refuse(RefusalKind::Unavailable, detail));
             };
             let outcome = if leader == self.me {
@@ -116,7 +119,7 @@ impl Cluster {
                 return outcome;
             }
         }
-        Err(refuse(RefusalKind::Busy, "the leadership keeps moving; try again later"))
+        Err(refuse(RefusalKind::Busy, "the leader changed repeatedly during the request; try again later"))
     }
 
     /// Who leads, as soon as this node knows of one that is not `old`.
@@ -133,7 +136,10 @@ impl Cluster {
             self.change_now(call).await
         };
         tokio::time::timeout(CALL_MAX, changed).await.unwrap_or_else(|_| {
-            Err(refuse(RefusalKind::Timeout, "the change did not commit in time; see the status"))
+            Err(refuse(
+                RefusalKind::Timeout,
+                "the change did not commit in time and may still take effect; check the cluster status",
+            ))
         })
     }
 
@@ -148,35 +154,38 @@ impl Cluster {
             }
             Call::Promote { nodes, force } => {
                 let target = rules::promote(&members, &known, &ids(&nodes), force)?;
-                let Some(target) = target else { return Ok(unchanged("they vote already", nodes)) };
+                let Some(target) = target else {
+                    return Ok(unchanged("the nodes are already voters", nodes));
+                };
                 self.raft.change_voters(target, true).await.map_err(failed)?;
-                Ok(done(format!("now voting: {}", list(&nodes)), nodes))
+                Ok(done(format!("promoted to voter: {}", list(&nodes)), nodes))
             }
             Call::Demote { nodes, force } => {
                 let target = rules::without(&members, &known, &ids(&nodes), force)?;
-                let Some(target) = target else { return Ok(unchanged("they do not vote", nodes)) };
+                let Some(target) = target else { return Ok(unchanged("the nodes are not voters", nodes)) };
                 self.step_aside(&ids(&nodes)).await?;
                 self.raft.change_voters(target, true).await.map_err(failed)?;
-                Ok(done(format!("no longer voting: {}", list(&nodes)), nodes))
+                Ok(done(format!("demoted to learner: {}", list(&nodes)), nodes))
             }
             Call::Remove { nodes, force } => self.remove(&members, &known, nodes, force).await,
             Call::Replace { old, new, force } => {
                 let target = rules::replace(&members, &known, NodeId(old), NodeId(new), force)?;
                 let Some(target) = target else {
-                    return Ok(unchanged("it has been replaced already", vec![new]));
+                    return Ok(unchanged("the node has already been replaced", vec![new]));
                 };
                 self.step_aside(&[NodeId(old)]).await?;
                 self.raft.change_voters(target, true).await.map_err(failed)?;
                 self.raft.remove_nodes([NodeId(old)].into()).await.map_err(failed)?;
-                Ok(done(format!("node {new} took the place of node {old}"), vec![old, new]))
+                Ok(done(format!("node {new} replaced node {old}"), vec![old, new]))
             }
             Call::SetAddresses { node, addresses } => {
                 self.set_addresses(&members, NodeId(node), addresses).await
             }
             Call::Transfer { to } => self.transfer(&members, &known, to.map(NodeId)).await,
-            Call::Snapshot { .. } | Call::Drain { .. } => {
-                Err(refuse(RefusalKind::Internal, "this call is for a node, not for the leader"))
-            }
+            Call::Snapshot { .. } | Call::Drain { .. } => Err(refuse(
+                RefusalKind::Internal,
+                "this request must be sent to a specific node, not to the leader",
+            )),
         }
     }
 
@@ -195,7 +204,8 @@ impl Cluster {
         let level = self.shared.level();
         if join.feature_level < level {
             let detail = format!(
-                "the cluster has feature level {level}, and this program knows levels up to {}: start a newer one",
+                "the cluster has feature level {level}, but the joining node supports only up to {}; \
+                 upgrade that node",
                 join.feature_level
             );
             return Err(refuse(RefusalKind::Invalid, detail));
@@ -230,13 +240,13 @@ impl Cluster {
         let members = self.raft.members();
         let (id, present) = rules::admit(&members, &self.known().await, number, &addresses.peer, disk_lost)?;
         if present {
-            return Ok((id, unchanged("it is a member already", vec![id.0])));
+            return Ok((id, unchanged("the node is already a member", vec![id.0])));
         }
         let info = NodeInfo { number: rules::number_of(id), ..info(&addresses) };
         self.raft.add_learner(id, info).await.map_err(failed)?;
         // The next change has to know of it. Consensus that ends tells nobody any more.
         let _ended = self.raft.members_watch().wait_for(|now| now.nodes.contains_key(&id)).await.is_err();
-        tracing::info!(node = id.0, peer = addresses.peer, "added as a learner");
+        tracing::info!(node = id.0, peer = addresses.peer, "node added as a learner");
         Ok((
             id,
             done(format!("node {} added as a learner; promote it when it has caught up", id.0), vec![id.0]),
@@ -253,7 +263,7 @@ impl Cluster {
         let present: Vec<_> =
             nodes.iter().map(|id| NodeId(*id)).filter(|id| members.nodes.contains_key(id)).collect();
         if present.is_empty() {
-            return Ok(unchanged("they are no members", nodes));
+            return Ok(unchanged("the nodes are not members", nodes));
         }
         let target = rules::without(members, known, &present, force)?;
         self.step_aside(&present).await?;
@@ -286,7 +296,7 @@ impl Cluster {
         });
         let heir = join_all(asked).await.into_iter().flatten().min();
         let nobody =
-            || refuse(RefusalKind::Unavailable, "no other voter is there to take the leadership over");
+            || refuse(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
         heir.map(|(_, heir)| heir).ok_or_else(nobody)
     }
 
@@ -312,10 +322,9 @@ impl Cluster {
                 self.until_time_goes_on().await;
                 Ok(())
             }
-            _ => Err(refuse(
-                RefusalKind::Timeout,
-                format!("node {} did not take the leadership over in time", heir.0),
-            )),
+            _ => {
+                Err(refuse(RefusalKind::Timeout, format!("leadership transfer to node {} timed out", heir.0)))
+            }
         }
     }
 
@@ -332,14 +341,17 @@ impl Cluster {
     async fn transfer(&self, members: &Members, known: &Known, to: Option<NodeId>) -> Result<Done, Refusal> {
         let voters = rules::voters(members);
         let heir = match to {
-            Some(to) if to == self.me => return Ok(unchanged("it leads already", vec![to.0])),
+            Some(to) if to == self.me => return Ok(unchanged("the node is already the leader", vec![to.0])),
             Some(to) if !members.nodes.contains_key(&to) => {
-                return Err(refuse(RefusalKind::NotFound, format!("there is no node {}", to.0)));
+                return Err(refuse(
+                    RefusalKind::NotFound,
+                    format!("node {} is not a member of the cluster", to.0),
+                ));
             }
             Some(to) if !voters.contains(&to) => {
                 return Err(refuse(
                     RefusalKind::Invalid,
-                    format!("node {} is a learner and cannot lead", to.0),
+                    format!("node {} is a learner and cannot become the leader; promote it first", to.0),
                 ));
             }
             Some(to) => to,
@@ -349,16 +361,19 @@ impl Cluster {
         if known.lag.get(&heir).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
             return Err(refuse(
                 RefusalKind::Busy,
-                format!("node {} is not alive or has not caught up", heir.0),
+                format!("cannot transfer leadership: node {} is unreachable or has not caught up", heir.0),
             ));
         }
         self.hand_over(heir).await?;
-        Ok(done(format!("node {} leads", heir.0), vec![heir.0]))
+        Ok(done(format!("node {} is now the leader", heir.0), vec![heir.0]))
     }
 
     async fn set_addresses(&self, members: &Members, node: NodeId, new: Addresses) -> Result<Done, Refusal> {
         let Some(old) = members.nodes.get(&node) else {
-            return Err(refuse(RefusalKind::NotFound, format!("there is no node {}", node.0)));
+            return Err(refuse(
+                RefusalKind::NotFound,
+                format!("node {} is not a member of the cluster", node.0),
+            ));
         };
         let keep = |new: String, old: &str| if new.is_empty() { old.to_owned() } else { new };
         let info = NodeInfo {
@@ -369,10 +384,10 @@ impl Cluster {
             ..old.clone()
         };
         if info == *old {
-            return Ok(unchanged("its addresses are these already", vec![node.0]));
+            return Ok(unchanged("the node already has these addresses", vec![node.0]));
         }
         self.raft.set_node_info(node, info).await.map_err(failed)?;
-        Ok(done(format!("node {} has new addresses", node.0), vec![node.0]))
+        Ok(done(format!("updated the addresses of node {}", node.0), vec![node.0]))
     }
 
     /// Drains this node: leadership first, then new connections are refused.
@@ -386,9 +401,12 @@ impl Cluster {
         }
         let nodes = vec![self.me.0];
         match (self.local.drain(on), on) {
-            (false, _) => Ok(unchanged(if on { "it drains already" } else { "it does not drain" }, nodes)),
-            (true, true) => Ok(done("it drains: new connections are refused".into(), nodes)),
-            (true, false) => Ok(done("it serves again".into(), nodes)),
+            (false, _) => Ok(unchanged(
+                if on { "the node is already draining" } else { "the node is not draining" },
+                nodes,
+            )),
+            (true, true) => Ok(done("the node is draining: new connections are refused".into(), nodes)),
+            (true, false) => Ok(done("the node accepts connections again".into(), nodes)),
         }
     }
 
@@ -516,7 +534,7 @@ impl Cluster {
 const HANDOVERS_MAX: usize = 3;
 /// A node hears of a new leader this long after the old one has, at most.
 const HEARS_WITHIN: Duration = Duration::from_secs(1);
-/// To these very words a node of version 0.1.0 asks the new leader.
+/// Do not reword: a node of version 0.1.0 retries on the new leader only after exactly this text.
 const HANDED_OVER: &str = "the leadership has been handed over first; ask again";
 
 fn done(message: String, nodes: Vec<u64>) -> Done {
@@ -561,5 +579,13 @@ pub(crate) fn addresses(info: &NodeInfo) -> Addresses {
         resp: info.resp.clone(),
         admin: info.admin.clone(),
         sentinel: info.sentinel.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_text_that_version_0_1_0_matches_is_unchanged() {
+        assert_eq!(super::HANDED_OVER, "the leadership has been handed over first; ask again");
     }
 }

@@ -122,7 +122,8 @@ pub(crate) async fn recall(
             let heard = answers.iter().map(|past| past.incarnation).max().unwrap_or_default();
             let older = (heard >= me.incarnation).then(|| {
                 format!(
-                    "the others remember start {heard} of this node, and its data goes up to start {}: it is an older copy",
+                    "the data directory is an older copy: its last recorded start is number {}, but other \
+                     nodes have seen start {heard} of this node",
                     me.incarnation.saturating_sub(1)
                 )
             });
@@ -132,10 +133,11 @@ pub(crate) async fn recall(
             return Ok(Recalled { lost, vote, remembered: remembered(&answers) });
         }
         if began.elapsed() > ENDS_WITHIN {
-            let why = "this data directory is a copy of its; end one of them, or start this one with an empty directory";
+            let why = "the data directory was cloned; stop one of the two processes, or start this one with an \
+                 empty directory";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
-        tell(format!("another process serves as node {}", me.node));
+        tell(format!("another process is running as node {}", me.node));
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -148,7 +150,10 @@ fn lost_end(answers: &[Past], Mine { last, term }: Mine) -> Option<String> {
     // An older log may be as long, with entries that have been replaced since.
     confirmed.find(|entry| entry.index > last.index || *entry > last).map(|confirmed| {
         let (confirmed, last) = (in_words(confirmed), in_words(last));
-        format!("this node had told the leader that it has entry {confirmed}, and its log ends at {last}: its end is lost")
+        format!(
+            "the end of the log is lost: this node acknowledged entry {confirmed} to the leader, but its \
+             log ends at {last}"
+        )
     })
 }
 
@@ -176,7 +181,7 @@ pub(crate) fn known(
     }
     let is_me = me.node == node;
     if is_me && !has_told_of_copy.swap(true, Ordering::Relaxed) {
-        tracing::warn!("a copy of this node's data directory has been started elsewhere; it is refused");
+        tracing::warn!("rejected another process that runs with a copy of this node's data directory");
     }
     let wrote =
         running.map_or(0, |(_, shared)| shared.read(|replicated| replicated.origins.incarnation(node)));

@@ -178,7 +178,10 @@ async fn among_peers(
         match answer {
             Ok(known) if known.number.is_some_and(|said| said != **other) => {
                 let said = known.number.unwrap_or_default();
-                tell(format!("{address} should be node {other} and says that it is node {said}"));
+                tell(format!(
+                    "{address} should be node {other} but identifies as node {said}; check the settings \
+                     node and peers on both hosts"
+                ));
                 return None;
             }
             Ok(known) if known.formed => {
@@ -186,7 +189,7 @@ async fn among_peers(
             }
             // Another one may still know of a cluster.
             Ok(known) if known.undecided => {
-                missing.push(format!("node {other} at {address} (it is starting, or has lost its data)"));
+                missing.push(format!("node {other} at {address} (starting, or has lost its data)"));
             }
             Ok(known) => begun.extend(known.cluster),
             Err(error) => missing.push(format!("node {other} at {address} ({error})")),
@@ -201,34 +204,39 @@ async fn among_peers(
         if found.is_none() {
             let ids = former.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             tell(format!(
-                "this node has no data, and members of its former cluster look for it: {ids}; it waits to rejoin \
-                 them{refusal}. If that lasts, add them to peers. To form a new cluster instead, stop them and restart \
-                 this node"
+                "this node has no data, but members of its former cluster are contacting it: {ids}; \
+                 waiting to rejoin them{refusal}. If this persists, add them to peers. To form a new \
+                 cluster instead, stop them and restart this node"
             ));
         }
         return found;
     }
     let Some(new_cluster_id) = new_cluster_id else {
-        tell("this node has set aside the data of a cluster and waits for that cluster, which no node here knows; \
-              to form a new one, remove aside-* from the data directories and start again"
-            .into());
+        tell(
+            "this node has quarantined its data and is waiting for its former cluster, which no reachable \
+             peer belongs to; to form a new cluster, remove aside-* from the data directories and restart"
+                .into(),
+        );
         return None;
     };
     if !missing.is_empty() {
-        tell(format!("a new cluster forms when all its nodes are there; missing: {}", missing.join(", ")));
+        tell(format!("waiting for all peers to form a new cluster; missing: {}", missing.join(", ")));
         return None;
     }
     if former_cluster::is_listening(number, all, peers) {
-        tell("checking that no existing cluster looks for this node".into());
+        tell("checking whether this node belongs to an existing cluster".into());
         return None;
     }
     if !forms(number, all) {
-        tell("waiting for the node with the lowest number to form the cluster".into());
+        tell("waiting for the lowest-numbered node to form the cluster".into());
         return None;
     }
     if begun.len() > 1 {
         let ids = Vec::from_iter(begun).join(", ");
-        tell(format!("the other nodes were told of different clusters, and none has begun: {ids}"));
+        tell(format!(
+            "cannot form a cluster: the other nodes have different cluster IDs, and none of these \
+             clusters has started: {ids}"
+        ));
         return None;
     }
     // This node told its peers of a cluster, and lost its disk before that had begun. They take no other id, and nothing
@@ -267,11 +275,11 @@ async fn ask_to_join(
             Some(Found { cluster_id, node_id: NodeId(joined.node) })
         }
         Ok(Err(refusal)) => {
-            tell(format!("{address} does not let this node in yet: {refusal}"));
+            tell(format!("cannot join through {address} yet: {refusal}"));
             None
         }
         Err(error) => {
-            tell(format!("{address} cannot be asked: {error}"));
+            tell(format!("cannot reach {address}: {error}"));
             None
         }
     }

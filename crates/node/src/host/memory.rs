@@ -97,11 +97,11 @@ impl Rooms {
             tracing::warn!(
                 percent,
                 max_bytes,
-                "memory runs out by {limit}; from 90 % on commands that add data are refused: delete data, set maxmemory \
-                 and an eviction policy, or give every node more"
+                "memory usage is close to {limit}; at 90%, commands that add data are rejected. Delete \
+                 data, set maxmemory and an eviction policy, or give every node more memory"
             );
         } else if room == Room::Enough && before > room {
-            tracing::info!(percent, max_bytes, "there is enough memory again");
+            tracing::info!(percent, max_bytes, "memory usage is back to normal");
         }
     }
 
@@ -152,7 +152,7 @@ fn read_group_file(file: &Path) -> Option<String> {
 
 fn usages(max: u64) -> Vec<Usage> {
     let resident = process::resident_bytes();
-    let own = (max > 0).then_some(Usage { used: resident, max, limit: "the setting process-memory-max" });
+    let own = (max > 0).then_some(Usage { used: resident, max, limit: "process-memory-max" });
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = group_usage(&groups, read_group_file);
     let machine = machine_usage(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
@@ -166,7 +166,7 @@ fn machine_usage(meminfo: &str) -> Option<Usage> {
         line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
     };
     let (max, available) = (bytes("MemTotal:")?, bytes("MemAvailable:")?);
-    Some(Usage { used: max.saturating_sub(available), max, limit: "the machine's memory" })
+    Some(Usage { used: max.saturating_sub(available), max, limit: "the host's total memory" })
 }
 
 /// What the control groups have left, of either version: the tightest of the process's own and those around it. Within
@@ -200,11 +200,7 @@ fn group_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usa
             let bytes = |line: &str| line.strip_prefix(files.2)?.strip_prefix(kind)?.parse::<u64>().ok();
             stat.lines().find_map(bytes).unwrap_or(0)
         });
-        Some(Usage {
-            used: used.saturating_sub(cached.iter().sum()),
-            max,
-            limit: "the limit of its control group",
-        })
+        Some(Usage { used: used.saturating_sub(cached.iter().sum()), max, limit: "the cgroup memory limit" })
     };
     own.ancestors().take_while(|group| group.starts_with(root)).filter_map(usage).collect()
 }

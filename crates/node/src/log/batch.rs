@@ -87,10 +87,13 @@ pub(crate) enum DecodeError {
     #[error("log entry data is malformed at byte {0}")]
     Malformed(usize),
     /// A newer program wrote it.
-    #[error("log entry data has format version {0}, this program reads up to {FORMAT_VERSION}")]
+    #[error(
+        "log entry data has format version {0}, but this binary supports up to {FORMAT_VERSION}; upgrade \
+         this node"
+    )]
     Version(u8),
     /// A newer program wrote it.
-    #[error("log entry data has the unknown kind {0}")]
+    #[error("log entry data has unknown kind {0}")]
     Kind(u8),
 }
 

@@ -69,7 +69,7 @@ pub(crate) fn others_in_quorum(members: &Members) -> usize {
 /// Refuses while a change is half done.
 fn settled(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
-        return Err(refuse(RefusalKind::Busy, "another change of membership is half done"));
+        return Err(refuse(RefusalKind::Busy, "another membership change is in progress; try again later"));
     }
     Ok(())
 }
@@ -79,7 +79,10 @@ fn known_node(members: &Members, id: NodeId) -> Result<(), Refusal> {
         return Ok(());
     }
     let ids: Vec<_> = members.nodes.keys().map(|id| id.0.to_string()).collect();
-    Err(refuse(RefusalKind::NotFound, format!("there is no node {}; members: {}", id.0, ids.join(", "))))
+    Err(refuse(
+        RefusalKind::NotFound,
+        format!("node {} is not a member of the cluster; members: {}", id.0, ids.join(", ")),
+    ))
 }
 
 /// Refuses a set of voters that is even or that has no living majority.
@@ -89,8 +92,8 @@ fn sound(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
     }
     if target.len().is_multiple_of(2) {
         let detail = format!(
-            "that would leave {} voters, an even number, which survives no more failures than {} would; \
-             force it if you mean to go on at once",
+            "the change would leave {} voters, an even number, which tolerates no more failures than {}; \
+             keep the number odd, or force the change if this is an intermediate step",
             target.len(),
             target.len() - 1
         );
@@ -102,8 +105,11 @@ fn sound(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
 fn has_living_majority(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
     let alive = target.iter().filter(|id| known.alive(**id)).count();
     if alive <= target.len() / 2 {
-        let detail =
-            format!("only {alive} of the {} voters would be alive, which is no majority", target.len());
+        let detail = format!(
+            "the change would lose the quorum: only {alive} of the {} voters would be reachable; \
+                 start the other nodes first",
+            target.len()
+        );
         return Err(refuse(RefusalKind::Unsafe, detail));
     }
     Ok(())
@@ -179,7 +185,7 @@ pub(crate) fn replace(
     }
     known_node(members, old)?;
     if !before.contains(&old) {
-        return Err(refuse(RefusalKind::Invalid, format!("node {} is no voter", old.0)));
+        return Err(refuse(RefusalKind::Invalid, format!("node {} is not a voter", old.0)));
     }
     if !force {
         caught_up(new, known)?;
@@ -210,7 +216,7 @@ pub(crate) fn admit(
 ) -> Result<(NodeId, bool), Refusal> {
     settled(members)?;
     if peer.is_empty() {
-        return Err(refuse(RefusalKind::Invalid, "a node needs a peer address"));
+        return Err(refuse(RefusalKind::Invalid, "the node's peer address is missing: expected HOST:PORT"));
     }
     let same = |info: &NodeInfo| info.peer == peer && number.is_none_or(|number| number == info.number);
     if let Some((id, info)) = members.nodes.iter().rev().find(|(_, info)| same(info)) {
@@ -222,14 +228,18 @@ pub(crate) fn admit(
     let number = match number {
         Some(number) if (1..=NUMBER_MAX).contains(&number) => number,
         Some(number) => {
-            let detail = format!("node numbers go from 1 to {NUMBER_MAX}; {number} is none");
+            let detail = format!("invalid node number {number}: expected 1 to {NUMBER_MAX}");
             return Err(refuse(RefusalKind::Invalid, detail));
         }
         None => free_number(members, known)?,
     };
     let other = members.nodes.iter().find(|(id, info)| info.number == number && known.alive(**id));
     if let Some((id, info)) = other {
-        let detail = format!("number {number} belongs to node {} at {}, which is alive", id.0, info.peer);
+        let detail = format!(
+            "node number {number} is in use by node {} at {}, which is running; choose another number, or \
+             stop that node first",
+            id.0, info.peer
+        );
         return Err(refuse(RefusalKind::Invalid, detail));
     }
     Ok((next_id(members, known, number), false))
@@ -247,7 +257,7 @@ fn free_number(members: &Members, known: &Known) -> Result<u32, Refusal> {
     };
     (1..=NUMBER_MAX)
         .find(|number| !taken(number))
-        .ok_or_else(|| refuse(RefusalKind::Invalid, "all node numbers are taken"))
+        .ok_or_else(|| refuse(RefusalKind::Invalid, "cannot assign a node number: all numbers are in use"))
 }
 
 /// Members that came back with an empty disk and still wait to take the place of their former ids: `(old, new)`,

@@ -36,7 +36,7 @@ use crate::state::shared::NEVER_DUE;
 
 /// The reply to a local read that would be older than the bound on staleness.
 const TOO_STALE: &str =
-    "CLUSTERDOWN This node has not heard from a living leader lately; the read would be too old";
+    "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 /// How long the way to another node and back may take when it is asked how far it is.
 const ASK_MAX: Duration = Duration::from_millis(500);
 const PORT: SettingId = SettingId::of("port");

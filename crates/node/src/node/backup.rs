@@ -76,7 +76,7 @@ pub enum BackupError {
     #[error(transparent)]
     Storage(#[from] quorate_storage::Error),
     /// Every checksum is right, and a value cannot be read: a version that this program does not know, or a fault.
-    #[error("{file}: the snapshot cannot be read: {reason}")]
+    #[error("{file}: cannot read the snapshot: {reason}")]
     State {
         /// The file.
         file: String,
@@ -84,14 +84,15 @@ pub enum BackupError {
         reason: String,
     },
     /// A restore makes a new node. It changes none that exists.
-    #[error("{0} is not empty: a backup is restored into a new directory only")]
+    #[error("{0} is not empty: restore the backup into a new or empty directory")]
     NotEmpty(PathBuf),
     /// The node's number is not among its peers.
-    #[error("node {0} is not among the peers")]
+    #[error("node {0} is not listed in peers")]
     NotAPeer(u32),
     /// The given cluster was made from something else.
     #[error(
-        "the cluster {given} was made from another backup, for other peers, or with other flags; give all nodes the same"
+        "cluster {given} was restored from another backup, or with different peers or flags; use the same \
+         backup, peers and flags on all nodes"
     )]
     OtherCluster {
         /// The id that was given.
@@ -151,7 +152,9 @@ impl Node {
         let newest = snapshots.list().into_iter().next();
         let info =
             newest.filter(|info| info.manifest.last_log_id.is_some_and(|last| last.index >= taken.index));
-        let info = info.ok_or_else(|| refuse(RefusalKind::Internal, "the snapshot is gone already"))?;
+        let info = info.ok_or_else(|| {
+            refuse(RefusalKind::Internal, "the snapshot was deleted before it could be read; try again")
+        })?;
         let contents = contents(&info, None);
         Ok(Backup {
             id: contents.id,
@@ -170,7 +173,7 @@ impl Node {
         let snapshots = self
             .inner
             .snapshots()
-            .ok_or_else(|| refuse(RefusalKind::Unavailable, "the node does not run"))?;
+            .ok_or_else(|| refuse(RefusalKind::Unavailable, "the node is not running"))?;
         let id = SnapshotId::parse(id).map_err(missing)?;
         snapshots.open_snapshot(&id).map(BackupFile).map_err(missing)
     }
@@ -206,12 +209,12 @@ pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError
 /// The state of a backup, without what belonged to connections of the nodes that it was taken of.
 fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupError> {
     let wrong = |reason: String| BackupError::State { file: file.display().to_string(), reason };
-    let head = reader.next_block()?.ok_or_else(|| wrong("it is empty".to_owned()))?;
-    let mut replicated =
-        machine::decode_head(&head).ok_or_else(|| wrong("its head is of an unknown version".to_owned()))?;
+    let head = reader.next_block()?.ok_or_else(|| wrong("the snapshot is empty".to_owned()))?;
+    let mut replicated = machine::decode_head(&head)
+        .ok_or_else(|| wrong("the snapshot header has an unknown version; use a newer binary".to_owned()))?;
     if replicated.level > level::LEVEL {
         return Err(wrong(format!(
-            "it has feature level {}, and this program knows levels up to {}",
+            "the snapshot has feature level {}, but this binary supports only up to {}; use a newer binary",
             replicated.level,
             level::LEVEL
         )));

@@ -63,7 +63,7 @@ pub async fn listen_at<T>(
         match listen_at_one(address, several, &mut bind).await {
             Ok(listener) => listeners.push(listener),
             Err(error) if may_be_missing && is_missing(&error) => {
-                tracing::info!(address, %error, "this machine does not have the address, which may be missing");
+                tracing::info!(address, %error, "skipping an optional bind address that this host does not have");
                 missing = Some(unbound(error));
             }
             Err(error) => return Err(unbound(error)),
@@ -95,7 +95,7 @@ async fn listen_at_one<T>(
     if let Ok(address) = address.parse() {
         return bind(address, several).await;
     }
-    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     for address in tokio::net::lookup_host(address).await? {
         match bind(address, several).await {
             Ok(listener) => return Ok(listener),

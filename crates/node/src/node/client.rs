@@ -19,17 +19,17 @@ pub use self::transaction::Watch;
 use crate::node::Node;
 use crate::session::{ClientOrigin, Flow, ReadMode, Session};
 
-/// Why a command has no value.
+/// The error of a command sent through a [`Client`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The command was answered with an error: it had no effect. The text starts with Redis' code.
+    /// The command received an error reply and had no effect. The text starts with the Redis error code.
     #[error("{0}")]
     Reply(String),
-    /// The command may or may not have taken effect, now or later.
-    #[error("the outcome of the command is unknown")]
+    /// The outcome is unknown: the command may have taken effect, or may still do so.
+    #[error("the outcome of the command is unknown: it may or may not have been executed")]
     Unknown,
-    /// The reply is of another type than asked for, as for `get` of something else than a string.
-    #[error("the reply is {0}, not what was asked for")]
+    /// The reply has an unexpected type. The field describes the expected type.
+    #[error("unexpected reply type: expected {0}")]
     Type(&'static str),
 }
 
@@ -38,19 +38,20 @@ impl ClientError {
         ClientError::Reply(String::from_utf8_lossy(text).into_owned())
     }
 
-    /// Redis' code of an error reply, such as `ERR` or `OOM`: what programs go by, and no part of the sentence after it.
+    /// Returns the Redis error code, such as `ERR` or `OOM`. Match on the code, never on the message after it.
     pub fn code(&self) -> Option<&str> {
         let ClientError::Reply(text) = self else { return None };
         text.split(' ').next()
     }
 
-    /// Whether the same command may be sent again without fear of a second effect.
+    /// Returns whether the command can be retried without the risk of executing it twice.
     pub fn had_no_effect(&self) -> bool {
         matches!(self, ClientError::Reply(_))
     }
 }
 
-/// A connection to the node in the same process.
+/// An in-process connection to a [`Node`], with the same guarantees as a network connection. It runs one command at
+/// a time; each clone is a separate connection.
 pub struct Client {
     node: Arc<Node>,
     /// `None` after an unknown outcome: the next command opens a new session.
@@ -70,17 +71,17 @@ impl std::fmt::Debug for Client {
 }
 
 impl Node {
-    /// A client of this node that needs no socket.
+    /// Returns an in-process client of this node.
     pub fn client(&self) -> Client {
         Client { node: Arc::new(self.clone()), session: Mutex::new(None) }
     }
 }
 
 impl Client {
-    /// Runs any command.
+    /// Executes any Redis command.
     ///
     /// # Errors
-    /// See [`ClientError`]; an error reply is one.
+    /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&self, args: &[A]) -> Result<Value, ClientError> {
         let request = Request::from_args(args.iter().map(AsRef::as_ref));
         let mut session = self.session.lock().await;
@@ -105,7 +106,7 @@ impl Client {
         session
     }
 
-    /// The string at a key.
+    /// Returns the string value of a key (`GET`).
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -113,11 +114,11 @@ impl Client {
         match self.execute(&[b"GET", key.as_ref()]).await? {
             Value::Bulk(bytes) => Ok(Some(bytes)),
             Value::Null => Ok(None),
-            _ => Err(ClientError::Type("no string")),
+            _ => Err(ClientError::Type("a string")),
         }
     }
 
-    /// Sets a key to a string.
+    /// Sets a key to a string (`SET`).
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -125,7 +126,7 @@ impl Client {
         self.execute(&[b"SET", key.as_ref(), value.as_ref()]).await.map(drop)
     }
 
-    /// Sets a key to a string that expires.
+    /// Sets a key to a string with a time to live.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -139,7 +140,7 @@ impl Client {
         self.execute(&[b"SET", key.as_ref(), value.as_ref(), b"PX", millis.as_bytes()]).await.map(drop)
     }
 
-    /// Adds to the number at a key, and returns it.
+    /// Increments the integer at a key and returns the new value (`INCRBY`).
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -147,16 +148,16 @@ impl Client {
         let by = by.to_string();
         match self.execute(&[b"INCRBY", key.as_ref(), by.as_bytes()]).await? {
             Value::Integer(value) => Ok(value),
-            _ => Err(ClientError::Type("no integer")),
+            _ => Err(ClientError::Type("an integer")),
         }
     }
 
-    /// Takes the first element of the first of these lists that has one, and waits for one for so long; with it comes
-    /// its list. None if nothing has come in time.
+    /// Pops the first element of the first non-empty list, blocking up to the timeout (`BLPOP`). Returns the key
+    /// and the element, or `None` on timeout.
     ///
-    /// First come first served over the whole cluster. While it waits, other commands of this client wait as well: a
-    /// clone is a connection of its own. Dropping the future ends the wait; an element that is given to it in
-    /// that moment goes back.
+    /// Blocked clients are served in FIFO order across the cluster. Other commands on this client wait meanwhile;
+    /// use a clone to run them concurrently. Dropping the future cancels the wait, and an element that was popped
+    /// for it at that moment is put back.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -174,20 +175,20 @@ impl Client {
             Value::Null => Ok(None),
             Value::Array(parts) => match <[Value; 2]>::try_from(parts) {
                 Ok([Value::Bulk(key), Value::Bulk(element)]) => Ok(Some((key, element))),
-                _ => Err(ClientError::Type("no element of a list")),
+                _ => Err(ClientError::Type("a key and a list element")),
             },
-            _ => Err(ClientError::Type("no element of a list")),
+            _ => Err(ClientError::Type("a key and a list element")),
         }
     }
 
-    /// Removes a key; whether it was there.
+    /// Deletes a key and returns whether it existed (`DEL`).
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn del(&self, key: impl AsRef<[u8]>) -> Result<bool, ClientError> {
         match self.execute(&[b"DEL", key.as_ref()]).await? {
             Value::Integer(removed) => Ok(removed > 0),
-            _ => Err(ClientError::Type("no integer")),
+            _ => Err(ClientError::Type("an integer")),
         }
     }
 }

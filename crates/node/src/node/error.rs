@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-/// Why a node did not start or stopped.
+/// The reason that a node failed to start or stopped.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The peer port cannot be bound.
@@ -10,33 +10,34 @@ pub enum Error {
     Bind {
         /// The address as given.
         address: String,
-        /// What the system said.
+        /// The operating system's error.
         source: Arc<std::io::Error>,
     },
     /// The data directory cannot be used.
     #[error("data directory: {0}")]
     Storage(#[from] Arc<quorate_storage::Error>),
-    /// Consensus cannot run.
+    /// Raft failed.
     #[error("consensus: {0}")]
     Raft(#[from] Arc<quorate_raft::Error>),
-    /// This node's state is not what the log says; its data has been set aside, and a restart joins anew.
-    #[error("the state of this node differs from the others' at entry {index}")]
+    /// This node's state diverged from the majority. Its data was quarantined, and after a restart it rejoins as a
+    /// new member.
+    #[error("the state of this node diverged from the other nodes at entry {index}")]
     Diverged {
         /// The log index.
         index: u64,
     },
-    /// The operating system refused a thread or a folder, or a task has ended that the node cannot live without.
+    /// An operating system call failed, or a critical task exited.
     #[error("{what}: {source}")]
     System {
-        /// What was asked for.
+        /// The operation that failed.
         what: &'static str,
-        /// What it said.
+        /// The underlying error.
         source: Arc<std::io::Error>,
     },
 }
 
 impl Error {
-    /// What storage found damaged, if that is the cause: which file, and where in it.
+    /// Returns the storage error, with file and offset, if the cause is corruption.
     #[must_use]
     pub fn damage(&self) -> Option<&quorate_storage::Error> {
         let cause = match self {

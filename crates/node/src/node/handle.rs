@@ -56,38 +56,38 @@ const BESIDE_GROUP_BYTES: usize = 16 << 20;
 /// How long consensus has to end before the log is closed under it.
 const CONSENSUS_END_MAX: Duration = Duration::from_secs(2);
 
-/// Where a node is between its start and its end.
+/// The lifecycle phase of a node.
 #[derive(Debug, Clone)]
 pub enum Phase {
-    /// On its way to serving; the text says what it waits for.
+    /// The node is starting. The text describes what it is waiting for.
     Starting(String),
-    /// It serves.
+    /// The node is serving clients.
     Serving,
-    /// It was removed from its cluster, and only lives on to say so.
+    /// The node was removed from its cluster. It keeps running only to report that.
     Removed {
-        /// A log index at which it is no member.
+        /// A log index at which the node is no longer a member.
         index: u64,
     },
-    /// It has been stopped as planned.
+    /// The node was shut down gracefully.
     Stopped,
-    /// It cannot go on.
+    /// The node stopped because of a fatal error.
     Failed(Error),
 }
 
 /// What a node that was removed says of itself.
-pub(crate) const REMOVED: &str = "this node has been removed from its cluster and takes part no more; stop it, or \
-                                  empty its data directory and start it again to have it join anew";
+pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it, or empty its data directory and restart it to \
+     join as a new member";
 
-/// What the log has done since the start.
+/// Statistics of the Raft log since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogFigures {
-    /// Syncs to the device.
+    /// Number of fsyncs.
     pub syncs: u64,
-    /// Groups of records written.
+    /// Number of group commits.
     pub groups: u64,
 }
 
-/// A handle to a running node.
+/// A handle to a running cluster member. Clones are cheap and refer to the same node.
 #[derive(Clone)]
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
@@ -145,7 +145,8 @@ pub(crate) struct Running {
 }
 
 impl Node {
-    /// Starts a node. It returns once the peer port is bound; the node then finds its cluster and serves.
+    /// Starts a node and returns once its peer port is bound. The node then forms or joins its cluster in the
+    /// background; use [`Node::serving`] to wait for that.
     ///
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
@@ -233,20 +234,20 @@ impl Node {
         Ok(Node { inner })
     }
 
-    /// The address that peers connect to, with the real port.
+    /// Returns the address of the peer port, with the port number that was actually bound.
     pub fn peer_addr(&self) -> SocketAddr {
         self.inner.peers.transport().local_addr()
     }
 
-    /// The node's phase, and changes of it.
+    /// Returns a receiver for the node's current [`Phase`] and its changes.
     pub fn phase(&self) -> watch::Receiver<Phase> {
         self.inner.phase.subscribe()
     }
 
-    /// Waits until the node serves.
+    /// Waits until the node serves clients.
     ///
     /// # Errors
-    /// It failed, or was stopped (then as [`Error::System`] with the kind `Interrupted`).
+    /// The node failed, or was stopped. A stop is reported as [`Error::System`] with the kind `Interrupted`.
     pub async fn serving(&self) -> Result<(), Error> {
         let mut phase = self.phase();
         let settled = phase.wait_for(|phase| !matches!(phase, Phase::Starting(_))).await;
@@ -260,28 +261,28 @@ impl Node {
         }
     }
 
-    /// This node's id in the cluster, once it has one.
+    /// Returns this node's ID, or `None` until it has formed or joined a cluster.
     pub fn id(&self) -> Option<NodeId> {
         self.inner.running.get().map(|running| running.identity.node)
     }
 
-    /// Tells the node how to learn what the allocator has handed out, for `INFO memory`.
+    /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
     pub fn measure_memory_by(&self, ask: impl Fn() -> Option<u64> + Send + Sync + 'static) {
         // The first one stays: a process has one allocator.
         let _second = self.inner.allocated_bytes.set(Box::new(ask));
     }
 
-    /// Whether the node drains for a planned stop.
+    /// Returns whether the node is draining for a graceful shutdown.
     pub fn draining(&self) -> bool {
         self.inner.draining.load(Ordering::Acquire)
     }
 
-    /// What this node tells of itself.
+    /// Returns this node's status report.
     pub fn report(&self) -> NodeReport {
         self.inner.report()
     }
 
-    /// The cluster as this node sees it.
+    /// Returns the cluster status as seen by this node.
     pub async fn status(&self) -> ClusterStatus {
         match self.inner.running.get() {
             Some(running) if self.inner.is_removed() => running.cluster.status_outside(),
@@ -300,7 +301,7 @@ impl Node {
         }
     }
 
-    /// Carries out an administrator's call, here or on the node that can.
+    /// Executes an admin request, forwarding it to the leader or the target node if necessary.
     ///
     /// # Errors
     /// See [`Refusal`].
@@ -314,7 +315,7 @@ impl Node {
         }
     }
 
-    /// As [`admin`](Node::admin), but carried out to its end even if the caller goes away.
+    /// Like [`admin`](Node::admin), but runs to completion even if the returned future is dropped.
     ///
     /// # Errors
     /// See [`Refusal`].
@@ -325,12 +326,12 @@ impl Node {
         task.await.map_err(stopped)?
     }
 
-    /// What waits and what is in flight on this node.
+    /// Returns the numbers of queued and in-flight writes on this node.
     pub fn pipeline_gauges(&self) -> Gauges {
         self.inner.running.get().map(|running| running.pipeline.gauges()).unwrap_or_default()
     }
 
-    /// What the log has done since the start.
+    /// Returns statistics of the Raft log since the node started.
     pub fn log_figures(&self) -> LogFigures {
         let running = self.inner.running.get();
         let directory = running.map(|running| running.directory.lock());
@@ -342,32 +343,32 @@ impl Node {
         })
     }
 
-    /// Write commands applied from the log since the start, of all nodes' clients.
+    /// Returns the number of write commands applied since the node started, from the clients of all nodes.
     pub fn applied_writes(&self) -> u64 {
         self.inner.shared.writes()
     }
 
-    /// The last applied log index, and a digest of the state there: equal on all nodes that applied the same
-    /// log. It walks the whole state. While entries are being applied the state may be ahead of the index;
-    /// between two steps of a simulation it never is. `None` before there is a state.
+    /// Returns the last applied log index and a digest of the state, or `None` before there is a state. The digest
+    /// is equal on all nodes that have applied the same log, and computing it scans the whole state. While entries
+    /// are being applied, the state may be ahead of the index; between two steps of a simulation it never is.
     pub fn digest(&self) -> Option<(u64, u64)> {
         let running = self.inner.running.get()?;
         Some(running.shared.read(|replicated| (running.shared.applied(), replicated.state.digest())))
     }
 
-    /// The index of the last entry that this node has applied. Unlike [`Node::report`] it costs next to nothing.
+    /// Returns the index of the last applied entry. Much cheaper than [`Node::report`].
     pub fn applied(&self) -> u64 {
         self.inner.shared.applied()
     }
 
-    /// The last applied entry, with the leader that proposed it, as the consensus last told it: at most as far as
-    /// [`Node::digest`]. The same index has the same leader on every node. `None` before there is one.
+    /// Returns the last applied entry and the leader that proposed it, as last reported by Raft, or `None` before
+    /// the first entry. It is never ahead of [`Node::digest`]. An index has the same leader on every node.
     pub fn last_applied(&self) -> Option<quorate_raft::LogId> {
         self.inner.running.get()?.raft.metrics().applied
     }
 
-    /// For simulations: tells of each batch that runs here its log index, its node's id and incarnation, and its number.
-    /// A node keeps its first observer.
+    /// For simulations: calls `observe` for each batch applied here, with the log index, the ID and incarnation of
+    /// the originating node, and the batch's sequence number. Only the first observer is kept.
     #[doc(hidden)]
     pub fn observe_batches(&self, observe: impl Fn(u64, (u64, u64), u64) + Send + Sync + 'static) {
         self.inner.shared.batch_observer.get_or_init(|| {
@@ -375,8 +376,8 @@ impl Node {
         });
     }
 
-    /// The first part of a planned stop: the leadership goes to another node, and new connections are refused, whether
-    /// or not there was one to take it.
+    /// Begins a graceful shutdown: transfers leadership, and refuses new connections even if no other node could
+    /// take over.
     pub async fn drain(&self) {
         if let Some(running) = self.inner.running.get() {
             // Without an heir the others elect one; that only takes longer.
@@ -386,7 +387,8 @@ impl Node {
         self.inner.draining.store(true, Ordering::Release);
     }
 
-    /// Stops the node: leadership moves, open requests finish within the bound, the log is closed.
+    /// Shuts the node down gracefully: transfers leadership, waits up to [`NodeOptions::drain_max`] for open
+    /// requests, and closes the log.
     pub async fn stop(&self) {
         let inner = &self.inner;
         if matches!(*inner.phase.borrow(), Phase::Failed(_)) {
@@ -409,13 +411,13 @@ impl Node {
         inner.enter(Phase::Stopped);
     }
 
-    /// Spawns tasks that this node cannot live without, such as those of its ports: when one ends before it is told to
-    /// stop, the node has failed, and [`Node::phase`] says why.
+    /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
+    /// stop, the node fails and [`Node::phase`] reports the cause.
     pub fn essential(&self) -> &Essential {
         &self.inner.essential
     }
 
-    /// Stops the node at once, as a crash would, but for the closed files. For tests.
+    /// For tests: stops the node immediately, like a crash, except that its files are closed.
     pub async fn kill(&self) {
         if let Some(running) = self.inner.running.get() {
             running.pipeline.close();

@@ -142,7 +142,7 @@ pub(crate) async fn log_changes(inner: Arc<Inner>) {
                     let ids = learners.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
                     tracing::warn!(
                         voters = rules::voters(&running.raft.members()).len(),
-                        "nodes listed in peers are learners and do not help the cluster survive a failure; unless \
+                        "nodes listed in peers are learners and do not count towards the quorum; unless \
                          that is intended, run: quorate cluster promote {ids}"
                     );
                 }

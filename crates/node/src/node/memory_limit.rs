@@ -79,7 +79,7 @@ async fn report(inner: &Inner, pipeline: &Pipeline) -> bool {
     if is_known || pipeline.write(vec![Slot::Internal(voter_memory::request(limit))].into()).await.is_err() {
         return false;
     }
-    tracing::debug!(limit_bytes = limit, "the memory limit of this node is replicated");
+    tracing::debug!(limit_bytes = limit, "replicated the memory limit of this node");
     true
 }
 

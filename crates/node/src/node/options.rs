@@ -20,11 +20,11 @@ use crate::requests::pipeline::Limits;
 use crate::session::ReadMode;
 use crate::state::first_password::FirstPassword;
 
-/// Whether a data directory belongs to a cluster, so that its node starts without being told of one. It is only looked
-/// at, and may be in use.
+/// Returns whether a data directory belongs to a cluster, in which case its node can start without peers or join
+/// addresses. The directory is only read, and may be in use.
 ///
 /// # Errors
-/// It cannot be read.
+/// The directory cannot be read.
 pub fn belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> {
     if RealDisk::is_blank(data_dir)? {
         return Ok(false);
@@ -33,55 +33,58 @@ pub fn belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> {
     Ok(identity.is_some_and(|identity| identity.cluster_id.is_some()))
 }
 
-/// A node's settings.
+/// The configuration of a node. Start from [`NodeOptions::new`] and change individual fields.
 #[derive(Debug, Clone)]
 pub struct NodeOptions {
     /// The data directory.
     pub data_dir: PathBuf,
-    /// How it finds its cluster.
+    /// How the node forms or joins its cluster.
     pub membership: Membership,
     /// Where to listen for peers: `host:port`, or a list of them, see [`BindAddress`].
     pub peer_bind: String,
     /// The local address of outgoing peer connections.
     pub bind_outgoing: Option<IpAddr>,
-    /// What others are told.
+    /// The addresses advertised to peers and clients.
     pub announce: Addresses,
-    /// What all nodes of the cluster share and nobody else knows.
+    /// The shared secret that the nodes use to authenticate each other.
     pub secret: Option<Vec<u8>>,
-    /// More of them, which can be replaced while the node runs: a node knows the old one and the new one until all do.
+    /// Additional secrets, which can be replaced at runtime. During credential rotation, keep both the old and the
+    /// new secret until every node has the new one.
     pub secrets: Secrets,
-    /// The password of the default user that a new cluster begins with; one that is set later stays.
+    /// The initial password of the default user in a new cluster. It never overwrites a password that is set later.
     pub first_password: Option<FirstPassword>,
-    /// How connections read unless they ask for another mode.
+    /// The default read mode of new connections.
     pub read_mode: ReadMode,
-    /// How old the state may be that a `local` read shows.
+    /// The maximum staleness of a read in `local` mode.
     pub staleness_max: Duration,
-    /// Bounds of the origin's queues.
+    /// Limits on the requests that this node queues for the leader.
     pub limits: Limits,
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// A leader that a majority has not heard of for so long is replaced. A node that finds no majority to agree stands for
-    /// election after between one and a half times this and twice this.
+    /// The election timeout: a leader that a majority has not heard from for this long is replaced. A node that
+    /// finds no majority to agree starts an election after 1.5 to 2 times this duration.
     pub election: Duration,
-    /// The log's format on disk.
+    /// The storage engine of the Raft log.
     pub log_engine: LogEngineKind,
     /// Size of one log segment.
     pub segment_bytes: u64,
-    /// Memory that the process may take, in bytes; 0 leaves it to the limits of its control group and its machine.
+    /// The memory limit of the process in bytes. With 0, only the cgroup limit and the host's memory apply.
     pub process_memory_max: u64,
-    /// Log bytes since the last snapshot after which the next one is taken.
+    /// A snapshot is taken once the log has grown by this many bytes since the last one.
     pub snapshot_log_bytes: u64,
-    /// Log bytes kept behind a snapshot for slow followers, at most.
+    /// The maximum number of log bytes retained before a snapshot, so that slow followers can catch up.
     pub log_kept_bytes_max: u64,
-    /// Bytes per second of a snapshot sent to one node; 0 is no limit.
+    /// The rate limit for sending a snapshot to one node, in bytes per second. 0 disables the limit.
     pub snapshot_send_bytes_per_second: u64,
-    /// How long a planned stop waits for open requests.
+    /// How long a graceful shutdown waits for open requests.
     pub drain_max: Duration,
-    /// The RDB file that `SAVE` and `BGSAVE` write; none without it.
+    /// The RDB file that `SAVE` and `BGSAVE` write. With `None`, they write no RDB file.
     pub rdb_file: Option<PathBuf>,
-    /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader; else every node is a master.
+    /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader. Otherwise every node reports
+    /// itself as a master.
     pub show_roles: bool,
-    /// The highest feature level that this node says it knows: that of the program. Tests have it be an older one.
+    /// The highest feature level that this node advertises. Defaults to the level of this version; tests lower it
+    /// to act as an older version.
     pub feature_level: u32,
     /// Node settings in Redis' names, as `CONFIG GET` shows them on this node.
     pub settings: Settings,
@@ -98,7 +101,7 @@ impl NodeOptions {
         self.secrets.clone()
     }
 
-    /// Options fit for production, but for what only the caller knows.
+    /// Returns production defaults for everything except the three given values.
     pub fn new(
         data_dir: impl Into<PathBuf>,
         membership: Membership,
@@ -136,24 +139,25 @@ impl NodeOptions {
     }
 }
 
-/// The outside world of a node; a test or a simulation hands in its own.
+/// The environment of a node: clock, network, disk and randomness. Tests and simulations substitute their own.
 pub struct Components {
     /// The wall clock.
     pub clock: Box<dyn WallClock>,
     /// The network.
     pub net: Arc<dyn Net>,
-    /// The disk; `None` is the data directory on the real one.
+    /// The disk. `None` uses the data directory on the real file system.
     pub disk: Option<Arc<dyn Disk>>,
-    /// Who writes the log and drops large values: threads, or the caller (simulation).
+    /// Whether log writes and the freeing of large values run on background threads or, in a simulation, on the
+    /// caller.
     pub executor: Executor,
-    /// Seeds for stamps and new clusters: unpredictable, or replayed from a seed (simulation).
+    /// The source of seeds for log entries and new clusters: unpredictable, or reproducible in a simulation.
     pub seeds: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// Secures connections to other nodes; `None` leaves them plain.
+    /// TLS for peer connections. With `None`, they use plaintext.
     pub tls: Option<Arc<Peers>>,
 }
 
 impl Components {
-    /// The real ones.
+    /// Returns the production components: the system clock, TCP and the file system.
     pub fn real() -> Components {
         Components {
             clock: Box::new(SystemClock),

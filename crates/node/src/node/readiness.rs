@@ -30,7 +30,7 @@ const LEVEL_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until the node is settled, or until no leader has answered for as long as requests are held.
 pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
-    inner.starting("waiting for a leader to say how far the cluster is".into());
+    inner.starting("waiting for a leader to report the commit index".into());
     match tokio::time::timeout(inner.options.limits.hold, told(inner, source)).await {
         Ok(barrier) => {
             if source.shared.applied() < barrier.index {
@@ -38,7 +38,9 @@ pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
             }
             settle(inner, source, barrier).await;
         }
-        Err(_) => tracing::warn!("no leader has been heard of yet; clients are refused until one is"),
+        Err(_) => tracing::warn!(
+            "no contact with a leader since startup; clients are rejected until a leader is reachable"
+        ),
     }
 }
 
@@ -46,7 +48,7 @@ pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
 pub(crate) async fn reach_later(inner: Arc<Inner>, source: Source) {
     let settled = async { settle(&inner, &source, told(&inner, &source).await).await };
     if inner.stop.run_until_cancelled(settled).await.is_some() {
-        tracing::info!("a leader has been heard of; clients are served");
+        tracing::info!("a leader is reachable; serving clients");
     }
 }
 
@@ -72,7 +74,9 @@ async fn settle(inner: &Inner, source: &Source, barrier: Barrier) {
     let mut applied = source.shared.applied.subscribe();
     let has_level = applied.wait_for(|_| source.shared.level() > level::NEW);
     if tokio::time::timeout(LEVEL_MAX, has_level).await.is_err() {
-        tracing::warn!("a member of this new cluster does not answer; newer features wait until it does");
+        tracing::warn!(
+            "a member of this new cluster is unresponsive; newer features stay disabled until it responds"
+        );
     }
     memory_limit::report_at_start(inner).await;
     // Before anybody is told: sessions go by a copy.

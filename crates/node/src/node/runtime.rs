@@ -23,12 +23,15 @@ impl OwnRuntime {
             .thread_name("quorate-raft")
             .enable_all()
             .build()
-            .map_err(|source| Error::System { what: "threads for consensus", source: Arc::new(source) })?;
+            .map_err(|source| Error::System {
+                what: "cannot start the Raft threads",
+                source: Arc::new(source),
+            })?;
         Ok(OwnRuntime(Some(runtime)))
     }
 
     pub(crate) fn handle(&self) -> Handle {
-        self.0.as_ref().expect("it is taken when it is dropped").handle().clone()
+        self.0.as_ref().expect("the runtime is taken only on drop").handle().clone()
     }
 }
 

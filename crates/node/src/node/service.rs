@@ -194,18 +194,18 @@ async fn discovered(node: &Inner) -> Discovered {
 
 async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
     let form: Form = read(body)?;
-    let cluster_id = cluster_id(&form.cluster).ok_or("the cluster id is malformed")?;
+    let cluster_id = cluster_id(&form.cluster).ok_or("the cluster ID is malformed")?;
     let mine = node.peers.transport().identity().cluster;
     if mine != 0 {
         return if mine == cluster_id {
             Ok(json(&()))
         } else {
-            Err(format!("this node belongs to the cluster {mine:032x} already"))
+            Err(format!("this node already belongs to cluster {mine:032x}"))
         };
     }
     let (durable, made_durable) = oneshot::channel();
     node.form.send(FormRequest { cluster_id, durable }).await.map_err(|_| "the node is stopping")?;
-    made_durable.await.map_err(|_| "the node could not keep its identity")?;
+    made_durable.await.map_err(|_| "the node could not persist its identity")?;
     Ok(json(&()))
 }
 

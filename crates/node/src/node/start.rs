@@ -81,7 +81,7 @@ async fn remember_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<
     tracing::warn!(
         term = leader.term,
         node = leader.node,
-        "the log has lost a vote of this node; it is noted again"
+        "the log has lost a vote of this node; restoring it"
     );
     let (done, saved) = oneshot::channel();
     let tell = move |result| {
@@ -114,7 +114,7 @@ impl Startup {
                     inner.enter(Phase::Serving);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the node cannot go on");
+                    tracing::error!(%error, "fatal error; stopping the node");
                     inner.enter(Phase::Failed(error));
                 }
             }
@@ -131,12 +131,12 @@ impl Startup {
                     std::io::Error::new(error.kind(), format!("{}: {error}", folder.display()))
                 };
                 let disk = RealDisk::new(folder).map_err(at_folder);
-                Arc::new(disk.map_err(system("the data directory cannot be made"))?)
+                Arc::new(disk.map_err(system("cannot create the data directory"))?)
             }
         };
         let (directory, remembered) = self.directory(&disk).await?;
         let reclaimer = match self.executor {
-            Executor::Thread => Reclaimer::threaded().map_err(system("a thread"))?,
+            Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
         };
         self.consensus(directory, remembered, disk, reclaimer).await
@@ -164,7 +164,7 @@ impl Startup {
                         tell,
                     )
                     .await
-                    .map_err(system("another process serves as this node"))?
+                    .map_err(system("another process is running as this node"))?
                 }
             };
             let Some(why) = recalled.lost else {
@@ -174,13 +174,13 @@ impl Startup {
                 return Ok((directory, recalled.remembered));
             };
             // The data is older than what this node has promised: it must not vote on its strength.
-            tracing::error!(%why, "the log was rolled back; it is set aside and the node joins anew");
+            tracing::error!(%why, "the log was rolled back; quarantining the data and rejoining as a new member");
             drop(directory);
             DataDir::set_aside(disk.as_ref(), &why).map_err(storage)?;
         }
         if self.inner.options.membership.names_nobody() {
             // It would wait for ever: nobody knows of this node either.
-            let why = "the data directory belongs to no cluster, and neither peers nor nodes to join through are given";
+            let why = "the data directory holds no cluster data, and neither peers nor join addresses are configured";
             let source = Arc::new(std::io::Error::new(std::io::ErrorKind::InvalidInput, why));
             return Err(Error::System { what: "this node has no cluster", source });
         }
@@ -424,7 +424,7 @@ impl Startup {
                     Err(error) => return Err(Error::Raft(Arc::new(error))),
                 }
             }
-            inner.starting("waiting to hear from the cluster".into());
+            inner.starting("waiting for contact with the cluster".into());
             tokio::select! {
                 Ok(()) = members.changed() => {}
                 () = tokio::time::sleep(Duration::from_millis(200)) => {}
@@ -441,8 +441,8 @@ async fn tell_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) ->
         tokio::time::sleep(TELL_PROGRESS).await;
         let (applied, last) = (shared.applied(), log.state().last.map_or(0, |last| last.index));
         inner.starting(match applied {
-            0 => "recovering the data: the snapshot is being read".to_owned(),
-            applied => format!("recovering the data: {applied} of {last} entries of the log are applied"),
+            0 => "recovering the data: loading the snapshot".to_owned(),
+            applied => format!("recovering the data: applied {applied} of {last} log entries"),
         });
     }
 }

@@ -54,11 +54,11 @@ pub(crate) async fn ends(inner: Arc<Inner>) {
     let error = match consensus {
         Some(error) => Error::Raft(Arc::new(quorate_raft::Error::Stopped(error))),
         None => Error::System {
-            what: "a part of the node has ended by itself",
+            what: "a critical task exited unexpectedly",
             source: Arc::new(std::io::Error::other(ended)),
         },
     };
-    tracing::error!(%error, "the node cannot go on");
+    tracing::error!(%error, "fatal error; stopping the node");
     inner.enter(Phase::Failed(error));
     inner.waits.close();
     if let Some(running) = inner.running.get() {
@@ -89,7 +89,7 @@ pub(crate) async fn leadership(raft: Raft, stop: CancellationToken) {
             match now.leader {
                 // The leader's own task tells when it begins to.
                 Some(_) if now.leader_is_me => {}
-                Some(leader) => tracing::info!(%leader, term = now.term, "another node leads"),
+                Some(leader) => tracing::info!(%leader, term = now.term, "following a new leader"),
                 None => tracing::info!(term = now.term, "no leader is known"),
             }
         }
@@ -156,7 +156,7 @@ pub(crate) async fn silent_waiters(inner: Arc<Inner>, raft: Raft, leader: Arc<Le
         for (origin, waits) in origins {
             if origin.node != me && !inner.peers.heard_of(origin.node) {
                 if waits {
-                    tracing::warn!(node = %origin.node, "its waiting clients lose their places, as it is not heard of");
+                    tracing::warn!(node = %origin.node, "peer unreachable; removing its blocked clients from the wait queues");
                 }
                 // Where it is refused, the next round says it again.
                 leader.propose(Proposal { data: batch::silence(origin), refused: Box::new(|_| ()) });
@@ -211,9 +211,9 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
             match unheard.look(node, inner.peers.heard_of(node), Instant::now()) {
                 Some(Change::Silent) => {
                     let error = heard.errors.lock().remove(&node).unwrap_or_default();
-                    tracing::warn!(%node, error, "not heard of for {} s", HEARD_MAX.as_secs());
+                    tracing::warn!(%node, error, "peer unreachable for {} s", HEARD_MAX.as_secs());
                 }
-                Some(Change::Back) => tracing::info!(%node, "heard of again"),
+                Some(Change::Back) => tracing::info!(%node, "peer reachable again"),
                 None => {}
             }
             tokio::spawn(ping(inner.clone(), heard.clone(), node, voters.contains(&node)));
@@ -221,9 +221,14 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
         for (node, ahead_ms) in node.clocks_ahead() {
             match clocks.look(node, ahead_ms) {
                 Some(true) => {
-                    tracing::warn!(node, ahead_ms, "its clock is wrong, or those of most others are")
+                    tracing::warn!(
+                        node,
+                        ahead_ms,
+                        "clock skew detected: this voter's clock differs from cluster time; check NTP on \
+                         all nodes"
+                    )
                 }
-                Some(false) => tracing::info!(node, ahead_ms, "its clock is right again"),
+                Some(false) => tracing::info!(node, ahead_ms, "clock skew resolved"),
                 None => {}
             }
         }
@@ -234,7 +239,10 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
         match inner.divergence.verdict(&others, voters.len() / 2 + 1) {
             Verdict::Fine => {}
             Verdict::Disputed { index } => {
-                tracing::error!(index, "the states of the nodes differ at this entry")
+                tracing::error!(
+                    index,
+                    "state divergence detected: the nodes' digests differ at this entry, and no majority agrees"
+                )
             }
             Verdict::Diverged { index } => return diverged(&inner, disk.as_ref(), index).await,
         }
@@ -345,7 +353,7 @@ async fn removed(inner: &Inner, index: u64) {
 async fn diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
     tracing::error!(
         index,
-        "the state of this node is not what the log says; it stops, and joins anew when restarted"
+        "the state of this node diverged from the majority; stopping. After a restart it rejoins as a new member"
     );
     inner.enter(Phase::Failed(Error::Diverged { index }));
     let Some(running) = inner.running.get() else { return };
@@ -357,9 +365,9 @@ async fn diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
         let _closed = directory.log.close();
     }
     if let Err(error) =
-        DataDir::set_aside(disk, &format!("the state differed from the others' at entry {index}"))
+        DataDir::set_aside(disk, &format!("the state diverged from the other nodes at entry {index}"))
     {
-        tracing::error!(%error, "the data cannot be set aside");
+        tracing::error!(%error, "cannot quarantine the data");
     }
 }
 

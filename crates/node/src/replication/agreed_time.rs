@@ -311,7 +311,9 @@ impl AgreedTime {
         self.wall.until_sampled(quorum).await;
         let soon = Instant::now() + CLOCKS_SOON;
         if tokio::time::timeout(CLOCKS_MAX, self.wall.until_certain(all, APART_MAX)).await.is_err() {
-            tracing::warn!("the clocks of the voters differ, and not all are known: the time may be behind");
+            tracing::warn!(
+                "the voters' clocks disagree and some have not reported; cluster time may lag behind"
+            );
         }
         // Of two clocks the earlier one is taken. By as much as that is wrong, the next stop of all nodes would shorten
         // the life of keys.

@@ -308,7 +308,7 @@ impl Source {
         let time = self
             .leader
             .barrier_time(term, &self.shared)
-            .ok_or(Refused::Retry("the leader's clock is not set"))?;
+            .ok_or(Refused::Retry("the leader has not initialized cluster time yet"))?;
         let (index, lease) = if wants_lease {
             self.raft.lease(asker).await?
         } else {

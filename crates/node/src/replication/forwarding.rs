@@ -128,7 +128,7 @@ impl Driver {
         let (sender, mut answers) = match connected {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::debug!(%leader, %error, "the leader cannot be reached");
+                tracing::debug!(%leader, %error, "cannot reach the leader");
                 return None;
             }
         };

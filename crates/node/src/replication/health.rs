@@ -35,7 +35,7 @@ pub enum NotReady {
     #[error("{0}")]
     Ended(String),
     /// The node drains for a graceful shutdown.
-    #[error("the node drains for a planned stop")]
+    #[error("the node is draining for a graceful shutdown")]
     Draining,
     /// The node's own disk is full.
     #[error("the disk is full")]
@@ -73,7 +73,7 @@ pub enum NotReady {
     },
     /// The writes of this node's own clients do not get into the log.
     #[error(
-        "writes of this node do not reach the log in time; check its link to the leader, and the voters' disks"
+        "writes from this node do not reach the log in time; check its link to the leader, and the voters' disks"
     )]
     WritesStalled,
     /// The node lost its disk and has rejoined under a new id, which does not vote yet.

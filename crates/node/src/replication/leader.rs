@@ -78,7 +78,7 @@ impl Leader {
         if let Err(error) = self.inbox.try_send(proposal) {
             let (mpsc::error::TrySendError::Full(proposal) | mpsc::error::TrySendError::Closed(proposal)) =
                 error;
-            (proposal.refused)(Refused::Retry("too many batches wait"));
+            (proposal.refused)(Refused::Retry("too many batches are queued"));
         }
     }
 
@@ -211,16 +211,16 @@ impl Leader {
             self.time.let_stamps_decide();
         }
         let Some(stamp) = leading.and_then(|term| self.stamp(term, seed)) else {
-            return refused(Refused::Retry("no ready leader"));
+            return refused(Refused::Retry("the leader is not ready"));
         };
         times.stamped(stamp.time);
         if let Err(error) = batch::stamp(&mut data, stamp) {
             // Only a peer of another version can send this; its batches can never pass here.
-            tracing::error!(%error, "a batch cannot be stamped");
-            return refused(Refused::Retry("the batch cannot be stamped"));
+            tracing::error!(%error, "cannot timestamp a batch");
+            return refused(Refused::Retry("cannot timestamp the batch"));
         }
         if let Err(error) = raft.propose(data.freeze(), refused).await {
-            tracing::debug!(%error, "raft takes no proposals");
+            tracing::debug!(%error, "Raft is not accepting proposals");
         }
     }
 
@@ -246,7 +246,7 @@ impl Leader {
             _ = deposed => {}
             begun = tokio::time::timeout(TAKEOVER_MAX, self.begin(raft, shared, term)) => {
                 if matches!(begun, Ok(Some(()))) {
-                    tracing::info!(term, "this node leads");
+                    tracing::info!(term, "this node is now the leader");
                 }
             }
         }

@@ -76,6 +76,6 @@ async fn record(ledger: &Ledger, now: &Metrics, told: &mut Told, due: bool) {
                 tracing::warn!(%error, "the ledger cannot be written; retrying. Check the free space and the disk");
             }
         }
-        Err(_) => tracing::warn!("the ledger's writer was stopped"),
+        Err(_) => tracing::warn!("the ledger writer was stopped"),
     }
 }

@@ -463,7 +463,7 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
 }
 
 fn malformed() -> CallError {
-    CallError::Remote("the answer is malformed".into())
+    CallError::Remote("the response is malformed".into())
 }
 
 /// Reads a cluster id as [`Form`] and [`Joined`] carry it.

@@ -89,10 +89,11 @@ const BESIDE_GROUPS_MIN: usize = 4;
 pub(crate) const NO_LEADER: &str =
     "CLUSTERDOWN No leader could be reached in time; the command was not executed";
 /// The reply to a request that could not even be queued.
-pub(crate) const OVERLOADED: &str = "CLUSTERDOWN Too many requests wait; the command was not executed";
+pub(crate) const OVERLOADED: &str =
+    "CLUSTERDOWN Too many requests are queued (hold-bytes-max); the command was not executed";
 /// The reply to a request that no other node could be sent.
 pub(crate) const TOO_LARGE: &str =
-    "ERR The request is larger than what nodes can send each other; the command was not executed";
+    "ERR The request exceeds the maximum size of a log entry; the command was not executed";
 /// The reply to a request that would fill the disk for good.
 const TOO_LARGE_FOR_DISK: &str =
     "MISCONF The request is too large for the free disk space of this node; the command was not executed";
@@ -234,7 +235,7 @@ impl Pipeline {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no assertion on the queues has failed")
+        self.inner.lock().expect("the queue lock is not poisoned")
     }
 
     /// Takes a group, and returns its replies when this node has applied it.
@@ -303,7 +304,10 @@ impl Pipeline {
             }
             inner.sent += 1;
         }
-        assert!(inner.open.len() <= self.limits.batches_in_flight_max, "a bounded number is in flight");
+        assert!(
+            inner.open.len() <= self.limits.batches_in_flight_max,
+            "the number of batches in flight is bounded"
+        );
     }
 
     fn worth_sealing(&self, inner: &Inner) -> bool {
@@ -314,7 +318,7 @@ impl Pipeline {
 
     /// Makes a batch of those that have waited longest, up to the bounds. One group may be larger than a batch.
     fn seal(&self, inner: &mut Inner, now: Instant) {
-        assert!(inner.carrier.is_some(), "what gets a number has somewhere to go");
+        assert!(inner.carrier.is_some(), "a batch gets a sequence number only when it has a destination");
         let (mut groups, mut bytes, mut requests) = (Vec::new(), 0, 0);
         while let Some(next) = inner.waiting.pop_front_if(|next| {
             // One version more is for what the node itself has to say.
@@ -327,13 +331,13 @@ impl Pipeline {
             requests += next.group.slots.len();
             groups.push(next);
         }
-        assert!(!groups.is_empty(), "a batch has something in it");
+        assert!(!groups.is_empty(), "a batch is not empty");
         assert!(requests < REQUESTS_MAX, "the versions of a batch fit into its entry");
-        assert!(inner.waiting_bytes >= bytes, "what waits was counted");
+        assert!(inner.waiting_bytes >= bytes, "queued bytes were accounted for");
         inner.waiting_bytes -= bytes;
         self.room.notify_waiters();
         let last = inner.open.back().map_or(inner.sequence, |open| open.sequence);
-        assert!(last == inner.sequence, "numbers have no gaps");
+        assert!(last == inner.sequence, "batch sequence numbers have no gaps");
         inner.sequence += 1;
         let (sequence, receipts) = (inner.sequence, self.receipts.take());
         inner.open.push_back(Open { sequence, groups, receipts, unawaited: None, sealed: now });
@@ -343,7 +347,10 @@ impl Pipeline {
     pub(crate) fn applied(&self, sequence: u64) -> Vec<Handed> {
         let mut inner = self.lock();
         let Some(mut open) = inner.open.pop_front_if(|open| open.sequence == sequence) else {
-            assert!(inner.open.front().is_none_or(|open| open.sequence > sequence), "batches end in order");
+            assert!(
+                inner.open.front().is_none_or(|open| open.sequence > sequence),
+                "batches complete in order"
+            );
             return Vec::new();
         };
         inner.sent = inner.sent.saturating_sub(1);

@@ -117,7 +117,7 @@ pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], pipeline: &Pipeline) {
     if keys.is_empty() {
         return;
     }
-    let command = lookup(b"TOUCH").expect("the table has it");
+    let command = lookup(b"TOUCH").expect("the command is in the command table");
     let of_one_db = keys.chunk_by(|(a, _), (b, _)| a == b);
     let requests = of_one_db.flat_map(|keys| keys.chunks(KEYS_PER_REQUEST_MAX)).map(|keys| {
         let names = keys.iter().map(|(_, key)| &key[..]);

@@ -126,7 +126,7 @@ impl<B: Backend> Session<B> {
         let digits = usize::try_from(bits).unwrap_or(0).div_ceil(4);
         let mut bytes = vec![0; digits.div_ceil(2)];
         getrandom::fill(&mut bytes)
-            .map_err(|error| Error::text(format!("ERR no random numbers are to be had: {error}")))?;
+            .map_err(|error| Error::text(format!("ERR cannot generate random bytes: {error}")))?;
         let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         self.reply.bulk(&text.as_bytes()[..digits]);
         Ok(())

@@ -10,8 +10,8 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 use super::Session;
 use super::backend::{Admission, Backend};
 
-const CRAMPED: &str = "OOM command not allowed when the memory of the cluster's hosts is nearly used up: delete data, \
-                       or set 'maxmemory' and a policy";
+const CRAMPED: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: delete data, or set \
+     'maxmemory' and an eviction policy";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {

@@ -183,7 +183,8 @@ impl Admission {
         match self {
             Admission::Loading => Some(super::LOADING),
             Admission::Unled => Some(
-                "CLUSTERDOWN This node has heard from no leader since it started; the command was not executed",
+                "CLUSTERDOWN This node has had no contact with a leader since it started; the command was \
+                 not executed",
             ),
             Admission::Removed => Some(super::REMOVED),
             Admission::Open | Admission::OutOfMemory | Admission::Cramped { .. } | Admission::Draining => {

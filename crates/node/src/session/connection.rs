@@ -42,7 +42,7 @@ impl<B: Backend> Session<B> {
             Kind::AclWhoami => self.reply.bulk(self.user.name()),
             Kind::Cluster => return Err(Error::text("ERR This instance has cluster support disabled")),
             Kind::Module if args.is(1, "LIST") && args.len() == 2 => self.reply.array(0),
-            Kind::Module => return Err(Error::text("ERR Quorate loads no modules")),
+            Kind::Module => return Err(Error::text("ERR Quorate does not support modules")),
             // A node that shows itself as a master is one already.
             Kind::Replicaof
                 if args.is(1, "NO") && args.is(2, "ONE") && self.backend.facts().shown_master().is_none() =>
@@ -51,7 +51,8 @@ impl<B: Backend> Session<B> {
             }
             Kind::Replicaof => {
                 return Err(Error::text(
-                    "ERR REPLICAOF is not supported: the nodes of a Quorate cluster replicate each other, see `quorate cluster`",
+                    "ERR REPLICAOF is not supported: a Quorate cluster replicates with Raft. Use `quorate \
+                     cluster` to manage nodes, or `quorate import` to copy data from Redis",
                 ));
             }
             Kind::Multi => self.multi()?,

@@ -50,7 +50,7 @@ impl<B: Backend> Session<B> {
             (b"panic", 2 | 3) => {
                 let task = args.get(2).map_or("leader".into(), String::from_utf8_lossy);
                 if !self.backend.end_task(&task) {
-                    return Err(Error::text(format!("ERR No task {task:?} runs on this node")));
+                    return Err(Error::text(format!("ERR No task named {task:?} is running on this node")));
                 }
                 self.reply.ok();
             }
@@ -163,21 +163,21 @@ impl<B: Backend> Session<B> {
         let lines = [
             "DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
             "DIGEST-VALUE <key> [<key> ...]",
-            "    Show a digest of each value: the same for values that are the same.",
+            "    Return a digest of each key's value. Equal values have equal digests.",
             "ERROR <text>",
             "    Return an error with this text.",
             "LOG <message>",
-            "    Write the message to the node's log.",
+            "    Write the message to the server log.",
             "OBJECT <key>",
             "    Show the encoding and size of a value.",
             "PANIC [<task>]",
-            "    End a task that the node cannot live without, and with it the node.",
+            "    Crash a critical task, which stops the node.",
             "PROTOCOL <type>",
             "    Reply with a test value of that type.",
             "SET-ACTIVE-EXPIRE <0|1>",
-            "    Accepted without effect: expired keys are removed in the order of the log.",
+            "    Accepted without effect: keys expire through the Raft log.",
             "SLEEP <seconds>",
-            "    Answer after so many seconds, a minute at most. Other clients do not wait.",
+            "    Reply after <seconds>, at most 60. Other clients are not blocked.",
             "HELP",
             "    Print this help.",
         ];
@@ -222,7 +222,9 @@ fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
         }),
         other => {
             let name = other.type_name();
-            return Err(Error::text(format!("ERR DEBUG DIGEST-VALUE knows no values of type {name}")));
+            return Err(Error::text(format!(
+                "ERR DEBUG DIGEST-VALUE does not support values of type {name}"
+            )));
         }
     }
     if entry.expires().is_some() {

@@ -14,7 +14,7 @@ use super::stats::CommandStats;
 use super::{Session, latency, process};
 
 pub(super) const MEMORY_DOCTOR: &str =
-    "Sam, I have no memory problems to report. See INFO memory for the figures.\n";
+    "Sam, I have no memory problems to report. See INFO memory for details.\n";
 
 impl<B: Backend> Session<B> {
     pub(super) fn slowlog_reset(&mut self) {

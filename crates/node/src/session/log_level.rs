@@ -16,12 +16,12 @@ impl<B: Backend> Session<B> {
             Error::text(format!("ERR CONFIG SET failed (possibly related to argument 'loglevel') - {why}"))
         };
         if args.len() != 4 {
-            return Err(refused("it is a setting of this node and not of the cluster: set it alone"));
+            return Err(refused("loglevel is a per-node setting; set it in a separate CONFIG SET"));
         }
         let mut wanted = Settings::default();
         wanted.set_node(&[(args.at(2), args.at(3))])?;
         let Some(log) = self.backend.front().log() else {
-            return Err(refused("the program that this node runs in has its own log"));
+            return Err(refused("logging is controlled by the application that embeds this node"));
         };
         log.set_level(wanted.loglevel()).map_err(|why| refused(&why))?;
         self.reply.ok();

@@ -41,13 +41,13 @@ const TRIES_MAX: u32 = 16;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
 const NO_CONNECTIONS: &str =
-    "ERR MIGRATE is not supported here: the program that this node runs in opens no connections to others";
+    "ERR MIGRATE is not supported: the application that embeds this node does not allow outgoing connections";
 const NOT_EMPTY: &str =
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string";
-const NEVER_THE_SAME: &str = "ERR A key was changed each time it had been sent. It is still here; the target instance has an earlier \
-     state of it, and the next MIGRATE needs REPLACE";
+const NEVER_THE_SAME: &str = "ERR A key was modified during every transfer attempt and was not removed. The target instance holds \
+     an older value; retry MIGRATE with REPLACE";
 const REMOVED_MEANWHILE: &str =
-    "ERR A key was removed here while it was sent. The target instance has what it was";
+    "ERR A key was deleted during the transfer. The target instance holds its previous value";
 /// Payloads of a stream, from that with most to that for the oldest servers.
 const STREAM_FORMS: [fn(&Value) -> Vec<u8>; 3] =
     [rdb::dump, |value| rdb::dump_with(value, Expiries::Kept), rdb::dump_for_older];
@@ -260,7 +260,7 @@ impl<B: Backend> Session<B> {
 
     /// Deletes what the target has confirmed. What has changed since it was sent is to be sent again.
     async fn remove(&self, migration: &mut Migration, sent: Vec<Sent>) -> Result<(), Failure> {
-        let row = |name: &[u8]| quorate_commands::lookup(name).expect("it is in the table");
+        let row = |name: &[u8]| quorate_commands::lookup(name).expect("the command is in the command table");
         let (exec, del, db) = (row(b"EXEC"), row(b"DEL"), self.db);
         let (protocol, silent) = (Protocol::Resp2, false);
         let slots = sent.iter().map(|Sent { wanted: Wanted { key, .. }, version, .. }| {

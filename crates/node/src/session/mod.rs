@@ -97,7 +97,7 @@ const REPLY_ROOM_BYTES_MAX: usize = 64 * 1024;
 
 /// What the owner of a connection does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[must_use = "a connection that is to be closed must not be served on"]
+#[must_use = "a connection that must be closed cannot be served further"]
 pub enum Flow {
     /// Everything is executed: write the replies and go on.
     Continue,

@@ -52,7 +52,7 @@ impl<B: Backend> Session<B> {
                 if host.len() > HOST_BYTES_MAX || host.contains(|c: char| c.is_whitespace() || c.is_control())
                 {
                     return Err(Error::text(
-                        "ERR REPLCONF ip-address provided by replica instance is too long or no address",
+                        "ERR REPLCONF ip-address provided by replica instance is too long or not a valid address",
                     ));
                 }
                 self.following.host = Some(host).filter(|host| !host.is_empty());
@@ -90,7 +90,7 @@ impl<B: Backend> Session<B> {
 
     async fn begin_to_follow(&mut self, place: Option<(&[u8], i64)>) -> Result<(), Error> {
         if self.client.replica.get().is_some() {
-            return Err(Error::text("ERR This connection is a replica's already"));
+            return Err(Error::text("ERR This connection is already a replica"));
         }
         match self.backend.barrier(ReadMode::Index).await {
             Ok(_) => {}

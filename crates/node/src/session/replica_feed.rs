@@ -87,7 +87,7 @@ pub(crate) async fn feed<B: Backend>(
         let Gone = feed.follow().await;
     }
     let Feed { client, stream, follows, .. } = feed;
-    tracing::info!(replica = %client.origin.addr, "a replica that followed this node is gone");
+    tracing::info!(replica = %client.origin.addr, "replica disconnected");
     // A replica that is sent nothing any more has to notice.
     client.kill();
     if !follows || backend.is_stopping() {
@@ -118,7 +118,7 @@ impl<B: Backend> Feed<B> {
     /// Sends everything, and waits until the replica has it.
     async fn begin(&mut self, moment: Moment, wish: Wish) -> Result<(), Gone> {
         let keys = moment.keyspace.len();
-        tracing::info!(replica = %self.client.origin.addr, keys, "a replica follows this node, and is sent everything");
+        tracing::info!(replica = %self.client.origin.addr, keys, "starting full resync of a replica");
         self.replica.set_progress(Progress::Copies);
         self.copy(&moment, wish).await?;
         // A Redis finds the mark only where nothing stands behind it, so nothing does until it says that it has.
@@ -151,7 +151,7 @@ impl<B: Backend> Feed<B> {
     /// Sends what the replica has missed of its stream.
     async fn go_on(&mut self, missed: Vec<u8>) -> Result<(), Gone> {
         let bytes = missed.len();
-        tracing::info!(replica = %self.client.origin.addr, bytes, "a replica goes on where it was");
+        tracing::info!(replica = %self.client.origin.addr, bytes, "partial resync accepted");
         self.replica.set_progress(Progress::Follows);
         self.replica.set_made(self.stream.made_bytes());
         self.follows = true;

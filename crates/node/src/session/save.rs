@@ -74,7 +74,7 @@ impl<B: Backend> Session<B> {
         let has_file = running.0.front().saves.file.is_some();
         tokio::spawn(async move {
             if let Err(error) = write_file(&running.0).await {
-                tracing::warn!(%error, "the RDB file that a client asked for was not written");
+                tracing::warn!(%error, "BGSAVE: cannot write the RDB file");
             }
             let backend = Arc::clone(&running.0);
             // Who copies the file need not wait for the node's own snapshot.
@@ -84,7 +84,7 @@ impl<B: Backend> Session<B> {
         // Scripts look for the first words.
         self.reply.simple(match has_file {
             true => "Background saving started",
-            false => "Background saving started, without a dump.rdb: the node's setting rdb-file names none",
+            false => "Background saving started (snapshot only; set rdb-file to also write a dump.rdb)",
         });
         Ok(())
     }
@@ -108,7 +108,7 @@ impl<B: Backend> Session<B> {
 
 async fn snapshot(backend: &impl Backend) {
     if let Err(reason) = backend.snapshot().await {
-        tracing::warn!(%reason, "a snapshot that a client asked for has failed");
+        tracing::warn!(%reason, "the snapshot requested by a client failed");
     }
 }
 
@@ -125,7 +125,7 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
     }
     .await;
     saves.has_failed.store(written.is_err(), Relaxed);
-    written.map_err(|error| Error::text(format!("ERR the RDB file was not written: {error}")))?;
+    written.map_err(|error| Error::text(format!("ERR cannot write the RDB file: {error}")))?;
     // A client that waits for a change sees one, however quick it was.
     let facts = backend.facts();
     let ended = unix_time().as_secs().max(saves.last_unix_seconds(&facts) + 1);
@@ -136,7 +136,7 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
 /// Writes a file beside the one of this name, which it replaces once it is whole and on disk.
 fn write(moment: &Moment, path: &Path) -> io::Result<()> {
     let name = path.file_name().and_then(OsStr::to_str);
-    let name = name.ok_or_else(|| io::Error::other("rdb-file is not the name of a file"))?;
+    let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let disk = RealDisk::new(folder)?;
     let partial = format!("{name}{PARTIAL}");

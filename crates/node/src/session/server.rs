@@ -99,7 +99,7 @@ impl<B: Backend> Session<B> {
             return Err(Error::text("ERR No shutdown in progress."));
         }
         // Everything acknowledged is on disk already, so all forms are the same.
-        tracing::info!(client = %self.client.origin.addr, "a client has asked this node to stop");
+        tracing::info!(client = %self.client.origin.addr, "shutdown requested by a client");
         self.backend.shutdown();
         Ok(Flow::Close)
     }

@@ -76,7 +76,7 @@ impl Log {
     fn apply(&mut self, data: Bytes) {
         self.last += 1;
         let entry = Committed { id: LogId::new(1, ORIGIN.node.0, self.last), payload: Payload::Data(data) };
-        self.machine.apply(vec![entry]).expect("this node has made it");
+        self.machine.apply(vec![entry]).expect("this node encoded the batch");
     }
 }
 

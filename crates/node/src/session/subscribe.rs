@@ -28,8 +28,9 @@ const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
 /// Commands that the log is told of together.
 const UNTOLD_MAX: usize = 1024;
 
-const TOO_LONG: &str = "ERR The name of the channel or pattern is too long";
-const TOO_MANY: &str = "ERR Too many subscriptions of one connection";
+const TOO_LONG: &str = "ERR The channel name or pattern is too long";
+const TOO_MANY: &str =
+    "ERR Too many subscriptions on this connection; unsubscribe, or use another connection";
 
 /// What a connection is subscribed to. Its end is the end of that.
 #[derive(Debug)]

@@ -118,7 +118,9 @@ impl Multi {
         let bytes = self.bytes.saturating_add(bytes + ENTRY_BYTES);
         let bytes_max = limit.min(TRANSACTION_BYTES_MAX);
         if bytes > bytes_max {
-            let why = if limit == bytes_max { "client-query-buffer-limit" } else { "one entry of the log" };
+            // `quorate import` of every released version matches the words "too large together": keep them.
+            let why =
+                if limit == bytes_max { "client-query-buffer-limit" } else { "the log entry size limit" };
             return Err(Error::text(format!(
                 "ERR The transaction's commands and watched keys are too large together: {why} allows {bytes_max} bytes"
             )));

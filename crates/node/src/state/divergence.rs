@@ -60,7 +60,7 @@ impl Divergence {
             return compute();
         }
         if let Err(error) = std::thread::Builder::new().name("quorate-digest".into()).spawn(compute) {
-            tracing::warn!(%error, "a check of the state is left out");
+            tracing::warn!(%error, "cannot start the digest thread; skipping this divergence check");
         }
     }
 

@@ -137,7 +137,7 @@ pub(crate) fn run_batch(
         Ok(())
     })?;
     run.collect();
-    assert!(run.state.clock == clock, "time stands still within an entry");
+    assert!(run.state.clock == clock, "cluster time does not change within an entry");
     Ok(run.executed)
 }
 
@@ -384,7 +384,10 @@ impl<'d> Run<'_, 'd> {
                 None
             }
         };
-        assert!(ticket.is_none_or(|ticket| ticket.0 == self.version.0), "a wait has its request's version");
+        assert!(
+            ticket.is_none_or(|ticket| ticket.0 == self.version.0),
+            "a blocked command has its request's version"
+        );
         if self.is_own {
             match (ticket, self.state.hand_overs.get(Ticket(self.version.0))) {
                 (Some(ticket), _) => self.serving.waits.take(ticket, seat),
@@ -433,7 +436,7 @@ impl<'d> Run<'_, 'd> {
             return reply.integer(1);
         }
         let waits = self.write(request, None, is_answered, reply);
-        assert!(waits.is_none(), "nothing waits within a transaction");
+        assert!(waits.is_none(), "no command blocks inside a transaction");
     }
 
     /// Frees memory that the ceiling does not count, before a command that may allocate much.

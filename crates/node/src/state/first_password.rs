@@ -53,7 +53,7 @@ pub(crate) async fn put(
     let mut told = false;
     while !shared.read_patiently(|replicated| replicated.state.settings.switch(PLACED)).await {
         if !std::mem::replace(&mut told, true) {
-            tell("waiting for a leader, to put the password of requirepass-file in place".into());
+            tell("waiting for a leader to set the initial password from requirepass-file".into());
         }
         let request = Request::from_args([NAME, password.0.as_bytes()]);
         // Whatever becomes of it, the state shows whether it has been done.
@@ -65,8 +65,8 @@ pub(crate) async fn put(
     // Without a leader there may be a newer one.
     if let Some(what) = difference.filter(|_| is_settled()) {
         tracing::warn!(
-            "requirepass-file: {what}; the file counts only where a cluster begins, and CONFIG SET requirepass changes \
-             the password of all nodes"
+            "requirepass-file: {what}; the file only sets the initial password of a new cluster. Use \
+             CONFIG SET requirepass to change the password on all nodes"
         );
     }
 }
@@ -74,10 +74,10 @@ pub(crate) async fn put(
 /// What is to be said of a file that does not hold the password in use, as after it was changed.
 fn differs(state: &State, password: &FirstPassword) -> Option<&'static str> {
     if state.users.default_user().needs_no_password() {
-        return Some("the cluster needs no password");
+        return Some("the cluster requires no password");
     }
     let admits = state.users.authenticate(b"default", password.0.as_bytes()).is_some();
-    (!admits).then_some("the cluster has another password than this file")
+    (!admits).then_some("the cluster's password differs from this file")
 }
 
 /// Carries out such a request; false if it is another one.
@@ -95,7 +95,7 @@ pub(crate) fn apply(state: &mut State, args: &[&[u8]]) -> bool {
         // There is another one already, or this one is none: the same on every node.
         state.configure(&[placed])
     };
-    assert!(done.is_ok(), "a switch can be switched on");
+    assert!(done.is_ok(), "setting a boolean cannot fail");
     true
 }
 
@@ -117,7 +117,7 @@ mod tests {
         assert!(differs(&state, &first).is_some_and(|what| what.contains("no password")));
         assert!(apply(&mut state, &[NAME, b"first"]));
         assert_eq!(differs(&state, &first), None);
-        assert!(differs(&state, &other).is_some_and(|what| what.contains("another password")));
+        assert!(differs(&state, &other).is_some_and(|what| what.contains("password differs")));
     }
 
     #[test]

@@ -248,7 +248,8 @@ impl Machine {
             return Ok(());
         }
         Err(Fault::new(format!(
-            "the cluster has feature level {level}, and this program knows levels up to {own}: start the newer one again"
+            "the cluster has feature level {level}, but this binary supports only up to {own}; start the \
+             newer version again"
         )))
     }
 
@@ -271,7 +272,7 @@ impl Machine {
         }
         let before = replicated.state.clock;
         replicated.state.begin(stamp.time, replicated.level);
-        assert!(replicated.state.clock >= before, "time does not run backwards");
+        assert!(replicated.state.clock >= before, "cluster time never decreases");
         // With the lock held: a client that has read a key before has been entered before.
         replicated.state.keyspace.note_changes(self.front.notifications.tracking.is_on());
         replicated.state.keyspace.follow_changes(self.front.followers.is_on());
@@ -386,7 +387,7 @@ impl StateMachine for Machine {
         blocks: &mut dyn Iterator<Item = Result<Bytes, Fault>>,
     ) -> Result<(), Fault> {
         let head = blocks.next().ok_or_else(|| Fault::new("the snapshot is empty"))??;
-        let damaged = || Fault::new("the head of the snapshot is damaged");
+        let damaged = || Fault::new("the snapshot header is corrupt");
         let mut replicated = decode_head(&head).ok_or_else(damaged)?;
         self.check_level(replicated.level)?;
         let own = replicated.origins.last(self.pipeline.origin());

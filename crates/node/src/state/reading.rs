@@ -57,7 +57,7 @@ impl Reading<'_> {
             Slot::Ready(bytes) => reply.raw(bytes),
             // Reads have no effect but what they remember.
             Slot::Act(act) => act.0.run(&mut Vec::new()),
-            _ => unreachable!("what goes through the log is run as it says"),
+            _ => unreachable!("a replicated request never runs on the read path"),
         }
     }
 

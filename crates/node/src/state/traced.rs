@@ -110,13 +110,15 @@ fn report(Crash { step, count }: Crash, data_dir: &Path) {
     match step {
         Step::Entry(index) => tracing::error!(
             times = count,
-            "this node died while applying entry {index}. If it keeps dying there, give it more memory. If all nodes \
-             do, stop one, run `quorate recover {} FILE --before {index}`, and restore FILE into a new cluster",
+            "this node crashed while applying entry {index}. If it keeps crashing there, give it more \
+             memory. If all nodes do, stop one, run `quorate recover {} FILE --before {index}`, and \
+             restore FILE into a new cluster",
             data_dir.display()
         ),
         Step::Snapshot(index) => tracing::error!(
             times = count,
-            "this node died while loading the snapshot of entry {index}. If it keeps dying there, give it more memory"
+            "this node crashed while loading the snapshot of entry {index}. If it keeps crashing there, \
+             give it more memory"
         ),
     }
 }

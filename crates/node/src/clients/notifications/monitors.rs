@@ -148,7 +148,7 @@ fn write_quoted(line: &mut String, arg: &[u8]) {
             0x07 => line.push_str("\\a"),
             0x08 => line.push_str("\\b"),
             b' '..=b'~' => line.push(char::from(byte)),
-            _ => write!(line, "\\x{byte:02x}").expect("a string takes everything"),
+            _ => write!(line, "\\x{byte:02x}").expect("writing to a String cannot fail"),
         }
     }
     line.push('"');

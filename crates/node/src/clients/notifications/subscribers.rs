@@ -182,7 +182,7 @@ impl Subscribers {
         if !listeners.is_empty() {
             tracing::warn!(
                 clients = listeners.len(),
-                "subscribers are cut off: this node has missed messages"
+                "disconnecting Pub/Sub subscribers: this node has missed messages"
             );
         }
         listeners.values().for_each(|client| client.kill());

@@ -51,7 +51,7 @@ impl Cluster {
             if leader.is_some() && !is_announced {
                 match self.announce().await {
                     Ok(()) => is_announced = true,
-                    Err(refusal) => tracing::debug!(%refusal, "this node's addresses cannot be told yet"),
+                    Err(refusal) => tracing::debug!(%refusal, "cannot advertise this node's addresses yet"),
                 }
             }
             lost = if self.is_found() { 0 } else { lost.saturating_add(1) };
@@ -62,13 +62,13 @@ impl Cluster {
             if leading > LOOKS_BEFORE_PLACES
                 && let Err(refusal) = self.write_places().await
             {
-                tracing::debug!(%refusal, "where the nodes are cannot be written down yet");
+                tracing::debug!(%refusal, "cannot record the peer addresses yet");
             }
             if leads {
                 self.raise_level().await;
             }
             if leads && let Err(refusal) = self.heal().await {
-                tracing::debug!(%refusal, "the membership cannot be healed yet");
+                tracing::debug!(%refusal, "cannot repair the membership yet");
             }
         }
     }
@@ -83,7 +83,7 @@ impl Cluster {
         // The leader compares: what this node has applied may be old.
         let done = self.call(Call::SetAddresses { node: self.me.0, addresses: told }).await?;
         if done.changed {
-            tracing::info!("the cluster has been told where this node serves clients");
+            tracing::info!("advertised this node's client addresses to the cluster");
         }
         Ok(())
     }
@@ -100,7 +100,7 @@ impl Cluster {
         let reports = join_all(others.map(|node| self.peers.report(*node, REPORT_MAX))).await;
         let known = reports.into_iter().map(|report| Some(report?.feature_level));
         if let Some(level) = level::raised(current, own, known) {
-            tracing::info!(level, "every node knows this feature level; it is the cluster's from now on");
+            tracing::info!(level, "all nodes support a higher feature level; raising the cluster's level");
             // Dropped when the entry has been applied; where it is refused, the next look says it again.
             let (refused, settled) = oneshot::channel();
             let refused = Box::new(move |why| drop(refused.send(why)));
@@ -125,11 +125,13 @@ impl Cluster {
                         old = old.0,
                         new = new.0,
                         message = done.message,
-                        "a lost disk was replaced"
+                        "replaced a member that lost its disk"
                     );
                     break;
                 }
-                Err(refusal) => tracing::debug!(%refusal, new = new.0, "a lost disk cannot be replaced yet"),
+                Err(refusal) => {
+                    tracing::debug!(%refusal, new = new.0, "cannot yet replace a member that lost its disk")
+                }
             }
         }
         Ok(())
@@ -141,7 +143,7 @@ impl Cluster {
         let _one_at_a_time = self.changing.lock().await;
         if let [_, target] = self.raft.members().voters.as_slice() {
             self.raft.change_voters(target.clone(), true).await.map_err(failed)?;
-            tracing::info!("a change of the voters that was half done is finished");
+            tracing::info!("completed an interrupted membership change");
         }
         Ok(())
     }

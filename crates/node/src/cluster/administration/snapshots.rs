@@ -39,8 +39,8 @@ impl Cluster {
             && !self.local.report().ready
         {
             message = format!(
-                "{message}; its log continues to entry {end}, which may hold acknowledged writes. To get those too, stop \
-                 the node and run `quorate recover` on its data directory"
+                "{message}; its log continues to entry {end}, and may hold acknowledged writes. To \
+                 include them, stop the node and run `quorate recover` on its data directory"
             );
         }
         Ok(done(message, vec![self.me.0]))

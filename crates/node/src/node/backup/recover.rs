@@ -41,7 +41,7 @@ pub enum RecoverError {
     Storage(quorate_storage::Error),
     /// The log is corrupt before the requested entry.
     #[error(
-        "{damage}; use another node's directory, or recover the entries before the damage with --before {end}"
+        "{damage}; use another node's directory, or recover the entries before the corruption with --before {end}"
     )]
     CorruptLog {
         /// Where it is corrupt.
@@ -51,8 +51,8 @@ pub enum RecoverError {
     },
     /// The entries that are needed were purged, and no snapshot can replace them.
     #[error(
-        "the log begins at entry {first}, and no intact snapshot leads up to it and ends before entry {before}; use a \
-         later --before, or another node's directory"
+        "the log begins at entry {first}, and no intact snapshot both reaches that entry and ends before \
+         entry {before}; use a later --before, or another node's directory"
     )]
     NoSnapshot {
         /// The first entry of the log.

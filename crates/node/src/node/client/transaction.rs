@@ -14,7 +14,8 @@ use super::{Client, ClientError, ask};
 use crate::node::Node;
 use crate::session::Session;
 
-/// Keys that were watched: what follows on it runs on one connection, up to [`Watch::commit`].
+/// An optimistic transaction, started by [`Client::watch`]. Its commands run on one connection until
+/// [`Watch::commit`].
 pub struct Watch<'a> {
     /// `None` once its outcome is unknown.
     session: MutexGuard<'a, Option<Session<Node>>>,
@@ -29,11 +30,11 @@ impl std::fmt::Debug for Watch<'_> {
 }
 
 impl Client {
-    /// Runs commands as one transaction: all of them at one point of the log with nothing in between, or none. Their
-    /// replies; one may be an error, which stops none of the others.
+    /// Executes commands atomically (`MULTI` … `EXEC`) and returns their replies. An individual reply may be an
+    /// error, which does not stop the other commands.
     ///
     /// # Errors
-    /// See [`ClientError`]; an error reply means that none has run.
+    /// See [`ClientError`]. After an error reply, no command was executed.
     pub async fn transaction<C, A>(&self, commands: C) -> Result<Vec<Value>, ClientError>
     where
         C: IntoIterator<Item: IntoIterator<Item = A>>,
@@ -43,11 +44,11 @@ impl Client {
         if session.is_none() {
             *session = Some(self.open().await);
         }
-        run(&mut session, commands).await?.ok_or(ClientError::Type("nothing, though nothing is watched"))
+        run(&mut session, commands).await?.ok_or(ClientError::Type("an array, because no key is watched"))
     }
 
-    /// Watches keys: [`Watch::commit`] does nothing if any of them has changed by then, wherever it was changed. Other
-    /// users of this client wait; clones do not.
+    /// Watches keys (`WATCH`): [`Watch::commit`] does nothing if any of them is modified in the meantime, through
+    /// any node. Other users of this client wait until then; clones do not.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -65,10 +66,10 @@ impl Client {
 }
 
 impl Watch<'_> {
-    /// Runs any command ahead of the transaction, as a rule one that reads.
+    /// Executes a command before the transaction, typically a read.
     ///
     /// # Errors
-    /// See [`ClientError`]; an error reply is one.
+    /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
         let request = Request::from_args(args.iter().map(AsRef::as_ref));
         let mut replies = ask(&mut self.session, VecDeque::from([request])).await?;
@@ -79,10 +80,10 @@ impl Watch<'_> {
         }
     }
 
-    /// Runs commands as one transaction if no watched key has changed; nothing, and `None`, if one has.
+    /// Executes commands atomically if no watched key was modified. Otherwise executes nothing and returns `None`.
     ///
     /// # Errors
-    /// See [`ClientError`]; an error reply means that none has run.
+    /// See [`ClientError`]. After an error reply, no command was executed.
     pub async fn commit<C, A>(mut self, commands: C) -> Result<Option<Vec<Value>>, ClientError>
     where
         C: IntoIterator<Item: IntoIterator<Item = A>>,

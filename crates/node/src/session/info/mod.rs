@@ -159,7 +159,7 @@ impl<'a> Wanted<'a> {
 fn line(text: &mut String, name: &str, value: impl std::fmt::Display) {
     use std::fmt::Write as _;
     let written = write!(text, "{name}:{value}\r\n");
-    debug_assert!(written.is_ok(), "a string takes all text");
+    debug_assert!(written.is_ok(), "writing to a String cannot fail");
 }
 
 /// Adds an amount of memory, as a number and for people.

@@ -178,7 +178,7 @@ async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
         (Admission::Loading, "-LOADING Redis is loading the dataset in memory|"),
         (
             Admission::Unled,
-            "-CLUSTERDOWN This node has heard from no leader since it started; the command was not executed|",
+            "-CLUSTERDOWN This node has had no contact with a leader since it started; the command was not executed|",
         ),
         (
             Admission::Removed,

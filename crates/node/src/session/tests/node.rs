@@ -47,7 +47,7 @@ async fn what_tools_ask_for_is_answered() {
     let mut talk = Talk::new();
     let replies = [
         ("MODULE LIST", "*0|"),
-        ("MODULE LOAD /x.so", "-ERR Quorate loads no modules|"),
+        ("MODULE LOAD /x.so", "-ERR Quorate does not support modules|"),
         ("REPLICAOF NO ONE", "+OK|"),
         ("slaveof no one", "+OK|"),
     ];
@@ -149,8 +149,8 @@ async fn snapshots_are_taken_on_request() {
     ];
     check(&mut talk, &cases).await;
     for (request, expected) in [
-        ("BGSAVE", "+Background saving started, without a dump.rdb"),
-        ("BGSAVE SCHEDULE", "+Background saving started, without a dump.rdb"),
+        ("BGSAVE", "+Background saving started (snapshot only"),
+        ("BGSAVE SCHEDULE", "+Background saving started (snapshot only"),
         ("BGREWRITEAOF", "+Background append only file rewriting started|"),
     ] {
         // Nothing is under way after SAVE, nor after one that has ended.
@@ -197,7 +197,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
     std::fs::remove_file(&file).expect("the file");
     std::fs::create_dir_all(file.join("full")).expect("a folder");
     let reply = talk.say("SAVE").await;
-    assert!(reply.starts_with("-ERR the RDB file was not written: "), "{reply}");
+    assert!(reply.starts_with("-ERR cannot write the RDB file: "), "{reply}");
     assert!(talk.text("INFO persistence").await.contains("rdb_last_bgsave_status:err"));
 }
 

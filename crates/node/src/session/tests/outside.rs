@@ -139,7 +139,10 @@ async fn a_key_that_changes_on_its_way_is_sent_again() {
     talk.say("SET a 1").await;
     *other.meanwhile.lock() = Some((talk.solo(), "INCR a"));
     let reply = talk.say("MIGRATE h 1 a 0 100").await;
-    assert!(reply.starts_with("-ERR A key was changed each time it had been sent."), "{reply}");
+    assert!(
+        reply.starts_with("-ERR A key was modified during every transfer attempt and was not removed."),
+        "{reply}"
+    );
     check(&mut talk, &[("GET a", "$2|17|")]).await;
     let got = std::mem::take(&mut *other.got.lock());
     assert_eq!((got.len(), &got[0][..], &got[1][..]), (16, "RESTORE a 0 v9", "RESTORE a 0 v9 REPLACE"));
@@ -149,7 +152,7 @@ async fn a_key_that_changes_on_its_way_is_sent_again() {
     // It may be gone, too.
     talk.say("SET a 1").await;
     *other.meanwhile.lock() = Some((talk.solo(), "DEL a"));
-    let removed = "-ERR A key was removed here while it was sent. The target instance has what it was|";
+    let removed = "-ERR A key was deleted during the transfer. The target instance holds its previous value|";
     check(&mut talk, &[("MIGRATE h 1 a 0 100", removed)]).await;
 }
 
@@ -209,7 +212,7 @@ async fn what_makes_no_sense_is_refused() {
         ("SET a 1", "+OK|"),
         (
             "MIGRATE h 1 a 0 100",
-            "-ERR MIGRATE is not supported here: the program that this node runs in opens no connections to others|",
+            "-ERR MIGRATE is not supported: the application that embeds this node does not allow outgoing connections|",
         ),
         ("MULTI\nMIGRATE h 1 a 0 100\nDISCARD", "+OK|-ERR Command not allowed inside a transaction|+OK|"),
     ])
@@ -234,10 +237,10 @@ impl Log for Level {
 async fn the_log_level_is_the_nodes_own() {
     let mut talk = Talk::new();
     let refused = |why| format!("-ERR CONFIG SET failed (possibly related to argument 'loglevel') - {why}|");
-    let own_log = refused("the program that this node runs in has its own log");
+    let own_log = refused("logging is controlled by the application that embeds this node");
     check(&mut talk, &[("CONFIG SET loglevel debug", &own_log)]).await;
     talk.solo().front().log_by(Arc::new(Level(Mutex::new("warning"))));
-    let alone = refused("it is a setting of this node and not of the cluster: set it alone");
+    let alone = refused("loglevel is a per-node setting; set it in a separate CONFIG SET");
     let words = refused("argument(s) must be one of the following: debug, verbose, notice, warning, nothing");
     check(
         &mut talk,

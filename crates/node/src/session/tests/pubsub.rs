@@ -78,7 +78,7 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
         ack("psubscribe", "p", ":500"),
         sent('*', &["pong", ""]),
         ack("subscribe", "c0", ":501"),
-        "-ERR The name of the channel or pattern is too long|".to_owned(),
+        "-ERR The channel name or pattern is too long|".to_owned(),
         ack("subscribe", "c0", ":501"),
         "-ERR wrong number of arguments for 'subscribe' command|".to_owned(),
     ];
