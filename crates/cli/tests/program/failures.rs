@@ -66,21 +66,13 @@ fn a_wrong_port_or_scheme_is_named() {
     for command in ["cluster status", "cluster drain 1", "health", &format!("backup {}", at("backup"))] {
         let ask = |url: String| format!("{command} --cacert {ca} --url {url}");
         cases.extend::<[(String, i32, &[&str]); 7]>([
-            (ask(redis.to_string()), 4, &["is a port for Redis clients", "8379"]),
-            (ask(format!("https://{redis}")), 4, &["is a port for Redis clients"]),
-            (ask(tls.to_string()), 4, &["speaks TLS: give https://"]),
-            (ask(format!("https://{web}")), 4, &["speaks HTTP without TLS: give http://"]),
-            (ask(web.to_string()), 5, &["status 404", "not as the admin API"]),
-            (
-                ask(silent.to_string()),
-                5,
-                &["has closed the connection without an answer; a node's admin API"],
-            ),
-            (
-                ask(closed.to_string()),
-                4,
-                &["cannot reach http://127.0.0.1:", "nothing listens there", "--url"],
-            ),
+            (ask(redis.to_string()), 4, &["is a Redis client port", "8379"]),
+            (ask(format!("https://{redis}")), 4, &["is a Redis client port"]),
+            (ask(tls.to_string()), 4, &["requires TLS: use https://"]),
+            (ask(format!("https://{web}")), 4, &["does not use TLS: use http://"]),
+            (ask(web.to_string()), 5, &["status 404", "does not look like a Quorate admin API"]),
+            (ask(silent.to_string()), 5, &["closed the connection without a response; the admin API"]),
+            (ask(closed.to_string()), 4, &["cannot reach http://127.0.0.1:", "connection refused", "--url"]),
         ]);
     }
     let import = format!("import {} --to", at("dump.rdb"));
@@ -97,13 +89,17 @@ fn a_wrong_port_or_scheme_is_named() {
         (
             format!("export {} --from rediss://{redis} --cacert {ca}", at("out.rdb")),
             4,
-            &["give the port for TLS"],
+            &["use the server's TLS port"],
         ),
-        (format!("bench rediss://{redis} --cacert {ca}"), 4, &["give the port for TLS"]),
-        (format!("bench redis://{silent}"), 4, &["without an answer", "port for Redis clients"]),
-        (format!("bench {}", closed.port()), 4, &["cannot use 127.0.0.1:", "refused", "HOST:PORT"]),
-        (format!("bench {web}"), 4, &["cannot use 127.0.0.1:", "does not speak as a Redis does"]),
-        (format!("bench {redis}"), 3, &["cannot use 127.0.0.1:", "--password-file"]),
+        (format!("bench rediss://{redis} --cacert {ca}"), 4, &["use the server's TLS port"]),
+        (format!("bench redis://{silent}"), 4, &["without a reply", "port for Redis clients"]),
+        (
+            format!("bench {}", closed.port()),
+            4,
+            &["cannot run the benchmark against 127.0.0.1:", "refused", "HOST:PORT"],
+        ),
+        (format!("bench {web}"), 4, &["cannot run the benchmark against 127.0.0.1:", "invalid RESP reply"]),
+        (format!("bench {redis}"), 3, &["cannot run the benchmark against 127.0.0.1:", "--password-file"]),
     ]);
     check(&cases);
 }
@@ -128,8 +124,8 @@ fn a_certificate_that_is_not_trusted_is_told_with_the_way_out() {
     let line = format!("cluster status --cacert {ca} --url https://{}", served.address);
     let plainly = format!("cluster status --url http://{}", served.address);
     check(&[
-        (line, 4, &["cannot reach https://127.0.0.1:", "not signed by a CA that is trusted", "--cacert"]),
-        (plainly, 4, &["speaks TLS: give https://"]),
+        (line, 4, &["cannot reach https://127.0.0.1:", "not signed by a trusted CA", "--cacert"]),
+        (plainly, 4, &["requires TLS: use https://"]),
     ]);
 }
 
@@ -156,12 +152,16 @@ fn a_wrong_path_or_file_is_named() {
     check(&[
         (format!("verify {missing}"), 1, gone),
         (format!("verify {folder}"), 1, &["Is a directory"]),
-        (format!("verify {rdb}"), 1, &["dump.rdb is no backup", "dump of a Redis", "`quorate import`"]),
-        (format!("verify {}", at("empty")), 1, &["is no backup", "it is empty"]),
-        (format!("backup {socket} --force"), 2, &["socket is no regular file"]),
+        (
+            format!("verify {rdb}"),
+            1,
+            &["dump.rdb is not a Quorate backup", "Redis RDB file", "`quorate import`"],
+        ),
+        (format!("verify {}", at("empty")), 1, &["is not a Quorate backup", "it is empty"]),
+        (format!("backup {socket} --force"), 2, &["socket: not a regular file"]),
         (format!("export {socket} --from 127.0.0.1:1"), 2, &["socket is no regular file"]),
         (restore(&missing), 1, gone),
-        (restore(&rdb), 1, &["dump.rdb is no backup", "`quorate import`"]),
+        (restore(&rdb), 1, &["dump.rdb is not a Quorate backup", "`quorate import`"]),
         (format!("import {missing} --dry-run"), 1, gone),
         (format!("import {} --dry-run", at("toml")), 1, &["toml is neither a dump nor an append-only file"]),
         (format!("cluster status --token-file {missing}"), 2, gone),
@@ -176,17 +176,17 @@ fn a_wrong_path_or_file_is_named() {
         (
             node(&format!("--resp-bind {taken}")),
             1,
-            &["resp-bind", "Address already in use", "end what listens"],
+            &["resp-bind", "Address already in use", "stop the process"],
         ),
         (
             node(&format!("--admin-bind {taken}")),
             1,
-            &["admin-bind", "Address already in use", "end what listens"],
+            &["admin-bind", "Address already in use", "stop the process"],
         ),
         (
             node(&format!("--peer-bind {taken}")),
             1,
-            &["peer-bind", "Address already in use", "end what listens"],
+            &["peer-bind", "Address already in use", "stop the process"],
         ),
         (format!("dev --dir {below}"), 1, &["dump.rdb/below", "Not a directory"]),
     ]);
@@ -209,5 +209,5 @@ fn a_node_without_a_cluster_says_how_it_gets_one() {
 #[test]
 fn the_commands_that_were_meant_are_advised() {
     let said = ran("status");
-    assert!(said.code == 2 && said.err.contains("tip: 'quorate cluster status' does that"), "{}", said.err);
+    assert!(said.code == 2 && said.err.contains("tip: use 'quorate cluster status'"), "{}", said.err);
 }

@@ -318,19 +318,21 @@ async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
             "to a wrong host",
             good("a", true),
             secure("b", &ours, "10.0.0.1", true),
-            Some("TLS: its certificate does not name 127.0.0.1, but"),
+            Some("TLS: the peer's certificate is not valid for 127.0.0.1; it is valid for"),
         ),
         (
             "from a wrong host",
             secure("a", &ours, "10.0.0.1", true),
             good("b", true),
-            Some("TLS: cannot verify that the peer is node 1: its certificate does not name 127.0.0.1, but"),
+            Some(
+                "TLS: cannot verify that the peer is node 1: the peer's certificate is not valid for 127.0.0.1; it is valid for",
+            ),
         ),
         (
             "to a foreign one",
             good("a", true),
             secure("b", &foreign, "127.0.0.1", true),
-            Some("TLS: its certificate is not signed"),
+            Some("TLS: the peer's certificate is not signed"),
         ),
     ];
     for (case, one, two, refusal) in cases {
