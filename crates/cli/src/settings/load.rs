@@ -337,7 +337,7 @@ mod tests {
                 Some("resp-bind = \"a:1 b\""),
                 &[],
                 &[],
-                "resp-bind: \"b\" is no address host:port: the port is missing",
+                "resp-bind: invalid address \"b\", expected HOST:PORT: the port is missing",
             ),
             (Some("resp-bind = 6379"), &[], &[], "0.0.0.0:6379"),
             (Some("nonsense-of-mine = 1"), &[], &[], "see quorate serve --help"),
