@@ -60,14 +60,14 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             script("redis_py.py", "redis"),
             ["one", "several", "sentinels"],
             "`retry=Retry(ExponentialBackoff(cap=1, base=0.05), 10)`",
-            "Several addresses: `MultiDBClient`, which its makers call experimental.",
+            "For several addresses, use `MultiDBClient`, which redis-py marks as experimental.",
         ),
         Library(
             "valkey-py",
             pypi("valkey"),
             script("redis_py.py", "valkey"),
             both,
-            "the same, and `retry_on_error=[ConnectionError, TimeoutError]`",
+            "as for redis-py, plus `retry_on_error=[ConnectionError, TimeoutError]`",
             "",
         ),
         Library(
@@ -75,9 +75,9 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             pypi("valkey-glide"),
             script("glide_client.py"),
             ["one", "several"],
-            "`request_timeout=5000`: an election takes longer than the 250 ms that are its default",
-            "A command that was on its way is an error. Where several nodes call themselves master, it refuses to connect "
-            "to more than one of them.",
+            "`request_timeout=5000`, because an election can exceed the default of 250 ms",
+            "A command in flight fails with an error. GLIDE rejects an address list in which "
+            "more than one node reports itself as master.",
         ),
         Library(
             "ioredis",
@@ -85,19 +85,24 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["node", str(node / "ioredis.mjs"), "ioredis"],
             both,
             "`maxRetriesPerRequest: null`; no `failoverDetector`",
-            "With `failoverDetector` it may give up for good: when a new master is announced while it connects. Nothing needs "
-            "it here, as a former leader goes on serving.",
+            "With `failoverDetector`, the client can stop reconnecting if a new master is announced while it "
+            "connects. The option is not needed, because a former leader keeps serving.",
         ),
         Library(
-            "iovalkey", npm("iovalkey"), ["node", str(node / "ioredis.mjs"), "iovalkey"], both, "the same", "The same."
+            "iovalkey",
+            npm("iovalkey"),
+            ["node", str(node / "ioredis.mjs"), "iovalkey"],
+            both,
+            "as for ioredis",
+            "As for ioredis.",
         ),
         Library(
             "node-redis",
             npm("redis"),
             ["node", str(node / "node_redis.mjs")],
             both,
-            "`createSentinel` with `replicaPoolSize: 1` reads from replicas",
-            "A command that was on its way is an error, and so is `-LOADING` of a node that starts.",
+            "`createSentinel` with `replicaPoolSize: 1` to read from replicas",
+            "A command in flight fails with an error. `-LOADING` from a starting node is not retried.",
         ),
         Library(
             "redis-rb",
@@ -105,7 +110,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["ruby", str(HERE / "redis_rb.rb")],
             both,
             "`reconnect_attempts: 10, reconnect_delay: 0.05, reconnect_delay_max: 1.0`",
-            "`-LOADING` of a node that starts is an error.",
+            "`-LOADING` from a starting node is not retried.",
         ),
         Library(
             "phpredis",
@@ -113,7 +118,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             ["php", "-d", "display_errors=stderr", str(HERE / "phpredis.php")],
             both,
             "`OPT_MAX_RETRIES`, `OPT_BACKOFF_ALGORITHM`",
-            "`RedisSentinel` says where the master is; to ask it again after an error is the program's part.",
+            "`RedisSentinel` returns the master's address. The application must query it again after an error.",
         ),
         Library(
             "redis-rs",
@@ -121,7 +126,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             [str(redis_rs)],
             both,
             "",
-            "A connection that is lost stays lost: ask the `Client` or `SentinelClient` for another.",
+            "Connections do not reconnect. Get a new one from the `Client` or `SentinelClient`.",
         ),
         Library(
             "hiredis",
@@ -129,7 +134,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             [str(work / "hiredis")],
             ["one"],
             "",
-            "A connection that is lost stays lost until `redisReconnect`.",
+            "Call `redisReconnect` after a lost connection.",
         ),
         Library(
             "go-redis",
@@ -137,7 +142,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             [str(go_redis)],
             both,
             "`MaxRetries: 10`",
-            "`NewFailoverClient`, with `ReplicaOnly` for a replica.",
+            "Use `NewFailoverClient`, with `ReplicaOnly` to read from a replica.",
         ),
     ]
 
