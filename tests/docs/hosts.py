@@ -29,6 +29,7 @@ NAMES = {
     "e": "e.example e",
     "here": "here",
     "old": "old",
+    "f": "f.example f",
 }
 ADDRESSES = {name: f"10.9.0.{number}" for number, name in enumerate(NAMES, 1)}
 ENVIRONMENT = {
@@ -156,6 +157,7 @@ class Site:
     """Hosts that are made when they are asked for. What one page has done is not there for the next."""
 
     def __init__(self, package: pathlib.Path, work: pathlib.Path):
+        self.package = package
         self.work = work
         self.logs = work / "logs"
         shutil.rmtree(self.logs, ignore_errors=True)

@@ -12,7 +12,7 @@ import textwrap
 import tomllib
 
 COMMANDS = ("sh", "console", "python", "toml", "haproxy")
-OTHERS = ("text", "rust")
+OTHERS = ("text", "rust", "yaml")
 
 
 class Wrong(Exception):

@@ -4,7 +4,6 @@ text asks to be changed from one host to the next. The commands themselves are t
 
 import concurrent.futures
 import re
-import shutil
 
 from hosts import Failed, Host, Site
 from pages import Block, Wrong
@@ -28,6 +27,11 @@ class Reader:
         if not taken:
             after = f"{self.open[0]}, below '{self.open[0].section}'" if self.open else "the end"
             raise Wrong(f"no block that runs is left below '{section}'; next is {after}")
+        return taken
+
+    def take_rest(self) -> list[Block]:
+        """All remaining blocks of the page."""
+        taken, self.open = self.open, []
         return taken
 
     def run(self, section: str, host: Host):
@@ -84,107 +88,9 @@ def readme(reader: Reader):
 SERVING = "until quorate health; do sleep 0.1; done"
 
 
-def service(reader: Reader, settings: Block, further: str):
-    """Three hosts start the service with the page's settings, which differ in `node`, and with more of them."""
-    file = settings.text.splitlines()[0].removeprefix("# ")
-
-    def start(name: str) -> str:
-        own = settings.text.replace("node = 1", f"node = {THREE.index(name) + 1}")
-        reader.site[name].write(file, own + further)
-        return f"systemctl stop quorate; systemctl start quorate; {SERVING}"
-
-    reader.everywhere(THREE, start)
-
-
-def parts(block: Block) -> list[tuple[str, str]]:
-    """The commands behind each comment that has a line of its own, and the comment."""
-    found = re.split(r"^# (.*)\n", block.text, flags=re.MULTILINE)
-    return list(zip(found[1::2], found[2::2], strict=True))
-
-
-def operations(reader: Reader):
-    site, a = reader.site, reader.site["a"]
-    # What the text says before the first block, and below "Ports": one secret, one token, an admin API for all hosts.
-    a.sh("openssl rand -hex 32 > secret; openssl rand -hex 32 > token")
-    for name in "abcde":
-        site[name].write("/root/secret", a.path("/root/secret").read_text(), 0o600)
-        site[name].write("/root/token", a.path("/root/token").read_text(), 0o600)
-        site[name].sh("install -m 640 -g quorate secret token /etc/quorate")
-    (settings,) = reader.take("Three hosts")
-    open_to_all = """
-admin-bind = "0.0.0.0:8379"
-admin-token-file = "/etc/quorate/token"
-sentinel-bind = "0.0.0.0:26379"
-protected-mode = "no"
-"""
-
-    def anew():
-        """The same three hosts without any data."""
-        reader.everywhere(THREE, "systemctl stop quorate; rm -rf /var/lib/quorate")
-        service(reader, settings, open_to_all)
-
-    for name in "abcde":
-        site[name].environment = {"QUORATE_TOKEN_FILE": "/root/token"}
-    service(reader, settings, open_to_all)
-    # The status of the page is that of a cluster that node 3 leads.
-    a.sh("quorate cluster transfer 3")
-    reader.run("Administration", a)
-    (further,) = reader.take("More nodes")
-    reader.at = str(further)
-    # "Add two": the first of them as the second, under its own name.
-    join, _ = further.text.split("\n", 1)
-    site["e"].sh(join.replace("d.example", "e.example"))
-    reader.type(further, site["d"])
-    for name in "de":
-        site[name].end()
-        site[name].sh("rm -rf /var/lib/quorate")
-    anew()
-
-    make, tls, use = reader.take("TLS")
-    reader.at = str(make)
-    # The first command is for the cluster, the others are "for each host".
-    a.sh(make.text)
-    each = make.text[make.text.index("# For each host") :]
-    for name in "bc":
-        a.sh(re.sub(r"\ba\b(?=\.(example|key|csr|crt))", name, each))
-    reader.at = str(tls)
-    for name in THREE:
-        site[name].sh("install -d -m 750 -g quorate /etc/quorate/tls")
-        for part, of in (("ca.crt", "ca.crt"), ("node.crt", f"{name}.crt"), ("node.key", f"{name}.key")):
-            site[name].write(f"/etc/quorate/tls/{part}", a.path(f"/root/{of}").read_text())
-        site[name].environment["QUORATE_URL"] = f"https://{name}.example:8379"
-        site[name].environment["QUORATE_CACERT"] = "/etc/quorate/tls/ca.crt"
-    service(reader, settings, open_to_all + tls.text)
-    reader.type(use, a)
-    for name in THREE:
-        site[name].environment = {"QUORATE_TOKEN_FILE": "/root/token"}
-    service(reader, settings, open_to_all)
-
-    reader.run("Clients that use Sentinels", a)
-    reader.run("Planned stops, rolling restart", a)
-    reader.run("When something breaks", site["d"])
-
-    # The third host is no member any more: another cluster for what follows.
-    site["d"].end()
-    anew()
-    reader.run("Load, and a check that nothing is lost", a)
-
-    backup, restore = reader.take("Backup and restore")
-    a.sh("redis-cli SET greeting hello; mkdir /backup")
-    reader.type(backup, a)
-    reader.everywhere(THREE, "systemctl stop quorate; rm -rf /var/lib/quorate; mkdir -p /backup")
-    for name in "bc":
-        shutil.copy(a.path("/backup/monday"), site[name].path("/backup/monday"))
-    where = {"On every": THREE, "On the first": ("a",), "On the second and the third": ("b", "c"), "Then on all": THREE}
-    reader.at, cluster = str(restore), ""
-    for comment, commands in parts(restore):
-        hosts = next((hosts for begin, hosts in where.items() if comment.startswith(begin)), None)
-        if hosts is None:
-            raise Wrong(f"on which host is this? {comment}")
-        said = reader.everywhere(hosts, commands.replace("5e0c…", cluster))
-        cluster = cluster or next(iter(re.findall(r"\b[0-9a-f]{32}\b", said[0])), "")
-    reader.everywhere(THREE, f"{SERVING}; redis-cli GET greeting | grep -x hello")
-    reader.run("Memory ceiling", a)
+def tutorial(reader: Reader):
+    for block in reader.take_rest():
+        reader.type(block, reader.site["here"])
 
 
 def failover(reader: Reader):
@@ -290,5 +196,5 @@ STORIES = {
     "docs/failover.md": failover,
     "docs/hsts.md": hsts,
     "docs/migration.md": migration,
-    "docs/operations.md": operations,
+    "docs/tutorial.md": tutorial,
 }

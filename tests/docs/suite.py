@@ -5,6 +5,7 @@ import pathlib
 import sys
 import time
 
+import manual
 import pages
 import stories
 from hosts import Failed, Site
@@ -18,7 +19,8 @@ def main() -> int:
     parser.add_argument("--work", type=pathlib.Path, required=True)
     parser.add_argument("pages", nargs="*", metavar="PAGE")
     args = parser.parse_args()
-    known = ["README.md", *sorted(str(page.relative_to(REPOSITORY)) for page in REPOSITORY.glob("docs/**/*.md"))]
+    paths = [*REPOSITORY.glob("*.md"), *REPOSITORY.glob("docs/**/*.md")]
+    known = sorted(str(path.relative_to(REPOSITORY)) for path in paths)
     if unknown := set(args.pages) - set(known):
         parser.error(f"no such page: {', '.join(sorted(unknown))}")
 
@@ -31,24 +33,31 @@ def main() -> int:
         raise pages.Wrong("not-run.toml names what the documentation does not have:\n  " + "\n  ".join(stale))
 
     site = Site(args.package, args.work)
+    cluster = manual.Cluster(site, found[manual.DEPLOY])
     passed = failed = 0
-    for page, blocks in found.items():
+    for page in [*(page for page in found if page not in manual.STORIES), *manual.STORIES]:
+        blocks = found[page]
         if not blocks or (args.pages and page not in args.pages):
             continue
         start = time.monotonic()
         reader = stories.Reader(site, blocks)
         try:
-            if page not in stories.STORIES:
-                raise pages.Wrong(f"no story in stories.py runs {', '.join(map(str, blocks))}")
-            stories.STORIES[page](reader)
+            if page in manual.STORIES:
+                cluster.deploy(reader)
+                manual.STORIES[page](reader, cluster)
+            elif page in stories.STORIES:
+                site.clear()
+                stories.STORIES[page](reader)
+            else:
+                raise pages.Wrong(f"no story in stories.py or manual.py runs {', '.join(map(str, blocks))}")
             reader.end()
             passed += len(blocks)
             print(f"ok {page}: {len(blocks)} blocks ({time.monotonic() - start:.1f} s)", flush=True)
         except (Failed, pages.Wrong, OSError) as error:
             failed += 1
+            cluster.discard()
             print(f"FAILED {page}, {reader.at}: {error}", flush=True)
-        finally:
-            site.clear()
+    site.clear()
     if failed:
         print(f"the logs of the hosts are in {site.logs}")
     print(f"docs: {passed} passed, {failed} failed", flush=True)

@@ -299,19 +299,15 @@ fn settings_are_printed_and_checked() {
 
 #[test]
 fn documented_nodes_can_be_made() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operations.md");
-    let page = std::fs::read_to_string(path).expect("docs");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = dir.path().join("quorate.toml");
-    let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
-    std::fs::write(&settings, block.expect("the settings of three hosts")).expect("writes");
-    let mut nodes = vec![format!("serve --config {}", settings.display())];
-    let commands = page.lines().filter_map(|line| line.strip_prefix("quorate "));
-    nodes.extend(commands.filter(|line| line.starts_with("serve ")).map(str::to_owned));
-    assert_eq!(nodes.len(), 3, "a cluster, a further node, another host");
-    for node in nodes {
-        let printed = ran(&format!("{node} --print-config"));
-        assert_eq!(printed.code, 0, "{node}: {}", printed.err);
+    for name in ["deploy.md", "scaling.md"] {
+        let path = format!("{}/../../docs/{name}", env!("CARGO_MANIFEST_DIR"));
+        let page = std::fs::read_to_string(path).expect("docs");
+        let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
+        std::fs::write(&settings, block.expect("a configuration file")).expect("writes");
+        let printed = ran(&format!("serve --config {} --print-config", settings.display()));
+        assert_eq!(printed.code, 0, "{name}: {}", printed.err);
     }
 }
 

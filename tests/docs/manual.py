@@ -1,0 +1,206 @@
+"""Stories for the operator's manual. Its pages share one deployed cluster, because deploying one per page is slow.
+
+A story starts with the cluster of deploy.md running on hosts a, b and c. It either leaves that cluster intact, or
+calls `Cluster.discard`.
+"""
+
+import re
+import shutil
+
+from pages import Block, Wrong
+from stories import SERVING, THREE, Reader
+
+DEPLOY = "docs/deploy.md"
+CONFIG = "/etc/quorate/quorate.toml"
+# Settings that the pages after deploy.md assume.
+REMOTE_ACCESS = """
+admin-bind = "0.0.0.0:8379"
+admin-token-file = "/etc/quorate/token"
+sentinel-bind = "0.0.0.0:26379"
+protected-mode = "no"
+"""
+ENVIRONMENT = {"QUORATE_TOKEN_FILE": "/root/token"}
+
+
+class Cluster:
+    """The three hosts of deploy.md."""
+
+    def __init__(self, site, blocks: list[Block]):
+        self.site = site
+        self.blocks = blocks
+        self.config = ""
+        self.is_deployed = False
+
+    def deploy(self, reader: Reader):
+        """Follows deploy.md on fresh hosts, unless the cluster already runs. `reader` reports the failing block."""
+        if self.is_deployed:
+            return
+        self.site.clear()
+        a = self.site["a"]
+        generate, install, config, start, password, check = self.blocks
+        reader.type(generate, a)
+        a.sh("openssl rand -hex 32 > token")
+        for name in THREE:
+            self.copy_credentials(name)
+        reader.everywhere(THREE, install.text)
+        self.config = config.text
+        self.configure()
+        reader.at = str(start)
+        reader.everywhere(THREE, start.text)
+        reader.type(password, a)
+        reader.everywhere(THREE, "while redis-cli PING; do sleep 0.1; done")
+        reader.type(check, a)
+        # The other pages show their commands without a password.
+        a.sh('redis-cli -a "$(cat password)" CONFIG SET requirepass ""')
+        reader.everywhere(THREE, "until redis-cli PING; do sleep 0.1; done")
+        self.is_deployed = True
+
+    def discard(self):
+        """Makes the next page start with a new cluster."""
+        self.is_deployed = False
+
+    def copy_credentials(self, name: str):
+        host = self.site[name]
+        for file in ("/root/secret", "/root/token"):
+            host.write(file, self.site["a"].path(file).read_text(), 0o600)
+        host.sh("install -m 640 -g quorate token /etc/quorate; mkdir -p /backup")
+        host.environment = dict(ENVIRONMENT)
+
+    def configure(self, extra: str = ""):
+        for number, name in enumerate(THREE, 1):
+            own = self.config.replace("node = 1", f"node = {number}")
+            self.site[name].write(CONFIG, own + REMOTE_ACCESS + extra)
+
+    def restart(self, reader: Reader, extra: str = ""):
+        """Restarts all nodes at once, with extra settings."""
+        self.configure(extra)
+        reader.everywhere(THREE, f"systemctl restart quorate; {SERVING}")
+
+
+def run(reader: Reader, blocks: list[Block], name: str = "a"):
+    """Runs commands on one host. A block of settings is checked with `--print-config`."""
+    host = reader.site[name]
+    for block in blocks:
+        if block.language == "toml":
+            reader.at = str(block)
+            host.write("/root/example.toml", block.text)
+            alone = "--node 1 --peers 1=127.0.0.1:16379 --peer-bind 127.0.0.1:16379 --announce-host localhost"
+            host.sh(f"quorate serve --config /root/example.toml {alone} --print-config")
+        else:
+            reader.type(block, host)
+
+
+def as_written(reader: Reader, _: Cluster):
+    """Runs the whole page on host a."""
+    run(reader, reader.take_rest())
+
+
+def administration(reader: Reader, cluster: Cluster):
+    # The page shows the status of a cluster that node 3 leads.
+    reader.site["a"].sh("quorate cluster transfer 3")
+    as_written(reader, cluster)
+
+
+def maintenance(reader: Reader, cluster: Cluster):
+    as_written(reader, cluster)
+    reader.everywhere(THREE, SERVING)
+
+
+def with_package(reader: Reader, cluster: Cluster):
+    shutil.copy(reader.site.package, reader.site["a"].path("/root"))
+    as_written(reader, cluster)
+
+
+def security(reader: Reader, cluster: Cluster):
+    site, a = reader.site, reader.site["a"]
+    run(reader, reader.take("Security") + reader.take("Passwords"))
+    generate, settings, connect = reader.take("TLS")
+    reader.type(generate, a)
+    per_host = generate.text[generate.text.index("# For each host") :]
+    for name in "bc":
+        a.sh(re.sub(r"\ba\b(?=\.(example|key|csr|crt))", name, per_host))
+    reader.at = str(settings)
+    for name in THREE:
+        site[name].sh("install -d -m 750 -g quorate /etc/quorate/tls")
+        for target, source in (("ca.crt", "ca.crt"), ("node.crt", f"{name}.crt"), ("node.key", f"{name}.key")):
+            site[name].write(f"/etc/quorate/tls/{target}", a.path(f"/root/{source}").read_text())
+        site[name].environment["QUORATE_URL"] = f"https://{name}.example:8379"
+        site[name].environment["QUORATE_CACERT"] = "/etc/quorate/tls/ca.crt"
+    cluster.restart(reader, settings.text)
+    run(reader, [connect, *reader.take_rest()])
+    a.sh("redis-cli --user app --pass new-password GET app:greeting | grep -x hello")
+    for name in THREE:
+        site[name].environment = dict(ENVIRONMENT)
+    cluster.restart(reader)
+
+
+def steps(block: Block) -> list[tuple[str, str]]:
+    """Splits a block at its comment lines, into pairs of comment and commands."""
+    found = re.split(r"^# (.*)\n", block.text, flags=re.MULTILINE)
+    return list(zip(found[1::2], found[2::2], strict=True))
+
+
+def backup(reader: Reader, cluster: Cluster):
+    site, a = reader.site, reader.site["a"]
+    a.sh("redis-cli SET greeting backed-up")
+    reader.run("Backup and restore", a)
+    reader.everywhere(THREE, "systemctl stop quorate; rm -rf /var/lib/quorate")
+    for name in "bc":
+        shutil.copy(a.path("/backup/monday"), site[name].path("/backup/monday"))
+    (restore,) = reader.take("Restore")
+    where = {"On every host": THREE, "On the first host": ("a",), "On the other hosts": ("b", "c")}
+    reader.at, cluster_id = str(restore), ""
+    for comment, commands in steps(restore):
+        hosts = next((hosts for start, hosts in where.items() if comment.startswith(start)), None)
+        if hosts is None:
+            raise Wrong(f"the comment names no host: {comment}")
+        output = reader.everywhere(hosts, commands.replace("5e0c…", cluster_id))
+        cluster_id = cluster_id or next(iter(re.findall(r"\b[0-9a-f]{32}\b", output[0])), "")
+    reader.everywhere(THREE, f"{SERVING}; redis-cli GET greeting | grep -x backed-up")
+    as_written(reader, cluster)
+
+
+def disaster_recovery(reader: Reader, cluster: Cluster):
+    cluster.discard()
+    reader.run("Lost disk", reader.site["b"])
+    reader.site["b"].sh("quorate cluster status | grep '^1002 '")
+    as_written(reader, cluster)
+    reader.site["a"].sh("quorate verify /backup/recovered")
+
+
+def scaling(reader: Reader, cluster: Cluster):
+    cluster.discard()
+    settings, start, promote = reader.take("Add nodes")
+
+    def join(name: str):
+        host = reader.site[name]
+        cluster.copy_credentials(name)
+        host.sh("install -m 640 -g quorate secret /etc/quorate")
+        host.write(CONFIG, settings.text.replace("d.example", f"{name}.example"))
+        reader.type(start, host)
+
+    join("d")
+    join("e")
+    run(reader, [promote])
+    join("f")
+    as_written(reader, cluster)
+
+
+# In the order in which they run: pages that discard the cluster come last.
+STORIES = {
+    DEPLOY: lambda reader, _: reader.take_rest(),  # Cluster.deploy has run its blocks.
+    "docs/administration.md": administration,
+    "docs/monitoring.md": as_written,
+    "docs/troubleshooting.md": as_written,
+    "docs/sentinel.md": as_written,
+    "docs/faq.md": as_written,
+    "docs/install.md": with_package,
+    "docs/upgrading.md": with_package,
+    "docs/maintenance.md": maintenance,
+    "docs/security.md": security,
+    "docs/backup.md": backup,
+    "docs/capacity.md": as_written,
+    "docs/load-testing.md": as_written,
+    "docs/disaster-recovery.md": disaster_recovery,
+    "docs/scaling.md": scaling,
+}
