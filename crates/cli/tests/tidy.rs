@@ -287,6 +287,12 @@ fn anchor(heading: &str) -> String {
     kept.map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
+/// The anchors of a page's headings. A comment in a code block is not a heading.
+fn anchors(page: &str) -> Vec<String> {
+    let prose = page.split("```").step_by(2).flat_map(str::lines);
+    prose.filter(|line| line.starts_with('#')).map(anchor).collect()
+}
+
 /// What is wrong with a link from one page, if anything.
 fn broken(page: &str, link: &str) -> Option<String> {
     if link.contains("://") || link.starts_with("mailto:") {
@@ -299,15 +305,15 @@ fn broken(page: &str, link: &str) -> Option<String> {
     if !target.exists() {
         return Some(format!("{page}: {link} is not there"));
     }
-    let known = fragment.is_empty()
-        || read(&target).lines().any(|line| line.starts_with('#') && anchor(line) == fragment);
+    let known = fragment.is_empty() || anchors(&read(&target)).iter().any(|anchor| anchor == fragment);
     (!known).then(|| format!("{page}: {link} is no heading there"))
 }
 
 #[test]
 fn links_of_the_documentation_resolve() {
     let mut found = Vec::new();
-    for page in files("docs", ".md").into_iter().chain(["README.md".to_owned()]) {
+    let top_level = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned);
+    for page in files("docs", ".md").into_iter().chain(top_level) {
         let text = read(&root().join(&page));
         for part in text.split("](").skip(1) {
             found.extend(part.split(')').next().and_then(|link| broken(&page, link)));
