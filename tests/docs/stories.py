@@ -131,12 +131,12 @@ def migration(reader: Reader):
     reader.run("From a managed Redis", old)
     old.sh("rm dump.rdb")
     old.environment["REDISCLI_AUTH"] = "password"
-    reader.run("Back to a Redis", old)
+    reader.run("Back to Redis", old)
     site["a"].sh("redis-cli SET greeting changed")
     old.sh('until [ "$(redis-cli GET greeting)" = changed ]; do sleep 0.1; done')
     old.sh("redis-cli REPLICAOF NO ONE; redis-cli CONFIG SET min-replicas-to-write 0")
     site["a"].sh("redis-cli MSET cart:17 shoes cart:18 hats")
-    reader.run("Single keys", site["a"])
+    reader.run("Move single keys", site["a"])
     old.sh('[ "$(redis-cli GET cart:17)" = shoes ]')
     site["a"].sh("redis-cli EXISTS cart:17 cart:18 | grep -x 0")
 
@@ -161,7 +161,7 @@ def hsts(reader: Reader):
         site[name].sh(f"systemctl start {' '.join(IBM)}")
     a.sh(f"until redis-cli -p 31415 PING; do sleep 0.1; done\n{DATA}", PORT="31415", REDISCLI_AUTH=password)
 
-    prepare, stop, take, bring, secure = reader.take("The replacement")
+    prepare, stop, take, bring, secure = reader.take("Replace Redis")
     for block in (prepare, stop, take):
         reader.at = str(block)
         reader.everywhere(THREE, block.text)
@@ -173,12 +173,12 @@ def hsts(reader: Reader):
     reader.type(bring, a)
     reader.type(secure, a)
 
-    (checks,) = reader.take("A HAProxy that stays")
+    (checks,) = reader.take("Keeping HAProxy")
     reader.at = str(checks)
     a.write("/root/haproxy.cfg", f"listen redis\nmode tcp\nbind 127.0.0.1:31414\n{checks.text}\n")
     a.sh("haproxy -c -f haproxy.cfg")
 
-    (back,) = reader.take("The way back")
+    (back,) = reader.take("Roll back")
     reader.at = str(back)
     a.write("/root/back.py", f"PASSWORD = {password!r}\n{back.text}")
     a.sh("redis-server --port 31999 --daemonize yes; until redis-cli -p 31999 PING; do sleep 0.1; done")
@@ -187,7 +187,7 @@ def hsts(reader: Reader):
 
 
 def chaos(reader: Reader):
-    reader.run("Run it", reader.site["here"])
+    reader.run("Run a test", reader.site["here"])
 
 
 STORIES = {
