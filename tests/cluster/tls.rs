@@ -63,9 +63,15 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     let name = format!("node{bad}");
     type Case<'a> = (&'a Authority, &'a str, Valid, &'a str, &'a str);
     let cases: [Case<'_>; 3] = [
-        (&ours, "127.0.0.1", Valid::Past, "has expired", "says that our certificate has expired"),
-        (&foreign, "127.0.0.1", Valid::Now, "not signed by a CA", "signed by a CA that it does not trust"),
-        (&ours, "10.9.8.7", Valid::Now, "does not name 127.0.0.1, but", "does not name 127.0.0.1, but"),
+        (&ours, "127.0.0.1", Valid::Past, "has expired", "rejected our certificate as expired"),
+        (&foreign, "127.0.0.1", Valid::Now, "not signed by a trusted CA", "does not trust the CA"),
+        (
+            &ours,
+            "10.9.8.7",
+            Valid::Now,
+            "not valid for 127.0.0.1; it is valid for",
+            "not valid for 127.0.0.1; it is valid for",
+        ),
     ];
     for (round, (ca, host, valid, others_say, it_says)) in cases.into_iter().enumerate() {
         cluster.stop(bad);
@@ -186,7 +192,7 @@ fn certificates_that_end_and_refused_clients_are_told() {
     ca.issue(cluster.folder(), "node0", &["127.0.0.1"], Valid::Past);
     cluster.reload(0);
     until("the log warns of the end", COMES_UP, || {
-        cluster.has_logged(0, "TLS: the own certificate has expired").then_some(())
+        cluster.has_logged(0, "TLS: the node's certificate expired").then_some(())
     });
     assert!(left("clients", "own").is_some_and(|left| left < 0));
 }
@@ -209,7 +215,7 @@ fn certificates_of_clients_ports_are_renewed_without_a_restart() {
 
     std::fs::write(folder.join("node0.key"), "no key").expect("it writes");
     cluster.reload(0);
-    let told = "the new files cannot be used, the old ones stay";
+    let told = "cannot reload the certificate files; keeping the previous ones";
     until("the log tells of the bad file", COMES_UP, || cluster.has_logged(0, told).then_some(()));
     ping(&mut tls_client(&cluster, 0, "renewed.example").expect("the old one is still used"));
     ping(&mut old);
