@@ -332,7 +332,7 @@ mod tests {
             ),
             (Some("port = 6380"), &[], &[], "line 1: port: unknown node setting; use resp-bind"),
             (Some("port 6380"), &[], &[], "quorate.toml: this looks like a Redis configuration file"),
-            (Some("announce-resp = \"a:1,b:2\""), &[], &[], "several addresses"),
+            (Some("announce-resp = \"a:1,b:2\""), &[], &[], "only one address is allowed"),
             (
                 Some("resp-bind = \"a:1 b\""),
                 &[],
@@ -341,7 +341,7 @@ mod tests {
             ),
             (Some("resp-bind = 6379"), &[], &[], "0.0.0.0:6379"),
             (Some("nonsense-of-mine = 1"), &[], &[], "see quorate serve --help"),
-            (Some("resp-bind = \"a\""), &[], &[], "quorate.toml, line 1: resp-bind: \"a\" is no address"),
+            (Some("resp-bind = \"a\""), &[], &[], "quorate.toml, line 1: resp-bind: invalid address \"a\""),
             (Some("threads = 1.5"), &[], &[], "threads: unsupported TOML float value"),
             (Some("threads = "), &[], &[], "quorate.toml: "),
             (None, &[("QUORATE_ELECTION", "soon")], &[], "QUORATE_ELECTION: invalid duration \"soon\""),
