@@ -1,25 +1,24 @@
 #!/usr/bin/env python3
-"""Quorate beside Redis, Valkey and etcd, in one interleaved run on one machine.
+"""Compares Quorate with Redis, Valkey and etcd, in one interleaved run on one machine.
 
     benches/compare/compare.py [--quorate target/dist/quorate] [--rounds 5] [--seconds 1] [--only NAME] [--svg FILE]
-                               [--before PROGRAM] [--valkey PROGRAM] [--port 27001]
+                               [--before BINARY] [--valkey BINARY] [--port 27001]
 
-Starts all at once on loopback, on 100 ports from `--port` on, and loads them in turn with `quorate bench`, 128-byte
-values, one thread:
+Starts all servers on loopback, on 100 ports from `--port`, and benchmarks them in turn with `quorate bench` (128-byte
+values, one thread):
 
-    Redis            alone, without persistence
-    HA Redis         a primary with two replicas, an append-only file that is synced every second
-    HA Redis, safe   the same, synced always, and each write waits for a replica (WAIT 1 0)
-    Valkey           alone, without persistence, if --valkey names one
-    etcd             three nodes, over its JSON gateway, if etcd and wrk are installed
-    Quorate          three nodes; clients of a follower
+    Redis            standalone, without persistence
+    HA Redis         a primary and two replicas, appendfsync everysec
+    HA Redis, safe   the same with appendfsync always, and WAIT 1 0 after each write
+    Valkey           standalone, without persistence, if --valkey is given
+    etcd             three nodes, through its JSON gateway, if etcd and wrk are installed
+    Quorate          three nodes; clients connect to a follower
     Quorate, lease   the same, with --read-mode lease
-    Quorate, spread  the same, with clients on all nodes; a lone one is on the leader
-    Quorate, before  like Quorate, with the older program that --before names
+    Quorate, spread  lease reads, with clients on all nodes; a single client connects to the leader
+    Quorate, before  like Quorate, with the binary given by --before
 
-Prints medians: requests a second, and in parentheses the median delay in µs and the processor time of all its servers,
-in seconds for a million requests. Then ratios of Quorate to each, round by round. Ratios carry over between machines,
-requests a second do not. Needs redis-server.
+Prints medians of throughput, latency and server CPU time, then throughput ratios computed round by round. Ratios carry
+over between machines better than absolute results. Needs redis-server.
 """
 
 import argparse
@@ -40,6 +39,12 @@ from picture import draw
 from servers import NODES, Cluster, Figure, Servers, ask, table, wait_for
 
 KEYS = 100_000
+# The table that each field of a `Figure` is printed in.
+QUANTITIES = {
+    "rate": "Throughput, ops/s",
+    "delay": "Median latency, µs",
+    "work": "CPU time of all servers per request, µs",
+}
 
 
 @dataclass
@@ -178,9 +183,8 @@ def gateway(servers: Servers, contender: Contender, work: Work, seconds: float) 
     return Figure(int(count) / float(took), float(delay) * {"us": 1, "ms": 1e3, "s": 1e6}[unit], used)
 
 
-def cell(figures: list[Figure]) -> str:
-    rate, delay, work = (statistics.median(getattr(f, name) for f in figures) for name in ("rate", "delay", "work"))
-    return f"{rate:,.0f} ({delay:,.0f}; {work:,.0f})"
+def cell(figures: list[Figure], quantity: str) -> str:
+    return f"{statistics.median(getattr(figure, quantity) for figure in figures):,.0f}"
 
 
 def ratio(figures: list[Figure], others: list[Figure]) -> str:
@@ -196,7 +200,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=1.0)
     parser.add_argument("--only", default="")
     parser.add_argument("--port", type=int, default=27001)
-    parser.add_argument("--svg", type=pathlib.Path, help="where the picture goes")
+    parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
     options = parser.parse_args()
     quorate = str(pathlib.Path(options.quorate).resolve())
     all_works = [work for work in WORK if options.only in work.name]
@@ -214,16 +218,19 @@ def main() -> None:
                     figures[work.name].setdefault(each.name, []).append(figure)
             print(work.name, file=sys.stderr)
     names = [each.name for each in everybody]
-    rows = [[work, *(cell(of[name]) if name in of else "–" for name in names)] for work, of in figures.items()]
-    print(table(["work", *names], rows))
+    for quantity, title in QUANTITIES.items():
+        rows = [
+            [work, *(cell(of[name], quantity) if name in of else "–" for name in names)] for work, of in figures.items()
+        ]
+        print(f"\n{title}:\n\n{table(['workload', *names], rows)}")
     for ours, command in (("Quorate", ""), ("Quorate, lease", "GET"), ("Quorate, spread", "GET")):
-        print(f"\nRequests a second of '{ours}', to each of the others:\n")
+        print(f"\nThroughput of '{ours}', relative to each of the others:\n")
         rows = [
             [work, *(ratio(of[ours], of[name]) if name in of else "–" for name in names)]
             for work, of in figures.items()
             if work.startswith(command)
         ]
-        print(table(["work", *names], rows))
+        print(table(["workload", *names], rows))
     if options.svg:
         rates = {
             work: {name: statistics.median(figure.rate for figure in of[name]) for name in of if "before" not in name}

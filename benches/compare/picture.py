@@ -1,20 +1,20 @@
-"""The picture of a comparison: bars of requests a second."""
+"""Bar chart of the throughput of each server."""
 
 # Of middle brightness, so that they are read on white and on black.
 INK, OURS, THEIRS = "#7a8594", "#3b8eea", "#9aa5b1"
 WIDTH, LEFT, RIGHT, BAR, GAP = 860, 230, 90, 18, 6
 # What is drawn, and what stands above it.
 PANELS = {
-    "SET, 50 connections": "SET a second, 50 connections",
-    "GET, 50 connections": "GET a second, 50 connections",
+    "SET, 50 connections": "SET throughput (ops/s), 50 connections",
+    "GET, 50 connections": "GET throughput (ops/s), 50 connections",
 }
 # What a name does not say by itself.
 WHAT = {
-    "Redis": "Redis, alone, no disk",
-    "Valkey": "Valkey, alone, no disk",
+    "Redis": "Redis, no persistence",
+    "Valkey": "Valkey, no persistence",
     "HA Redis": "HA Redis, may lose writes",
-    "HA Redis, safe": "HA Redis, synced, WAIT 1",
-    "Quorate, lease": "Quorate, reads by lease",
+    "HA Redis, safe": "HA Redis, fsync always, WAIT 1",
+    "Quorate, lease": "Quorate, lease reads",
     "Quorate, spread": "the same, clients on all nodes",
 }
 

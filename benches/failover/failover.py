@@ -172,8 +172,8 @@ def draw(killed: float, moved: list[Client], others: list[Client]) -> str:
         f'<path stroke="{INK}" fill="none" d="M{x(start):.1f} {middle - 5:.1f}v10m0-5H{x(end):.1f}m0-5v10"/>',
         text(x((start + end) / 2), middle - 10, f"{pause:.2f} s", "middle", more=' font-size="18" font-weight="bold"'),
         text(x((start + end) / 2), middle + 20, "no error on the other nodes,", "middle"),
-        text(x((start + end) / 2), middle + 36, "nothing lost, nothing twice", "middle"),
-        text(LEFT, 18, "Writes a second"),
+        text(x((start + end) / 2), middle + 36, "no lost or duplicate write", "middle"),
+        text(LEFT, 18, "Writes per second"),
     ]
     for left, colour, words in (
         (LEFT + 130, LIVING, "clients of the two other nodes"),
@@ -189,7 +189,7 @@ def main():
     parser.add_argument("--quorate", default="target/dist/quorate")
     parser.add_argument("--port", type=int, default=7101)
     parser.add_argument("--clients", type=int, default=8, help="of each node")
-    parser.add_argument("--svg", type=pathlib.Path, help="where the picture goes")
+    parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
     parser.add_argument("--runs", type=int, default=1, help="each with a new cluster")
     parser.add_argument("--silent", action="store_true", help="stop the leader with SIGSTOP in place of SIGKILL")
     options = parser.parse_args()

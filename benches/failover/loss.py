@@ -61,7 +61,7 @@ def main() -> None:
         [program, *(f"{n:.0f}" for n in (of["ok"], of["errors"], *map(of["delays"].get, ("p50", "p95", "max"))))]
         for program, of in zip(options.programs, totals, strict=True)
     ]
-    print(table(["program", "writes", "errors", "median, ms", "95 in 100", "longest"], rows))
+    print(table(["binary", "writes", "errors", "p50, ms", "p95, ms", "max, ms"], rows))
 
 
 main()

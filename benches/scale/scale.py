@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""What a request costs as a cluster grows: with keys, bytes of a value, connections and nodes.
+"""What a request costs as a cluster grows: with keys, value size in bytes, connections and nodes.
 
     benches/scale/scale.py [--quorate target/dist/quorate] [--rounds 3] [--seconds 1] [--keys 10000000] [--only NAME]
                            [--svg FILE] [--port 28001]
 
-Starts clusters on loopback, on 100 ports from `--port` on, and loads a follower with `quorate bench`: random keys, one
-thread, 50 connections and values of 128 bytes but where the table says so. Prints medians: the processor time of all
-nodes for a request, in µs, and in parentheses requests a second and the median delay in µs.
+Starts clusters on loopback, on 100 ports from `--port`, and benchmarks a follower with `quorate bench`: random keys,
+one thread, 50 connections and 128-byte values, unless the table varies them. Prints the median CPU time of all nodes
+per request and the median throughput, relative to one row of each table.
 """
 
 import argparse
@@ -26,6 +26,8 @@ CONNECTIONS = (1, 10, 100, 1_000, 10_000)
 SIZES = (16, 128, 1_024, 16_384, 131_072, 1_048_576)
 CLUSTERS = (1, 3, 5, 7)
 CONNECTIONS_A_SECOND = 3_000
+# The row that the others of a table are divided by.
+BASELINES = {"connections": 100, "value size in bytes": 128, "nodes": 3, "keys": 10_000}
 
 
 @dataclass
@@ -70,7 +72,7 @@ class Bench:
 
 def curves(bench: Bench, port: int, keys_max: int, only: str) -> list[Curve]:
     """Runs all, those that share a cluster in turn."""
-    keys, sizes, connections, nodes = map(Curve, ("keys", "bytes of a value", "connections", "nodes"))
+    keys, sizes, connections, nodes = map(Curve, ("keys", "value size in bytes", "connections", "nodes"))
     wanted = [curve for curve in (connections, sizes, nodes, keys) if only in curve.name]
     if nodes in wanted:
         clusters = [bench.cluster(port + 30 + 3 * sum(CLUSTERS[:i]), count) for i, count in enumerate(CLUSTERS)]
@@ -100,10 +102,17 @@ def curves(bench: Bench, port: int, keys_max: int, only: str) -> list[Curve]:
 
 
 def table(curve: Curve) -> str:
-    rows = [f"| {curve.name} | {' | '.join(command.upper() for command in COMMANDS)} |", "|---:|---|---|"]
-    work, rate, delay = (curve.medians(what) for what in ("work", "rate", "delay"))
-    for at in work[COMMANDS[0]]:
-        cells = (f"{work[each][at]:,.0f} ({rate[each][at]:,.0f}; {delay[each][at]:,.0f})" for each in COMMANDS)
+    """CPU time per request and throughput, relative to the curve's baseline."""
+    base = BASELINES[curve.name]
+    columns = {
+        f"{command.upper()} {title}": curve.medians(quantity)[command]
+        for command in COMMANDS
+        for quantity, title in (("work", "CPU per request"), ("rate", "throughput"))
+    }
+    rows = [f"| {curve.name} | {' | '.join(columns)} |", "|" + "---:|" * (len(columns) + 1)]
+    for at in curve.figures[COMMANDS[0]]:
+        ratios = (points[at] / points[base] for points in columns.values())
+        cells = (f"{ratio:.3f}" if ratio < 0.1 else f"{ratio:.2f}" for ratio in ratios)
         rows.append(f"| {at:,} | {' | '.join(cells)} |")
     return "\n".join(rows)
 
@@ -116,7 +125,7 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=10_000_000, help="how many there are at most")
     parser.add_argument("--only", default="")
     parser.add_argument("--port", type=int, default=28001)
-    parser.add_argument("--svg", type=pathlib.Path, help="where the picture goes")
+    parser.add_argument("--svg", type=pathlib.Path, help="write the chart to this file")
     options = parser.parse_args()
     quorate = str(pathlib.Path(options.quorate).resolve())
     with tempfile.TemporaryDirectory(prefix="quorate-scale-") as folder, Servers(pathlib.Path(folder)) as servers:
