@@ -208,11 +208,11 @@ fn nodes_added_to_peers_are_named_until_they_are_promoted() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let table = run(&["status"]);
-    assert!(table.contains("can still survive: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
+    assert!(table.contains("failures tolerated: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
     run(&["promote", "1", "3", "--wait", "60s"]);
     until("the cluster survives a failure", COMES_UP, || {
         let table = run(&["status"]);
-        (table.contains("can still survive: 1\n") && !table.contains("promote")).then_some(())
+        (table.contains("failures tolerated: 1\n") && !table.contains("promote")).then_some(())
     });
     until("JSON says the same", COMES_UP, || {
         run(&["status", "--json"]).contains(r#""failures_tolerated":1"#).then_some(())

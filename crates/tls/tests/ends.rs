@@ -222,7 +222,7 @@ async fn nodes_know_each_other_by_their_hosts() {
             "not valid for 10.0.0.3; it is valid for",
             "rejected our certificate as invalid",
         ),
-        ("one", "10.0.0.2:1", "10.0.0.9:1", "closed", "does not name 10.0.0.9, but"),
+        ("one", "10.0.0.2:1", "10.0.0.9:1", "closed", "not valid for 10.0.0.9; it is valid for"),
         ("old", "10.0.0.2:1", "10.0.0.1:1", "our certificate as expired", "has expired ("),
         ("foreign", "10.0.0.2:1", "10.0.0.1:1", "does not trust the CA", "not signed by a trusted CA"),
     ];
