@@ -7,6 +7,7 @@
 //! them by name, as in Redis, and never in `Debug`; a clone is cheap and keeps its values, so that a snapshot can be taken at any moment.
 
 mod cluster;
+mod gated;
 mod kind;
 mod node;
 
@@ -14,6 +15,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+pub(crate) use self::gated::check_level;
 pub use self::kind::{Kind, OutputLimit, OutputLimits, TEXT_BYTES_MAX, Value};
 use crate::{Error, EventClasses, glob};
 
@@ -82,16 +84,22 @@ impl Setting {
 }
 
 /// All rows: the cluster's, then a node's own.
-static SETTINGS: [Setting; cluster::SETTINGS.len() + node::SETTINGS.len()] = {
-    let mut all = [cluster::SETTINGS[0]; cluster::SETTINGS.len() + node::SETTINGS.len()];
+static SETTINGS: [Setting; CLUSTER_LEN + node::SETTINGS.len()] = {
+    let mut all = [cluster::SETTINGS[0]; CLUSTER_LEN + node::SETTINGS.len()];
     let mut i = 1;
     while i < all.len() {
-        let of_cluster = i < cluster::SETTINGS.len();
-        all[i] = if of_cluster { cluster::SETTINGS[i] } else { node::SETTINGS[i - cluster::SETTINGS.len()] };
+        all[i] = if i < cluster::SETTINGS.len() {
+            cluster::SETTINGS[i]
+        } else if i < CLUSTER_LEN {
+            gated::SETTINGS[i - cluster::SETTINGS.len()].setting
+        } else {
+            node::SETTINGS[i - CLUSTER_LEN]
+        };
         i += 1;
     }
     all
 };
+const CLUSTER_LEN: usize = cluster::SETTINGS.len() + gated::SETTINGS.len();
 
 /// All rows.
 pub fn settings() -> &'static [Setting] {

@@ -21,7 +21,7 @@ use self::subscriptions::Subscriptions;
 use crate::blocking::hand_overs::Open;
 use crate::blocking::waiters::Standing;
 use crate::blocking::{HandOvers, Waiters};
-use crate::settings::SettingId;
+use crate::settings::{SettingId, check_level};
 use crate::{Error, MemoryCeiling, Settings, Users};
 
 const REQUIREPASS: SettingId = SettingId::of("requirepass");
@@ -65,6 +65,9 @@ impl State {
     pub const NEWER_PAYLOADS: u32 = 3;
     /// The feature level from which on a script cannot write what only this version of the program answers.
     pub const SAME_IN_ALL_VERSIONS: u32 = 3;
+    /// The feature level from which an aborted script is rolled back, its commands are charged for the work that they do,
+    /// and its budget is a setting.
+    pub const SCRIPT_ROLLBACK: u32 = 5;
 
     /// What an empty state counts as, as an empty Redis counts its own tables and buffers: a share of `used_memory`
     /// and of the memory limit that is the same on every node, and about what it is in Redis.
@@ -89,8 +92,9 @@ impl State {
     /// Changes cluster settings as `CONFIG SET` does, all of them or none; a password becomes the default user's.
     ///
     /// # Errors
-    /// A setting does not exist or does not take its value.
+    /// A setting does not exist, needs a higher feature level, or does not take its value.
     pub fn configure(&mut self, pairs: &[(&[u8], &[u8])]) -> Result<(), Error> {
+        pairs.iter().try_for_each(|(name, _)| check_level(name, self.feature_level))?;
         self.settings.set(pairs)?;
         if pairs.iter().any(|(name, _)| SettingId::find(name) == Some(REQUIREPASS)) {
             self.users.set_default_password(self.settings.text(REQUIREPASS).as_bytes());

@@ -1,0 +1,79 @@
+//! Cluster settings that older versions do not know, each with the feature level that brings it.
+//!
+//! Below that level `CONFIG SET` rejects the setting, as an older node does, so it keeps its default. Snapshots hold only
+//! values that differ from their defaults, so an older node can read every snapshot of a mixed cluster.
+
+use super::Scope::Cluster;
+use super::kind::Kind::Integer;
+use super::{Setting, SettingId};
+use crate::{Error, State};
+
+pub(super) const SETTINGS: &[Gated] = &[Setting::new(
+    "script-max-steps",
+    Cluster,
+    Integer(1000, 10_000_000_000),
+    "100000000",
+    "Budget of one script or function call, in steps of about one Lua instruction. A script that exceeds it is aborted \
+     and has no effect. All nodes are busy while a script runs. Needs feature level 5.",
+)
+.since(State::SCRIPT_ROLLBACK)];
+
+/// A row of the settings table, and the feature level from which it can be set.
+pub(super) struct Gated {
+    pub(super) setting: Setting,
+    level: u32,
+}
+
+impl Setting {
+    const fn since(self, level: u32) -> Gated {
+        Gated { setting: self, level }
+    }
+}
+
+/// Rejects a setting that some node of a cluster at this feature level may not know.
+pub(crate) fn check_level(name: &[u8], feature_level: u32) -> Result<(), Error> {
+    match SETTINGS.iter().find(|gated| gated.level > feature_level && gated.setting.is_named(name)) {
+        Some(gated) => Err(Error::TooNew(format!("config|set {}", gated.setting.name))),
+        None => Ok(()),
+    }
+}
+
+const SCRIPT_MAX_STEPS: SettingId = SettingId::of("script-max-steps");
+
+impl super::Settings {
+    /// The budget of one script, in steps.
+    pub fn script_max_steps(&self) -> u64 {
+        self.number(SCRIPT_MAX_STEPS).unsigned_abs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_keyspace::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_setting_is_rejected_below_its_level_and_stays_out_of_snapshots() {
+        for Gated { setting, level } in SETTINGS {
+            let mut state = State { feature_level: level - 1, ..State::new(Seed([0; 16])) };
+            let (digest, name) = (state.digest(), setting.name.to_ascii_uppercase());
+            let pairs: [(&[u8], &[u8]); 2] =
+                [(b"timeout", b"5"), (name.as_bytes(), setting.default.as_bytes())];
+            assert!(matches!(state.configure(&pairs), Err(Error::TooNew(_))), "{name}");
+            assert_eq!(state.digest(), digest, "{name}: the other setting is not changed either");
+            let snapshot = state.capture().encode().collect::<Vec<_>>().concat();
+            assert!(memchr::memmem::find(&snapshot, setting.name.as_bytes()).is_none(), "{name}");
+            state.feature_level = *level;
+            assert_eq!(state.configure(&pairs), Ok(()), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_changed_setting_survives_a_snapshot() {
+        let mut state = State::new(Seed([0; 16]));
+        state.configure(&[(b"script-max-steps", b"5000")]).expect("a valid budget");
+        let restored = State::decode(state.capture().encode()).expect("a complete snapshot");
+        assert_eq!(restored.settings.script_max_steps(), 5000);
+    }
+}
