@@ -78,6 +78,19 @@ impl AwaitedKeys {
         !self.changed.is_empty()
     }
 
+    pub(crate) fn changed_len(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// Forgets the changes that were noted after the first `len`.
+    pub(crate) fn truncate_changed(&mut self, len: usize) {
+        for key in self.changed.drain(len..) {
+            if let Some(waits) = self.keys.get_mut(&key) {
+                waits.is_noted = false;
+            }
+        }
+    }
+
     pub(crate) fn take_changed(&mut self) -> Vec<Arc<[u8]>> {
         let changed = std::mem::take(&mut self.changed);
         for key in &changed {

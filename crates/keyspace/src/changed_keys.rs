@@ -24,6 +24,13 @@ pub(crate) struct ChangedKeys {
     followed: Changes,
 }
 
+/// The notes of a [`ChangedKeys`] from before a journal began.
+#[derive(Debug)]
+pub(crate) struct Noted {
+    changes: Changes,
+    followed: Changes,
+}
+
 impl Changes {
     /// Whether nothing has changed.
     pub fn is_empty(&self) -> bool {
@@ -76,6 +83,28 @@ impl ChangedKeys {
         }
         if self.is_followed {
             self.followed = Changes { all: true, keys: Vec::new() };
+        }
+    }
+
+    /// Takes all notes out, so that later ones can be discarded by themselves.
+    pub(crate) fn set_aside(&mut self) -> Noted {
+        Noted { changes: self.take(), followed: self.take_followed() }
+    }
+
+    /// Puts earlier notes back in place of the present ones.
+    pub(crate) fn reset(&mut self, earlier: Noted) {
+        (self.changes, self.followed) = (earlier.changes, earlier.followed);
+    }
+
+    /// Puts earlier notes back in front of the present ones.
+    pub(crate) fn prepend(&mut self, earlier: Noted) {
+        let Noted { changes, mut followed } = self.set_aside();
+        self.reset(earlier);
+        self.changes.add(changes);
+        if self.followed.all || followed.all {
+            self.followed = Changes { all: true, keys: Vec::new() };
+        } else {
+            self.followed.keys.append(&mut followed.keys);
         }
     }
 

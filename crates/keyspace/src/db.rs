@@ -9,10 +9,13 @@
 //! Both happen at apply, so that what is stored is the same on every node.
 
 mod entry_mut;
+mod journal;
 
 use std::sync::Arc;
 
 pub use entry_mut::EntryMut;
+use journal::Journal;
+pub use journal::Scope;
 
 use crate::awaited_keys::AwaitedKeys;
 use crate::changed_keys::ChangedKeys;
@@ -47,6 +50,7 @@ pub struct Db {
     garbage: GarbageBin,
     access: AccessClock,
     pub(crate) changed_keys: ChangedKeys,
+    journal: Option<Box<Journal>>,
 }
 
 impl Db {
@@ -62,6 +66,7 @@ impl Db {
             garbage: GarbageBin::default(),
             access: AccessClock::default(),
             changed_keys: ChangedKeys::default(),
+            journal: None,
         }
     }
 
@@ -91,8 +96,19 @@ impl Db {
 
     /// The entry of a key for changes, stamped with `version`. An expired key is removed instead.
     pub fn get_mut<'a>(&'a mut self, key: &'a [u8], now: Millis, version: Version) -> Option<EntryMut<'a>> {
+        self.get_mut_within(key, Scope::Value, now, version)
+    }
+
+    /// As [`Db::get_mut`], for a change that stays within `scope`. A journal then saves only that part.
+    pub fn get_mut_within<'a>(
+        &'a mut self,
+        key: &'a [u8],
+        scope: Scope<'_, '_>,
+        now: Millis,
+        version: Version,
+    ) -> Option<EntryMut<'a>> {
         self.awaited_keys.note(key);
-        self.get_mut_unnoticed(key, now, version)
+        self.open(key, scope, now, version)
     }
 
     /// As [`Db::get_mut`], for a change that nobody who waits for the key could be waiting for.
@@ -102,10 +118,21 @@ impl Db {
         now: Millis,
         version: Version,
     ) -> Option<EntryMut<'a>> {
+        self.open(key, Scope::Value, now, version)
+    }
+
+    fn open<'a>(
+        &'a mut self,
+        key: &'a [u8],
+        scope: Scope<'_, '_>,
+        now: Millis,
+        version: Version,
+    ) -> Option<EntryMut<'a>> {
         let hash = self.map.seed().hash(key);
         if self.bury_expired(hash, key, now) {
             return None;
         }
+        self.save(hash, key, scope);
         let entry = self.map.get_mut_hashed(hash, key)?;
         self.changed_keys.note(key);
         entry.set_version(version);
@@ -151,6 +178,7 @@ impl Db {
     }
 
     fn put_hashed(&mut self, hash: u64, key: &[u8], entry: Entry) -> Option<Entry> {
+        self.save_replaced(hash, key);
         self.awaited_keys.note(key);
         let expires = entry.expires();
         let fields = entry.first_field_expiry();
@@ -178,10 +206,9 @@ impl Db {
         };
         let accessed = self.access.used(entry.accessed(), chance(hash, version));
         // Most uses follow another within the clock's unit; a change would copy what a snapshot shares.
-        if accessed != entry.accessed()
-            && let Some(entry) = self.map.get_mut_hashed(hash, key)
-        {
-            entry.set_accessed(accessed);
+        if accessed != entry.accessed() {
+            self.save(hash, key, Scope::Metadata);
+            self.map.get_mut_hashed(hash, key).expect("the key was just found").set_accessed(accessed);
         }
         true
     }
@@ -202,7 +229,7 @@ impl Db {
         }
         let entry = self.unlink(hash, key)?;
         self.changed_keys.note(key);
-        self.removals.note(hash, version);
+        self.note_removal(hash, version);
         Some(entry)
     }
 
@@ -229,7 +256,7 @@ impl Db {
     /// Gives a key another expiry, or none; false where the key does not exist at `now`. An expiry
     /// in the past is the caller's to turn into a removal.
     pub fn set_expiry(&mut self, key: &[u8], expires: Option<Millis>, now: Millis, version: Version) -> bool {
-        let Some(entry) = self.get_mut(key, now, version) else { return false };
+        let Some(entry) = self.get_mut_within(key, Scope::Metadata, now, version) else { return false };
         let old = entry.expires();
         entry.entry.set_expires(expires);
         drop(entry);
@@ -332,6 +359,7 @@ impl Db {
     /// Removes every key; returns how many were stored.
     pub fn flush(&mut self, now: Millis, version: Version) -> usize {
         let len = self.map.len();
+        self.save_all(self.accounted_bytes);
         self.changed_keys.note_all();
         self.awaited_keys.note_all();
         note_live(&self.map, &mut self.removals, now, version);
@@ -361,6 +389,8 @@ impl Db {
 
     /// Exchanges all keys with another database. Keys that exist in either count as changed in both.
     pub(crate) fn swap_keys(&mut self, other: &mut Db, now: Millis, version: Version) {
+        self.save_all(0);
+        other.save_all(0);
         for removals in [&mut self.removals, &mut other.removals] {
             removals.note_swap(version);
         }
@@ -371,6 +401,7 @@ impl Db {
         std::mem::swap(self, other);
         self.changed_keys.note_all();
         other.changed_keys.note_all();
+        std::mem::swap(&mut self.journal, &mut other.journal);
         std::mem::swap(&mut self.removals, &mut other.removals);
         std::mem::swap(&mut self.awaited_keys, &mut other.awaited_keys);
         self.awaited_keys.note_all();
@@ -449,6 +480,7 @@ impl Db {
             self.bury_expired(hash, key, now);
             return (fields, true);
         }
+        self.save(hash, key, Scope::Value);
         let Some(entry) = self.map.get_mut_hashed(hash, key) else { return (0, false) };
         let before_bytes = entry.accounted_bytes(key.len());
         let before = entry.first_field_expiry();
@@ -467,6 +499,7 @@ impl Db {
 
     /// Removes an entry from map, index and account.
     fn unlink(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
+        self.save(hash, key, Scope::Value);
         let entry = self.map.remove_hashed(hash, key)?;
         self.awaited_keys.note(key);
         self.accounted_bytes -= entry.accounted_bytes(key.len());
@@ -483,7 +516,7 @@ impl Db {
         }
         self.changed_keys.note(key);
         let entry = self.unlink(hash, key).expect("the key was just found");
-        self.removals.note(hash, entry.version());
+        self.note_removal(hash, entry.version());
         self.note_garbage(entry.value());
         true
     }

@@ -1,5 +1,7 @@
 //! All databases together: what one state machine holds.
 
+use smallvec::SmallVec;
+
 use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
 };
@@ -12,6 +14,8 @@ pub struct Keyspace {
     dbs: Vec<Db>,
     notes_changes: bool,
     is_followed: bool,
+    /// While changes can be rolled back: the databases that have a journal.
+    journaled: Option<SmallVec<[DbIndex; 4]>>,
 }
 
 impl Keyspace {
@@ -22,6 +26,7 @@ impl Keyspace {
             dbs: (0..DATABASES).map(|_| Db::new(seed)).collect(),
             notes_changes: false,
             is_followed: false,
+            journaled: None,
         }
     }
 
@@ -37,7 +42,38 @@ impl Keyspace {
 
     /// A database to change.
     pub fn db_mut(&mut self, index: DbIndex) -> &mut Db {
-        &mut self.dbs[index.index()]
+        let db = &mut self.dbs[index.index()];
+        if let Some(journaled) = &mut self.journaled
+            && db.begin_journal()
+        {
+            journaled.push(index);
+        }
+        db
+    }
+
+    /// Records all changes from now on, until [`Keyspace::commit`] or [`Keyspace::roll_back`]. Meanwhile nobody may take
+    /// the notes of changed keys, or start or stop waiting for a key.
+    ///
+    /// # Panics
+    /// A journal is open already.
+    pub fn begin_journal(&mut self) {
+        assert!(self.journaled.replace(SmallVec::new()).is_none(), "journals are not nested");
+    }
+
+    /// Ends the journal, if there is one, and keeps the changes.
+    pub fn commit(&mut self) {
+        self.journaled.take().into_iter().flatten().for_each(|db| self.db_mut(db).commit());
+    }
+
+    /// Ends the journal, if there is one, and undoes the changes: data, expiries, versions, accounted memory, and the
+    /// notes for tracking, replicas and blocked clients.
+    pub fn roll_back(&mut self) {
+        self.journaled.take().into_iter().flatten().for_each(|db| self.db_mut(db).roll_back());
+    }
+
+    /// An estimate of the memory that the journal holds beyond [`Keyspace::memory_bytes`]; equal on all nodes.
+    pub fn journal_bytes(&self) -> usize {
+        self.journaled.iter().flatten().map(|db| self.db(*db).journal_bytes()).sum()
     }
 
     /// Says how uses of keys are noted from now on. Not a part of snapshots: it follows from the clock
@@ -87,13 +123,16 @@ impl Keyspace {
     /// # Panics
     /// They are the same one.
     pub fn swap(&mut self, a: DbIndex, b: DbIndex, now: Millis, version: Version) {
+        // This starts their journals.
+        self.db_mut(a);
+        self.db_mut(b);
         let [a, b] = self.dbs.get_disjoint_mut([a.index(), b.index()]).expect("two different databases");
         a.swap_keys(b, now, version);
     }
 
     /// Removes every key of every database; returns how many were stored.
     pub fn flush_all(&mut self, now: Millis, version: Version) -> usize {
-        self.dbs.iter_mut().map(|db| db.flush(now, version)).sum()
+        DbIndex::all().map(|db| self.db_mut(db).flush(now, version)).sum()
     }
 
     /// All that a snapshot holds, as of now, in constant time; it stays as it is while this

@@ -49,7 +49,7 @@ pub use blob::Blob;
 pub use changed_keys::Changes;
 pub use cow_map::{CowMap, Cursors, Iter};
 pub use cow_tree::{CowTree, TreeItem, TreeIter};
-pub use db::{Db, EntryMut, Keys};
+pub use db::{Db, EntryMut, Keys, Scope};
 pub use error::Error;
 pub use format::VERSION as FORMAT_VERSION;
 pub use format::{Decoder, Encoder};

@@ -61,6 +61,13 @@ impl Removals {
         }
     }
 
+    /// Undoes a [`Removals::note`]; `version` is what [`Removals::get`] returned before it.
+    pub(crate) fn restore(&mut self, hash: u64, version: Version) {
+        if let Some(slots) = &mut self.slots {
+            Arc::make_mut(slots)[slot(hash)] = version;
+        }
+    }
+
     /// Notes a change of every key.
     pub(crate) fn raise(&mut self, version: Version) {
         if version > self.floor {

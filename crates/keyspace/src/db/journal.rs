@@ -1,0 +1,388 @@
+//! The undo journal of a database: what it held before each change since [`crate::Keyspace::begin_journal`].
+//!
+//! A capture of the whole keyspace would make every write copy its path through the map. The journal saves less:
+//!
+//! | change | saved | extra cost of the change |
+//! |---|---|---|
+//! | expiry, version, access time | these fields | none |
+//! | elements of a large hash, set or sorted set; bytes of a long string | their old contents | one look-up each |
+//! | any other change of a key | a clone of the entry, once | the value's copy-on-write |
+//! | `FLUSHDB`, `SWAPDB` | a clone of the database, once | the map's copy-on-write |
+//!
+//! Invariants: every change of a [`Db`] calls `save` or `save_all` first. After a rollback nothing that a snapshot, a
+//! command or a listener can observe differs from before. [`Db::journal_bytes`] is the same on every node.
+
+use std::ops::Range;
+
+use super::{Db, Keys};
+use crate::changed_keys::Noted;
+use crate::hash::HashContents;
+use crate::removals::Removals;
+use crate::set::SetContents;
+use crate::{
+    Blob, CowMap, CowTree, Entry, HashLimits, Millis, Seed, SetLimits, SortedSetEncoding, SortedSetLimits,
+    StringValue, Value, Version,
+};
+
+/// What one change of a shared container copies, roughly: a path of nodes and a leaf.
+const PATH_BYTES: usize = 4096;
+/// Removing more members than this by rank is cheaper with a clone of the value.
+const PATCHED_RANKS_MAX: usize = 64;
+
+/// The part of an entry that a change is limited to. A rollback loses whatever is changed outside it.
+pub enum Scope<'s, 'e> {
+    /// Anything.
+    Value,
+    /// The expiry, the version and the access time.
+    Metadata,
+    /// These bytes of a string, which may also grow.
+    Bytes(&'s [Range<usize>]),
+    /// These fields of a hash, but not their expiries, or these members of a set or a sorted set.
+    Elements(&'s mut dyn Iterator<Item = &'e [u8]>),
+    /// The members of a set or a sorted set that have these ranks before the change.
+    Ranks(Range<usize>),
+}
+
+/// What is needed to undo the changes of one database.
+#[derive(Debug)]
+pub(super) struct Journal {
+    keys: CowMap<SavedKey>,
+    /// The database as it was before the first flush or swap. From then on `keys` and `removals` stay as they are.
+    all: Option<SavedDb>,
+    /// The old values of the changed slots of [`Removals`], oldest first.
+    removals: Vec<(u64, Version)>,
+    changed_keys: Noted,
+    /// How many awaited keys had changed.
+    awaited_changes: usize,
+    usage: Usage,
+}
+
+#[derive(Clone, Debug)]
+enum SavedKey {
+    /// The key was not stored.
+    Absent,
+    Stored(SavedEntry),
+}
+
+#[derive(Clone, Debug)]
+struct SavedEntry {
+    version: Version,
+    expires: Option<Millis>,
+    accessed: u32,
+    /// The value after `patches`, if it was then changed in another way. Otherwise the database has it.
+    value: Option<Value>,
+    /// Oldest first.
+    patches: Vec<Patch>,
+    patch_bytes: usize,
+}
+
+/// The old contents of a part of a value. None of these encodings ever changes back, so applying a patch is exact.
+#[derive(Clone, Debug)]
+enum Patch {
+    Length(usize),
+    Bytes { offset: usize, old: Blob },
+    Field { name: Blob, old: Option<Blob> },
+    Member { name: Blob, was_present: bool },
+    Score { name: Blob, old: Option<f64> },
+}
+
+#[derive(Debug)]
+struct SavedDb {
+    map: Keys,
+    expiries: CowTree<(Millis, Blob)>,
+    field_expiries: CowTree<(Millis, Blob)>,
+    removals: Removals,
+    accounted_bytes: usize,
+    largest_entry_bytes: usize,
+}
+
+/// An estimate of the memory that a journal keeps allocated beyond the database's own.
+#[derive(Debug, Default)]
+struct Usage {
+    /// Records and patches.
+    own_bytes: usize,
+    /// The size of the cloned values, which at first share all their memory with the database.
+    cloned_bytes: usize,
+    /// How much of them the database has since replaced or removed, at most.
+    unshared_bytes: usize,
+    /// The size of the database before the last change, if that was a change of a cloned value.
+    before_bytes: Option<usize>,
+}
+
+impl Usage {
+    /// [`Usage::unshared_bytes`], with what the last change has removed.
+    fn unshared_bytes(&self, db_bytes: usize) -> usize {
+        self.unshared_bytes + self.before_bytes.map_or(0, |before| before.saturating_sub(db_bytes))
+    }
+
+    /// Counts a change that is about to happen. `copied_bytes` is `None` if it concerns no cloned value.
+    fn count(&mut self, db_bytes: usize, copied_bytes: Option<usize>) {
+        self.unshared_bytes = self.unshared_bytes(db_bytes) + copied_bytes.unwrap_or(0);
+        self.before_bytes = copied_bytes.map(|_| db_bytes);
+    }
+}
+
+impl Db {
+    /// Starts a journal, unless there is one; whether it is new.
+    pub(crate) fn begin_journal(&mut self) -> bool {
+        let is_new = self.journal.is_none();
+        self.journal.get_or_insert_with(|| {
+            Box::new(Journal {
+                keys: CowMap::new(self.map.seed()),
+                all: None,
+                removals: Vec::new(),
+                changed_keys: self.changed_keys.set_aside(),
+                awaited_changes: self.awaited_keys.changed_len(),
+                usage: Usage::default(),
+            })
+        });
+        is_new
+    }
+
+    /// Ends the journal and keeps the changes.
+    pub(crate) fn commit(&mut self) {
+        if let Some(journal) = self.journal.take() {
+            self.changed_keys.prepend(journal.changed_keys);
+        }
+    }
+
+    /// Ends the journal and undoes the changes.
+    pub(crate) fn roll_back(&mut self) {
+        let Some(journal) = self.journal.take() else { return };
+        let Journal { keys, all, removals, changed_keys, awaited_changes, usage: _ } = *journal;
+        if let Some(all) = all {
+            self.map = all.map;
+            self.expiries = all.expiries;
+            self.field_expiries = all.field_expiries;
+            self.removals = all.removals;
+            self.accounted_bytes = all.accounted_bytes;
+            self.largest_entry_bytes = all.largest_entry_bytes;
+        }
+        for (hash, version) in removals.into_iter().rev() {
+            self.removals.restore(hash, version);
+        }
+        let seed = self.map.seed();
+        for (key, saved) in &keys {
+            let hash = seed.hash(key);
+            let current = self.unlink(hash, key);
+            if let SavedKey::Stored(saved) = saved {
+                self.put_hashed(hash, key, saved.restore(current, seed));
+            }
+        }
+        self.changed_keys.reset(changed_keys);
+        self.awaited_keys.truncate_changed(awaited_changes);
+    }
+
+    /// The memory that the journal keeps allocated, roughly.
+    pub(crate) fn journal_bytes(&self) -> usize {
+        self.journal.as_ref().map_or(0, |journal| {
+            let usage = &journal.usage;
+            usage.own_bytes + usage.unshared_bytes(self.accounted_bytes).min(usage.cloned_bytes)
+        })
+    }
+
+    /// Saves what a change of a key within `scope` may overwrite.
+    #[inline]
+    pub(super) fn save(&mut self, hash: u64, key: &[u8], scope: Scope<'_, '_>) {
+        if let Some(journal) = &mut self.journal {
+            let entry = self.map.get_hashed(hash, key).map(|(_, entry)| entry);
+            let is_cloned = journal.save(hash, key, entry, scope);
+            let copied_bytes = entry.filter(|_| is_cloned).map(|entry| {
+                entry.accounted_bytes(key.len()).min(entry.value().largest_part_bytes() + PATH_BYTES)
+            });
+            journal.usage.count(self.accounted_bytes, copied_bytes);
+        }
+    }
+
+    /// Saves a key that is about to get another value.
+    #[inline]
+    pub(super) fn save_replaced(&mut self, hash: u64, key: &[u8]) {
+        if let Some(journal) = &mut self.journal {
+            let entry = self.map.get_hashed(hash, key).map(|(_, entry)| entry);
+            let is_cloned = journal.save(hash, key, entry, Scope::Value);
+            let replaced_bytes = entry.filter(|_| is_cloned).map(|entry| entry.accounted_bytes(key.len()));
+            journal.usage.count(self.accounted_bytes, replaced_bytes);
+        }
+    }
+
+    /// Saves the whole database, of which `dropped_bytes` are about to be removed.
+    pub(super) fn save_all(&mut self, dropped_bytes: usize) {
+        let Some(journal) = &mut self.journal else { return };
+        journal.usage.count(self.accounted_bytes, None);
+        journal.usage.unshared_bytes += dropped_bytes;
+        if journal.all.is_none() {
+            journal.usage.cloned_bytes += self.accounted_bytes;
+            journal.all = Some(SavedDb {
+                map: self.map.clone(),
+                expiries: self.expiries.clone(),
+                field_expiries: self.field_expiries.clone(),
+                removals: self.removals.clone(),
+                accounted_bytes: self.accounted_bytes,
+                largest_entry_bytes: self.largest_entry_bytes,
+            });
+        }
+    }
+
+    /// Notes the removal of a key for `WATCH`.
+    pub(super) fn note_removal(&mut self, hash: u64, version: Version) {
+        if let Some(journal) = self.journal.as_mut().filter(|journal| journal.all.is_none()) {
+            let old = self.removals.get(hash);
+            if old < version {
+                journal.removals.push((hash, old));
+            }
+        }
+        self.removals.note(hash, version);
+    }
+}
+
+impl Journal {
+    /// Saves a key before a change; whether the journal has a clone that the change may copy from.
+    fn save(&mut self, hash: u64, key: &[u8], entry: Option<&Entry>, scope: Scope<'_, '_>) -> bool {
+        if self.all.is_some() {
+            return true;
+        }
+        if let Some(saved) = self.keys.get_mut_hashed(hash, key) {
+            return match (saved, entry) {
+                (SavedKey::Stored(saved), Some(entry)) => saved.save(entry.value(), scope, &mut self.usage),
+                _ => false,
+            };
+        }
+        self.usage.own_bytes += RECORD_BYTES + Blob::heap_bytes(key.len());
+        let (saved, is_cloned) = entry.map_or((SavedKey::Absent, false), |entry| {
+            let mut saved = SavedEntry::new(entry);
+            let is_cloned = saved.save(entry.value(), scope, &mut self.usage);
+            (SavedKey::Stored(saved), is_cloned)
+        });
+        self.keys.insert_hashed(hash, key, saved);
+        is_cloned
+    }
+}
+
+/// What a saved key and a patch count as. These are constants, because they decide results.
+const RECORD_BYTES: usize = 128;
+const PATCH_BYTES: usize = 64;
+
+impl SavedEntry {
+    fn new(entry: &Entry) -> SavedEntry {
+        let (version, expires, accessed) = (entry.version(), entry.expires(), entry.accessed());
+        SavedEntry { version, expires, accessed, value: None, patches: Vec::new(), patch_bytes: 0 }
+    }
+
+    /// Saves `scope` of the current value; whether a change of it is a change of a cloned value.
+    fn save(&mut self, value: &Value, scope: Scope<'_, '_>, usage: &mut Usage) -> bool {
+        if matches!(scope, Scope::Metadata) {
+            return false;
+        }
+        if self.value.is_some() {
+            return true;
+        }
+        let start = self.patches.len();
+        // Patches never take much more memory than a copy of the value would.
+        if self.patch_bytes < value.heap_bytes() && push_patches(value, scope, &mut self.patches) {
+            let bytes: usize = self.patches[start..].iter().map(Patch::bytes).sum();
+            self.patch_bytes += bytes;
+            usage.own_bytes += bytes;
+            return false;
+        }
+        usage.cloned_bytes += value.heap_bytes();
+        self.value = Some(value.clone());
+        true
+    }
+
+    fn restore(&self, current: Option<Entry>, seed: Seed) -> Entry {
+        let value = self.value.clone().or_else(|| current.map(Entry::into_value));
+        let mut value = value.expect("a value is saved before its key is removed");
+        self.patches.iter().rev().for_each(|patch| patch.apply(&mut value, seed));
+        Entry::new(value, self.expires, self.version, self.accessed)
+    }
+}
+
+/// Adds the patches that undo a change within `scope`; false if the value's encoding has none.
+fn push_patches(value: &Value, scope: Scope<'_, '_>, patches: &mut Vec<Patch>) -> bool {
+    match (value, scope) {
+        (Value::String(StringValue::Raw(bytes)), Scope::Bytes(ranges)) => {
+            patches.push(Patch::Length(bytes.len()));
+            patches.extend(ranges.iter().filter_map(|range| {
+                let old = bytes.get(range.start..range.end.min(bytes.len()))?;
+                Some(Patch::Bytes { offset: range.start, old: Blob::new(old) })
+            }));
+        }
+        (Value::Hash(hash), Scope::Elements(names)) => {
+            let HashContents::Table(map, _) = hash.contents() else { return false };
+            patches.extend(names.map(|name| Patch::Field { name: name.into(), old: map.get(name).cloned() }));
+        }
+        (Value::Set(set), scope) => {
+            let SetContents::Table(map, _) = set.contents() else { return false };
+            let patch =
+                |name: &[u8]| Patch::Member { name: name.into(), was_present: map.get(name).is_some() };
+            match scope {
+                Scope::Elements(names) => patches.extend(names.map(patch)),
+                Scope::Ranks(ranks) if ranks.len() <= PATCHED_RANKS_MAX => {
+                    patches.extend(ranks.filter_map(|rank| map.nth(rank)).map(|(name, ())| patch(name)));
+                }
+                _ => return false,
+            }
+        }
+        (Value::SortedSet(set), scope) if set.encoding() == SortedSetEncoding::Skiplist => {
+            let patch = |name: &[u8], old| Patch::Score { name: name.into(), old };
+            match scope {
+                Scope::Elements(names) => patches.extend(names.map(|name| patch(name, set.score(name)))),
+                Scope::Ranks(ranks) if ranks.len() <= PATCHED_RANKS_MAX => {
+                    patches.extend(set.range(ranks).map(|(name, score)| patch(name, Some(score))));
+                }
+                _ => return false,
+            }
+        }
+        _ => return false,
+    }
+    true
+}
+
+impl Patch {
+    fn bytes(&self) -> usize {
+        PATCH_BYTES
+            + match self {
+                Patch::Length(_) => 0,
+                Patch::Bytes { old, .. } => old.len(),
+                Patch::Field { name, old } => name.len() + old.as_deref().map_or(0, <[u8]>::len),
+                Patch::Member { name, .. } | Patch::Score { name, .. } => name.len(),
+            }
+    }
+
+    /// The limits of the compact encodings do not matter here: the value has left them.
+    fn apply(&self, value: &mut Value, seed: Seed) {
+        match (self, value) {
+            (Patch::Length(len), Value::String(string)) => {
+                let buffer = string.make_raw();
+                buffer.truncate(*len);
+                buffer.shrink_to(2 * len);
+            }
+            (Patch::Bytes { offset, old }, Value::String(string)) => {
+                string.make_raw()[*offset..][..old.len()].copy_from_slice(old);
+            }
+            (Patch::Field { name, old: Some(old) }, Value::Hash(hash)) => {
+                hash.insert(name, old, HashLimits::default(), seed);
+            }
+            (Patch::Field { name, old: None }, Value::Hash(hash)) => {
+                hash.remove(name);
+            }
+            (Patch::Member { name, was_present: true }, Value::Set(set)) => {
+                set.insert(name, SetLimits::default(), seed);
+            }
+            (Patch::Member { name, was_present: false }, Value::Set(set)) => {
+                set.remove(name);
+            }
+            (Patch::Score { name, old }, Value::SortedSet(set)) => {
+                // Removed first, because an insertion would keep 0 in place of -0.
+                set.remove(name);
+                if let Some(old) = old {
+                    set.insert(name, *old, SortedSetLimits::default(), seed);
+                }
+            }
+            _ => unreachable!("a value is cloned before its type changes"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
