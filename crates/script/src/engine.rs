@@ -7,10 +7,11 @@ use std::cell::RefCell;
 
 use quorate_resp::Reply;
 
+use crate::Abort;
 use crate::heap::History;
 use crate::library::{self, Library};
 use crate::machine::{Kind, Machine};
-use crate::meter::{Ended, Limits};
+use crate::meter::Limits;
 use crate::run::{self, Conversation, Job};
 use crate::{Host, sha1_hex};
 
@@ -46,30 +47,41 @@ pub fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
 }
 
 /// Runs a script and writes its reply.
-pub fn eval(call: Call<'_>, host: &mut dyn Host, reply: &mut Reply) {
+///
+/// # Errors
+/// The run was aborted. Nothing is written to the reply.
+pub fn eval(call: Call<'_>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
     let Call { sha, code, keys, args, limits } = call;
-    decide(&Job { kind: Kind::Script, sha, code, name: sha, keys, args }, limits, host, reply);
+    decide(&Job { kind: Kind::Script, sha, code, name: sha, keys, args }, limits, host, reply)
 }
 
 /// Runs a function of a library and writes its reply.
-pub fn call_function(call: Call<'_>, function: &str, host: &mut dyn Host, reply: &mut Reply) {
+///
+/// # Errors
+/// The run was aborted. Nothing is written to the reply.
+pub fn call_function(
+    call: Call<'_>,
+    function: &str,
+    host: &mut dyn Host,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
     let Call { sha, code, keys, args, limits } = call;
-    decide(&Job { kind: Kind::Library, sha, code, name: function, keys, args }, limits, host, reply);
+    decide(&Job { kind: Kind::Library, sha, code, name: function, keys, args }, limits, host, reply)
 }
 
-fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) {
+fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
     let conversation = Conversation::new(host);
     let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &conversation, reply));
-    if first.is_err() {
-        // Its heap is freed before the second run allocates the same again.
-        MACHINE.set(None);
-        let mut fresh = Machine::new();
-        if let Err(ended) = run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply) {
-            reply.error(ended.text());
-            fresh = Machine::new();
-        }
-        MACHINE.set(Some(fresh));
+    let Err(abort) = first else { return Ok(()) };
+    // Its heap is freed before the second run allocates the same again.
+    MACHINE.set(None);
+    if abort == Abort::Host {
+        return first;
     }
+    let mut fresh = Machine::new();
+    run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply)?;
+    MACHINE.set(Some(fresh));
+    Ok(())
 }
 
 /// Runs the code of a library, which registers its functions.
@@ -99,7 +111,7 @@ fn register(
     sha: &str,
     code: &[u8],
     history: History,
-) -> Result<Result<Vec<library::Function>, String>, Ended> {
+) -> Result<Result<Vec<library::Function>, String>, Abort> {
     let function = match machine.function(Kind::Library, sha, code) {
         Ok(function) => function,
         Err(why) => return Ok(Err(format!("Error compiling function: {why}"))),

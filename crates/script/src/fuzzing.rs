@@ -43,7 +43,8 @@ impl Host for Nobody {
 fn run(code: &[u8], args: &[&[u8]]) -> Value {
     let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code);
-    eval(Call { sha: &sha, code, keys: &[], args, limits: LIMITS }, &mut Nobody, &mut reply);
+    let call = Call { sha: &sha, code, keys: &[], args, limits: LIMITS };
+    eval(call, &mut Nobody, &mut reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
     let mut bytes = BytesMut::from(&reply.take()[..]);
     let value = Value::decode(&mut bytes).expect("replies are well formed").expect("and whole");
     assert!(bytes.is_empty(), "a script has one reply");

@@ -6,7 +6,8 @@
 
 use mlua::Lua;
 
-use crate::meter::{Ended, Limits};
+use crate::Abort;
+use crate::meter::Limits;
 
 /// The heap of a fresh machine is reported in multiples of this.
 const GRANULE_BYTES: usize = 1 << 20;
@@ -82,8 +83,8 @@ impl Heap {
     }
 
     /// Which limit a run has reached whose heap is full.
-    pub(crate) fn why_full(&self, retained_bytes: usize) -> Ended {
+    pub(crate) fn why_full(&self, retained_bytes: usize) -> Abort {
         let is_ceiling = self.free_bytes(retained_bytes) / 2 < self.limits.memory_bytes_max;
-        if is_ceiling { Ended::Ceiling } else { Ended::Memory }
+        if is_ceiling { Abort::Ceiling } else { Abort::Memory }
     }
 }

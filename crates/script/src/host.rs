@@ -14,6 +14,16 @@ pub trait Host {
     /// Runs a command; its reply as RESP3 or RESP2 has it, an error as [`Value::Error`].
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value;
 
+    /// The steps of work that the last command has done. Queried once after each [`Host::call`].
+    fn steps_done(&mut self) -> usize {
+        0
+    }
+
+    /// Whether the script must be aborted with [`Abort::Host`](crate::Abort::Host). Queried after each [`Host::call`].
+    fn is_aborted(&self) -> bool {
+        false
+    }
+
     /// How many bytes the data takes. What a command adds without having been sent it has to be written all the same.
     fn stored_bytes(&self) -> usize;
 

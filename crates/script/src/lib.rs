@@ -19,6 +19,7 @@
 
 use quorate_lua as _;
 
+mod abort;
 mod api;
 mod arguments;
 mod bits;
@@ -45,6 +46,7 @@ mod shebang;
 mod structs;
 mod tables;
 
+pub use abort::Abort;
 pub use engine::{Call, call_function, check_script, eval, load_library};
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library};

@@ -190,7 +190,7 @@ fn replace(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<(LuaString, usi
             add_replacement(lua, meter, &mut out, replacement, subject, (at, end), &captures)?;
             raise::charge(meter, (replacement.len() + out.len() - before) / 8)?;
             if out.len() > crate::Limits::RUN.memory_bytes_max {
-                meter.end(crate::meter::Ended::Memory);
+                meter.end(crate::Abort::Memory);
                 return Err(raise::ended());
             }
         }

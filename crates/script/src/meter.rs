@@ -7,6 +7,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use crate::Abort;
+
 /// The bounds of one run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -41,36 +43,13 @@ impl Limits {
     }
 }
 
-/// Why a run was ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
-    /// Too many steps.
-    Steps,
-    /// Too much memory.
-    Memory,
-    /// More memory than the cluster's memory ceiling leaves.
-    Ceiling,
-}
-
-impl Ended {
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Ended::Steps => "ERR Script ended: it has used up its budget of instructions",
-            Ended::Memory => "ERR Script ended: it has used up its memory",
-            Ended::Ceiling => {
-                "OOM Script ended: it needs more memory than the cluster's memory ceiling leaves; process less at a time"
-            }
-        }
-    }
-}
-
 /// The counter of the current run.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     steps: Cell<u64>,
     steps_max: Cell<u64>,
     command_steps: Cell<usize>,
-    ended: Cell<Option<Ended>>,
+    ended: Cell<Option<Abort>>,
     /// Bytes that the current library call has copied out of Lua, and their limit.
     copied_bytes: Cell<usize>,
     copied_bytes_max: Cell<usize>,
@@ -101,7 +80,7 @@ impl Meter {
     pub(crate) fn copy(&self, bytes: usize) -> bool {
         self.copied_bytes.set(self.copied_bytes.get().saturating_add(bytes));
         if self.copied_bytes.get() > self.copied_bytes_max.get() {
-            self.end(Ended::Ceiling);
+            self.end(Abort::Ceiling);
             return false;
         }
         true
@@ -116,7 +95,7 @@ impl Meter {
         let total = self.steps.get().saturating_add(steps as u64);
         self.steps.set(total);
         if total > self.steps_max.get() && self.ended.get().is_none() {
-            self.ended.set(Some(Ended::Steps));
+            self.ended.set(Some(Abort::Steps));
         }
         self.ended.get().is_none()
     }
@@ -130,13 +109,13 @@ impl Meter {
         self.steps.get()
     }
 
-    pub(crate) fn end(&self, why: Ended) {
+    pub(crate) fn end(&self, why: Abort) {
         if self.ended.get().is_none() {
             self.ended.set(Some(why));
         }
     }
 
-    pub(crate) fn ended(&self) -> Option<Ended> {
+    pub(crate) fn ended(&self) -> Option<Abort> {
         self.ended.get()
     }
 }

@@ -14,8 +14,9 @@ use std::fmt;
 
 use mlua::{Error, Lua, Table, Value};
 
+use crate::Abort;
 use crate::machine::Shared;
-use crate::meter::{Ended, Meter};
+use crate::meter::Meter;
 
 /// What a library function raises.
 #[derive(Debug, Clone)]
@@ -135,7 +136,7 @@ pub(crate) fn seen(lua: &Lua, shared: &Shared, caught: Value) -> mlua::Result<Va
     if let Value::String(text) = &caught
         && text.as_bytes() == OUT_OF_MEMORY
     {
-        meter.end(Ended::Memory);
+        meter.end(Abort::Memory);
     }
     let Value::Error(error) = &caught else {
         return if meter.ended().is_some() { Err(ended()) } else { Ok(caught) };
@@ -144,7 +145,7 @@ pub(crate) fn seen(lua: &Lua, shared: &Shared, caught: Value) -> mlua::Result<Va
     meter.charge(CAUGHT_STEPS);
     let raised = raised(error);
     if raised.is_none() && is_out_of_memory(error) {
-        meter.end(Ended::Memory);
+        meter.end(Abort::Memory);
     }
     match raised {
         _ if meter.ended().is_some() => Err(ended()),

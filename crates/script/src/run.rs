@@ -16,12 +16,13 @@ use std::cell::{Cell, RefCell};
 use mlua::{Function, Table, Value};
 use quorate_resp::{Reply, Value as Answer};
 
+use crate::Abort;
 use crate::arguments::Arguments;
 use crate::convert::{command_arguments, counted_bytes, to_lua, to_reply};
 use crate::heap::{Heap, History};
 use crate::host::{Host, LogLevel};
 use crate::machine::{Kind, Machine, Shared};
-use crate::meter::{Ended, Limits};
+use crate::meter::Limits;
 use crate::raise;
 
 /// What is run.
@@ -81,7 +82,7 @@ pub(crate) fn run(
     history: History,
     conversation: &Conversation<'_>,
     reply: &mut Reply,
-) -> Result<(), Ended> {
+) -> Result<(), Abort> {
     let start = reply.len();
     let function = match machine.function(job.kind, job.sha, job.code) {
         Ok(function) => function,
@@ -91,7 +92,7 @@ pub(crate) fn run(
         }
     };
     if Heap::new(&machine.lua, limits, history).needs_fresh_machine() {
-        return Err(Ended::Ceiling);
+        return Err(Abort::Ceiling);
     }
     let shared = machine.shared.clone();
     let heap = begin(machine, conversation.seed, limits, history);
@@ -105,11 +106,11 @@ pub(crate) fn run(
     if let Err(error) = &result
         && raise::is_out_of_memory(error)
     {
-        shared.meter.end(Ended::Memory);
+        shared.meter.end(Abort::Memory);
     }
     if let Some(ended) = shared.meter.ended() {
         reply.truncate(start);
-        return Err(if ended == Ended::Memory {
+        return Err(if ended == Abort::Memory {
             heap.why_full(progress.retained_bytes.get())
         } else {
             ended
@@ -216,7 +217,7 @@ pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate
         Ok((true, _)) => return Ok(registered.into_iter().map(|(function, _)| function).collect()),
         Ok((false, described)) => described,
         Err(error) if raise::is_out_of_memory(&error) => {
-            shared.meter.end(Ended::Memory);
+            shared.meter.end(Abort::Memory);
             return Err(fail("not enough memory"));
         }
         Err(error) => return Err(fail(raise::first_line(&error.to_string()))),
@@ -309,7 +310,15 @@ fn command(
         host.set_heap_bytes(progress.heap.counted_bytes(lua) + 2 * shared.meter.copied_bytes());
         let answer = host.call(&arguments, shared.resp3.get());
         let added_steps = host.stored_bytes().saturating_sub(before_bytes) / ADDED_BYTES_PER_STEP;
-        answers.push(Kept { answer, steps: steps + added_steps, retained_bytes: host.retained_bytes() });
+        let added_steps = added_steps.saturating_add(host.steps_done());
+        if host.is_aborted() {
+            shared.meter.end(Abort::Host);
+        }
+        answers.push(Kept {
+            answer,
+            steps: steps.saturating_add(added_steps),
+            retained_bytes: host.retained_bytes(),
+        });
         raise::charge(&shared.meter, added_steps)?;
     }
     drop(arguments);
@@ -317,7 +326,7 @@ fn command(
     progress.retained_bytes.set(*retained_bytes);
     shared.meter.limit_copies(progress.heap.free_bytes(*retained_bytes));
     if !progress.heap.limit(lua, *retained_bytes) {
-        shared.meter.end(Ended::Memory);
+        shared.meter.end(Abort::Memory);
         return Err(raise::ended());
     }
     match answer {

@@ -7,8 +7,9 @@ use std::cmp::Ordering;
 
 use mlua::{Lua, LuaString, Result, Table, Value};
 
+use crate::Abort;
 use crate::arguments::{Arguments, coerced_bytes, number_of, type_name};
-use crate::meter::{Ended, Meter, SharedMeter};
+use crate::meter::{Meter, SharedMeter};
 use crate::raise;
 
 /// Longest string that a library function makes.
@@ -142,7 +143,7 @@ fn order(a: &Key, b: &Key) -> Ordering {
 /// Refuses a string that is too long before it is made.
 fn check_length(meter: &Meter, len: usize) -> Result<()> {
     if len > STRING_BYTES_MAX {
-        meter.end(Ended::Memory);
+        meter.end(Abort::Memory);
         return Err(raise::ended());
     }
     raise::charge(meter, len / 8)

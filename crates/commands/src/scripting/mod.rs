@@ -22,7 +22,7 @@ pub(crate) use self::libraries::{
 use std::sync::Arc;
 
 use quorate_resp::Reply;
-use quorate_script::{Call, Flag, Flags, Limits};
+use quorate_script::{Abort, Call, Flag, Flags, Limits};
 
 use self::caller::{Reading, Writing};
 use crate::state::scripts::Script;
@@ -39,7 +39,8 @@ fn limits(state: &State) -> Limits {
 
 /// Runs a script, whose result is written while its heap is still there. Only the node that replies can find the result
 /// too large, which is after the script's last command: the state does not depend on it.
-fn with_bounded_result(limits: Limits, reply: &mut Reply, run: impl FnOnce(&mut Reply)) {
+fn with_bounded_result(limits: Limits, reply: &mut Reply, run: impl FnOnce(&mut Reply) -> Result<(), Abort>) {
+    let run = |reply: &mut Reply| run(reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
     if reply.bounded(limits.free_bytes / 4, run).is_none() {
         reply.error("OOM Script ended: its result is larger than the cluster's memory ceiling allows; return less at a time");
     }

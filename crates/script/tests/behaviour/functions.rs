@@ -9,7 +9,7 @@ fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
     let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code.as_bytes());
     let call = Call { sha: &sha, code: code.as_bytes(), keys, args, limits: LIMITS };
-    call_function(call, function, &mut Echo::default(), &mut reply);
+    call_function(call, function, &mut Echo::default(), &mut reply).expect("within its limits");
     shown(&mut reply)
 }
 

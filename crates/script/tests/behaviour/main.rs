@@ -93,7 +93,8 @@ pub(crate) fn run_within(
 ) -> String {
     let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code.as_bytes());
-    eval(Call { sha: &sha, code: code.as_bytes(), keys, args, limits }, host, &mut reply);
+    eval(Call { sha: &sha, code: code.as_bytes(), keys, args, limits }, host, &mut reply)
+        .unwrap_or_else(|abort| reply.error(abort.legacy_text()));
     shown(&mut reply).replace(&sha, "SHA")
 }
 
