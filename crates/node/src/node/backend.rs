@@ -29,7 +29,6 @@ use crate::node::{Inner, Node, Phase, Running};
 use crate::replication::barrier::BEHIND;
 use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, Group, Slot};
-use crate::requests::pipeline::NO_LEADER;
 use crate::requests::upkeep;
 use crate::session::{self, Admission, Backend, Front, MemberFacts, NodeFacts, ReadMode};
 use crate::state::shared::NEVER_DUE;
@@ -92,12 +91,12 @@ impl Node {
 impl Backend for Node {
     async fn write(&self, group: Group) -> Result<Bytes, Failure> {
         let running = self.serving_parts()?;
-        running.pipeline.write(group).await.map_err(|failure| running.name_cause(failure, NO_LEADER))
+        running.pipeline.write(group).await.map_err(|failure| running.name_cause(failure))
     }
 
     async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
         let running = self.serving_parts()?;
-        let with_cause = |failure| running.name_cause(failure, NO_LEADER);
+        let with_cause = |failure| running.name_cause(failure);
         match mode {
             ReadMode::Index => running.barriers.wait(false).await.map_err(with_cause),
             ReadMode::Lease => match running.alone() {
@@ -119,7 +118,7 @@ impl Backend for Node {
                 if heard && (is_recent(shown, now, bound) || running.contact.is_within(bound)) {
                     Ok(shown)
                 } else if heard && running.contact.is_confirmed_within(bound) {
-                    Err(Failure::Refused(BEHIND.into()))
+                    Err(with_cause(Failure::Refused(BEHIND.into())))
                 } else {
                     Err(Failure::Refused(TOO_STALE.into()))
                 }

@@ -19,9 +19,14 @@ use quorate_raft::NodeId;
 use crate::cluster::formation::Membership;
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, REMOVED, Running};
+use crate::replication::barrier::BEHIND;
 use crate::replication::health::NotReady;
 use crate::requests::group::Failure;
+use crate::requests::pipeline::{NO_LEADER, OVERLOADED};
 
+/// The reply to a request that has timed out behind a long entry, before it could enter the log.
+const BUSY: &str =
+    "BUSY Quorate is busy running a script or another long command; the command was not executed";
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks for which a node in `peers` is a learner before the log warns, and between two such warnings.
 const LEARNER_CHECKS_FIRST: u32 = 3;
@@ -100,11 +105,15 @@ impl Inner {
 }
 
 impl Running {
-    /// Replaces `generic`, the reply to a request that has timed out, if the node knows that a leader is not what
-    /// was missing.
+    /// Replaces the reply to a request that has timed out, if the node knows a more exact cause.
     #[cold]
-    pub(crate) fn name_cause(&self, failure: Failure, generic: &str) -> Failure {
-        if !matches!(&failure, Failure::Refused(text) if text == generic) {
+    pub(crate) fn name_cause(&self, failure: Failure) -> Failure {
+        let Failure::Refused(text) = &failure else { return failure };
+        let has_timed_out = [NO_LEADER, OVERLOADED, BEHIND].contains(&text.as_str());
+        if has_timed_out && self.shared.is_busy() && self.contact.has_quorum() {
+            return Failure::Refused(BUSY.into());
+        }
+        if text != NO_LEADER {
             return failure;
         }
         match self.contact.check() {

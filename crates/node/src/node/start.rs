@@ -310,6 +310,7 @@ impl Startup {
             pipeline: pipeline.clone(),
             raft: raft.clone(),
             leader: leader.clone(),
+            shared: shared.clone(),
         };
         let leading =
             leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, stop.clone());

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::replication::leader::{Leader, Proposal};
 use crate::replication::peers::{Peers, TAKEN};
 use crate::requests::pipeline::{Carrier, Pipeline};
+use crate::state::shared::SharedState;
 
 /// How often waiting requests are looked at for having waited too long.
 const LOOK: Duration = Duration::from_millis(100);
@@ -30,6 +31,7 @@ pub(crate) struct Driver {
     pub(crate) pipeline: Arc<Pipeline>,
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<Leader>,
+    pub(crate) shared: Arc<SharedState>,
 }
 
 impl Driver {
@@ -46,7 +48,11 @@ impl Driver {
         loop {
             self.pipeline.expire(Instant::now());
             self.watch_room(&mut full);
+            let slept = Instant::now();
             tokio::time::sleep(LOOK).await;
+            if self.shared.is_busy() {
+                self.pipeline.note_busy(slept.elapsed());
+            }
             if !full && self.pipeline.idle() {
                 tokio::select! {
                     () = self.pipeline.busy() => {}

@@ -133,6 +133,8 @@ struct Open {
     /// The batch once nobody waits for it any more.
     unawaited: Option<Bytes>,
     sealed: Instant,
+    /// How long the node has been busy since then. That time does not count against [`Limits::hold`].
+    busy: Duration,
 }
 
 impl Open {
@@ -340,7 +342,14 @@ impl Pipeline {
         assert!(last == inner.sequence, "batch sequence numbers have no gaps");
         inner.sequence += 1;
         let (sequence, receipts) = (inner.sequence, self.receipts.take());
-        inner.open.push_back(Open { sequence, groups, receipts, unawaited: None, sealed: now });
+        inner.open.push_back(Open {
+            sequence,
+            groups,
+            receipts,
+            unawaited: None,
+            sealed: now,
+            busy: Duration::ZERO,
+        });
     }
 
     /// A batch of ours is being applied: its groups, to be answered. The next batch goes out at once.
@@ -425,6 +434,12 @@ impl Pipeline {
         self.lock().storable_bytes = bytes.max(self.limits.batch_bytes_max as u64);
     }
 
+    /// The node has spent `time` on a long entry. The outcome of the open batches is only delayed by that, not unknown, so
+    /// their clients keep waiting.
+    pub(crate) fn note_busy(&self, time: Duration) {
+        self.lock().open.iter_mut().for_each(|open| open.busy += time);
+    }
+
     /// Ends what has waited too long.
     pub(crate) fn expire(&self, now: Instant) {
         let mut inner = self.lock();
@@ -435,8 +450,8 @@ impl Pipeline {
             let _gone = waiting.reply.send(Err(Failure::Refused(NO_LEADER.into())));
         }
         for open in &mut inner.open {
-            if now - open.sealed < self.limits.hold {
-                break;
+            if now - open.sealed < self.limits.hold.saturating_add(open.busy) {
+                continue;
             }
             // The batch itself stays open: numbers have no gaps. Only nobody waits any more.
             if open.unawaited.is_none() {

@@ -369,7 +369,8 @@ impl Machine {
 impl StateMachine for Machine {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault> {
         let is_large = |_: &Machine, entry: &Committed| matches!(&entry.payload, Payload::Data(data) if data.len() > LARGE_BATCH_BYTES);
-        run_each(self, entries.into_iter(), is_large, Machine::apply_entry)
+        Arc::clone(&self.shared)
+            .applying(|| run_each(self, entries.into_iter(), is_large, Machine::apply_entry))
     }
 
     fn capture(&mut self) -> Box<dyn Capture> {

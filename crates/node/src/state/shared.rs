@@ -18,6 +18,7 @@ use quorate_commands::State;
 use quorate_keyspace::{DbIndex, Millis, Seed};
 use quorate_raft::{LeaderId, NodeId};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::log::batch::Origin;
 use crate::log::origins::Origins;
@@ -32,6 +33,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// How often a blocked reader checks whether it waits for a whole snapshot.
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// A node is busy once it has been applying entries for this long without a break.
+const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
 /// The end of time.
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
 
@@ -98,6 +101,8 @@ pub(crate) struct SharedState {
     has_more_to_evict: AtomicBool,
     /// The state was dropped for a snapshot that is not loaded yet. The write lock is held meanwhile.
     is_loading: AtomicBool,
+    /// When the apply task took the entries that it is applying now.
+    applying_since: Mutex<Option<Instant>>,
     pub(crate) batch_observer: OnceLock<BatchObserver>,
 }
 
@@ -120,6 +125,7 @@ impl SharedState {
             out_of_memory: AtomicBool::new(false),
             has_more_to_evict: AtomicBool::new(false),
             is_loading: AtomicBool::new(false),
+            applying_since: Mutex::default(),
             batch_observer: OnceLock::new(),
         })
     }
@@ -130,7 +136,7 @@ impl SharedState {
             if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
                 break replicated;
             }
-            if self.is_loading() {
+            if self.is_loading() || self.is_busy() {
                 // Health checks and heartbeats share this thread.
                 break apart(|| self.replicated.read());
             }
@@ -164,6 +170,19 @@ impl SharedState {
     /// Whether a snapshot is replacing the state.
     pub(crate) fn is_loading(&self) -> bool {
         self.is_loading.load(Ordering::Relaxed)
+    }
+
+    /// Runs `apply`, which applies entries. Meanwhile the node may become [busy](SharedState::is_busy).
+    pub(crate) fn applying<R>(&self, apply: impl FnOnce() -> R) -> R {
+        *self.applying_since.lock() = Some(Instant::now());
+        let result = apply();
+        *self.applying_since.lock() = None;
+        result
+    }
+
+    /// Whether a script or another long command keeps all later entries waiting.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.applying_since.lock().is_some_and(|since| since.elapsed() >= BUSY_TIMEOUT)
     }
 
     /// The same for tasks on the thread of consensus, which goes on with others meanwhile.

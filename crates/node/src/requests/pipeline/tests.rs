@@ -249,6 +249,20 @@ async fn what_was_never_sent_is_refused_and_what_was_sent_is_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn time_spent_on_a_long_entry_does_not_make_an_outcome_unknown() {
+    for (busy_seconds, is_awaited) in [(25, true), (15, false)] {
+        let pipeline = pipeline(Limits::default());
+        pipeline.connect(Some(Box::new(KeepingLeader::default())));
+        let sent = write(&pipeline, 1).await;
+        tokio::time::advance(Duration::from_secs(30)).await;
+        pipeline.note_busy(Duration::from_secs(busy_seconds));
+        pipeline.expire(Instant::now());
+        apply(&pipeline, 1);
+        assert_eq!(sent.await.unwrap().is_ok(), is_awaited, "busy for {busy_seconds} of 30 s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_batch_is_sent_again_where_its_way_broke_and_not_for_being_slow() {
     let pipeline = pipeline(Limits::default());
     let leader = KeepingLeader::default();

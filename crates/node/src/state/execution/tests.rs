@@ -72,6 +72,8 @@ const COMMANDS: &[&str] = &[
     "CLIENT UNBLOCK 1",
     "FLUSHALL",
     "EVAL redis.call('INCR','n');return{redis.pcall('LPUSH','k','x'),redis.log(2,'line')} 0",
+    "CONFIG SET script-max-steps 1000",
+    "EVAL for\ti=1,40\tdo\tredis.pcall('LPUSH','l',redis.pcall('SPOP','k')or(i))end 0",
     "SWAPDB 0 1",
     "CONFIG SET set-max-listpack-entries 3",
     "CONFIG SET set-max-listpack-entries 128",
