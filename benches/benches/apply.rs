@@ -103,9 +103,58 @@ fn apply(c: &mut Criterion) {
     }
 }
 
+/// Elements of each large value.
+const ELEMENTS: usize = 1_000_000;
+
+/// Scripts that change single elements, with the undo journal and at the last feature level without it.
+fn scripts(c: &mut Criterion) {
+    let mut node = Node::new();
+    node.run(&[b"SETBIT", b"bitmap", b"800000000", b"1"]);
+    for i in 0..ELEMENTS {
+        let element = format!("element:{i:012}");
+        let element = element.as_bytes();
+        node.run(&[b"HSET", b"hash", element, element]);
+        node.run(&[b"ZADD", b"zset", i.to_string().as_bytes(), element]);
+        node.run(&[b"RPUSH", b"list", element]);
+        node.run(&[b"XADD", b"stream", b"*", b"field", element]);
+    }
+    let cases = [
+        ("SET", "return redis.call('SET', 'key:' .. ARGV[2], ARGV[1])"),
+        ("lock", "redis.call('SET', ARGV[1], 1, 'NX', 'PX', 100) return redis.call('DEL', ARGV[1])"),
+        ("HSET, large hash", "return redis.call('HSET', 'hash', ARGV[1], ARGV[2])"),
+        ("ZINCRBY, large sorted set", "return redis.call('ZINCRBY', 'zset', 1000, ARGV[1])"),
+        ("LMOVE, long list", "return redis.call('LMOVE', 'list', 'list', 'LEFT', 'RIGHT')"),
+        (
+            "XADD, long stream",
+            "return redis.call('XADD', 'stream', 'MAXLEN', '~', 1e6, '*', 'field', ARGV[1])",
+        ),
+        (
+            "BITFIELD, 100 MB string",
+            "redis.call('EXPIRE', 'bitmap', 100) return redis.call('BITFIELD', 'bitmap', 'INCRBY', 'u1', ARGV[3], 1)",
+        ),
+    ];
+    let mut next = 0;
+    for (name, script) in cases {
+        for (journal, level) in
+            [("no journal", State::SCRIPT_ROLLBACK - 1), ("journal", State::SCRIPT_ROLLBACK)]
+        {
+            node.state.feature_level = level;
+            c.bench_function(&format!("EVAL {name}/{journal}"), |bencher| {
+                bencher.iter(|| {
+                    next = (next + 400_009) % ELEMENTS;
+                    let args =
+                        [format!("element:{next:012}"), format!("{:012}", next % KEYS), next.to_string()];
+                    let [element, key, number] = args.each_ref().map(String::as_bytes);
+                    node.run(&[b"EVAL", script.as_bytes(), b"0", element, key, number]);
+                });
+            });
+        }
+    }
+}
+
 criterion_group! {
     name = benches;
     config = Criterion::default().sample_size(20).measurement_time(std::time::Duration::from_secs(2));
-    targets = apply
+    targets = apply, scripts
 }
 criterion_main!(benches);

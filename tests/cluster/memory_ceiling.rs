@@ -134,7 +134,7 @@ fn what_a_script_occupies_counts() {
     for script in [
         "local t = {} for i = 1, 240 do t[i] = string.rep('x', 2^20) .. i end",
         "return #string.rep('x', 120 * 2^20)",
-        "for i = 1, 300 do redis.call('GET', 'medium') end",
+        "local t = {} for i = 1, 300 do t[i] = redis.call('GET', 'medium') .. i end",
         "for i = 1, 300 do redis.call('PUBLISH', 'channel', string.rep('x', 2^20)) end",
         "return redis.call('SETBIT', 'new', 4000000000, 1)",
         "local t = {} for i = 1, 20 do t[i] = string.rep(i % 10, 2^20) .. i end redis.call('SETRANGE', 'new', 60e6, 'x')",

@@ -6,32 +6,30 @@
 use std::ops::Index;
 
 use crate::Error;
+use crate::scripting::Meter;
 
 /// The arguments of one request; argument 0 is the command's name as sent.
 #[derive(Debug, Clone, Copy)]
-pub struct Args<'a>(&'a [&'a [u8]], Sender);
-
-/// Who sends a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sender {
-    Client,
-    Script,
-}
+pub struct Args<'a>(&'a [&'a [u8]], Option<&'a Meter>);
 
 impl<'a> Args<'a> {
     /// Wraps the arguments, name included.
     pub fn new(args: &'a [&'a [u8]]) -> Args<'a> {
-        Args(args, Sender::Client)
+        Args(args, None)
     }
 
-    /// The same, sent by a script.
-    pub(crate) fn of_script(self) -> Args<'a> {
-        Args(self.0, Sender::Script)
+    /// The same, sent by a script, which pays for the work that the command reports on `meter`.
+    pub(crate) fn of_script(self, meter: &'a Meter) -> Args<'a> {
+        Args(self.0, Some(meter))
+    }
+
+    pub(crate) fn meter(self) -> Option<&'a Meter> {
+        self.1
     }
 
     /// Whether a script sends them.
     pub(crate) fn are_of_script(self) -> bool {
-        self.1 == Sender::Script
+        self.1.is_some()
     }
 
     /// Number of arguments, name included.

@@ -125,8 +125,10 @@ impl State {
         }
     }
 
+    /// What a running script removes stays allocated until the script ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
-        self.used_bytes() + self.scripts.scripts_bytes() + self.scripts.libraries_bytes()
+        let scripts_bytes = self.scripts.scripts_bytes() + self.scripts.libraries_bytes();
+        self.used_bytes() + self.keyspace.journal_bytes() + scripts_bytes
     }
 }
 

@@ -6,9 +6,10 @@
 //! Invariants: an error reply is written here and nowhere else; a failed command leaves no other trace.
 //! Called by: the apply task (`write`), connection tasks (`read`).
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_keyspace::{Db, DbIndex, Entry, EntryMut, Millis, Rng, StringValue, Value, Version};
+use quorate_keyspace::{Db, DbIndex, Entry, EntryMut, Millis, Rng, Scope, StringValue, Value, Version};
 use quorate_resp::Reply;
 
 use crate::blocking::{MayWait, Ticket, Waiting};
@@ -281,9 +282,27 @@ impl Write<'_> {
 
     /// The entry of a live key, to change it: it counts as changed from now on.
     pub fn get_mut<'a>(&'a mut self, key: &'a [u8]) -> Option<EntryMut<'a>> {
+        self.get_mut_within(key, Scope::Value)
+    }
+
+    /// As [`Write::get_mut`], for a change that stays within `scope`. That makes it cheaper in a script.
+    pub(crate) fn get_mut_within<'a>(
+        &'a mut self,
+        key: &'a [u8],
+        scope: Scope<'_, '_>,
+    ) -> Option<EntryMut<'a>> {
         self.announce_expired(key);
         let (now, version) = (self.now, self.version);
-        self.db_mut().get_mut(key, now, version)
+        self.db_mut().get_mut_within(key, scope, now, version)
+    }
+
+    /// As [`Write::get_mut`], to add, change or remove only these fields or members.
+    pub(crate) fn get_mut_elements<'a, 'e>(
+        &'a mut self,
+        key: &'a [u8],
+        mut names: impl Iterator<Item = &'e [u8]>,
+    ) -> Option<EntryMut<'a>> {
+        self.get_mut_within(key, Scope::Elements(&mut names))
     }
 
     /// The string at a key, if there is one.
@@ -313,12 +332,18 @@ impl Write<'_> {
         self.set(key, Value::String(string), None);
     }
 
-    /// Changes the string at a key in its place, an empty one if the key does not exist.
+    /// Changes the string at a key in its place, an empty one if the key does not exist. `edit` may make it longer, and
+    /// overwrites only the bytes in `ranges`.
     ///
     /// # Panics
     /// The key holds another type, which the caller has to have ruled out.
-    pub fn edit_string<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StringValue) -> T) -> T {
-        if let Some(mut entry) = self.get_mut(key) {
+    pub fn edit_string<T>(
+        &mut self,
+        key: &[u8],
+        ranges: &[Range<usize>],
+        edit: impl FnOnce(&mut StringValue) -> T,
+    ) -> T {
+        if let Some(mut entry) = self.get_mut_within(key, Scope::Bytes(ranges)) {
             let string = entry.value_mut().as_string_mut().expect("the caller has checked the type");
             return edit(string);
         }
@@ -333,7 +358,9 @@ impl Write<'_> {
     pub(crate) fn mark_raw(&mut self, key: &[u8]) {
         let Some(version) = self.get(key).map(Entry::version) else { return };
         let now = self.now;
-        let Some(mut entry) = self.db_mut().get_mut(key, now, version) else { return };
+        let Some(mut entry) = self.db_mut().get_mut_within(key, Scope::Bytes(&[]), now, version) else {
+            return;
+        };
         if let Some(string @ (StringValue::Int(_) | StringValue::Bytes(_))) =
             entry.value_mut().as_string_mut()
         {

@@ -123,6 +123,16 @@ impl Events {
         std::mem::take(&mut self.list)
     }
 
+    /// How many notices have been collected.
+    pub(crate) fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    /// Discards the notices after the first `len`.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.list.truncate(len);
+    }
+
     /// Whether nothing has been collected.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()

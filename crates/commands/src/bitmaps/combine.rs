@@ -65,6 +65,7 @@ pub(crate) fn bitop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     }
     let buffers = if operation == Operation::One || operation.has_first() { 2 } else { 1 };
     write.state.check_growth(buffers * len_max(&sources))?;
+    distinct(sources.iter().copied().flatten()).for_each(|(string, _)| args.charge_bytes(string.len()));
     let result = match operation {
         Operation::Diff | Operation::Diff1 | Operation::AndOr => combine_with_first(operation, &sources),
         Operation::One => combine_to_one(&sources),

@@ -56,8 +56,10 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
     let bits = match read.string(&args[1])? {
         // Both from the end and the wrong way round stays empty, even where both are cut to the start.
         Some(string) if !(start < 0 && end < 0 && start > end) => string.with_bytes(|bytes| {
-            let range = range(start, end, unit.count(bytes.len()));
-            range.map_or(0, |range| ones(bytes, unit.bits(range)))
+            let Some(range) = range(start, end, unit.count(bytes.len())) else { return 0 };
+            let (first, last) = unit.bits(range);
+            args.charge_bytes(((last - first) / 8) as usize);
+            ones(bytes, (first, last))
         }),
         _ => 0,
     };
@@ -110,7 +112,9 @@ pub(crate) fn bitpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
         None => (!wanted).then_some(0),
         Some(string) => string.with_bytes(|bytes| {
             let range = range(start, end, unit.count(bytes.len()))?;
-            let found = first(bytes, wanted, unit.bits(range));
+            let (low, high) = unit.bits(range);
+            let found = first(bytes, wanted, (low, high));
+            args.charge_bytes(((found.unwrap_or(high) - low) / 8) as usize);
             // Without an end, zeros follow the string.
             let after = (!wanted && !end_given).then_some(8 * bytes.len() as u64);
             found.or(after)

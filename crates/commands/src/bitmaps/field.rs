@@ -52,7 +52,8 @@ pub(crate) fn bitfield(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
     let outcome = with_bytes(string, |bytes| run(&steps, bytes, reply));
     let grows = outcome.len > string.map_or(0, StringValue::len);
     if grows || outcome.changed {
-        write.edit_string(key, |string| {
+        let ranges: Vec<_> = outcome.bytes.keys().map(|at| *at..at + 1).collect();
+        write.edit_string(key, &ranges, |string| {
             if grows {
                 string.set_range(outcome.len - 1, &[0]);
             }

@@ -30,7 +30,8 @@ pub(crate) fn setbit(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let in_range = len > at;
     let old = string.is_some_and(|string| string.with_bytes(|bytes| bit_at(bytes, offset)));
     if !in_range || old != on {
-        write.edit_string(key, |string| string.set_bit(offset, on));
+        let byte = at..at + 1;
+        write.edit_string(key, &[byte], |string| string.set_bit(offset, on));
         write.notify(EventClass::String, "setbit", key);
     } else {
         write.mark_raw(key);

@@ -208,6 +208,13 @@ impl HandOvers {
     pub(crate) fn capture(&self) -> CowTree<Open> {
         self.open.clone()
     }
+
+    /// Goes back to a [capture](HandOvers::capture).
+    pub(crate) fn restore(&mut self, open: CowTree<Open>) {
+        self.by_ticket = open.iter().map(|open| (open.hand_over.ticket, open.number)).collect();
+        self.bytes = open.iter().map(|open| bytes(&open.hand_over)).sum();
+        self.open = open;
+    }
 }
 
 fn bytes(hand_over: &HandOver) -> usize {

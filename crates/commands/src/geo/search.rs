@@ -62,7 +62,7 @@ fn search(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -> Res
     if query.by_polygon {
         newer_option(read.state, "geosearch", "BYPOLYGON")?;
     }
-    write_found(&find(read.state, set, &query)?, &query, reply);
+    write_found(&find(read.state, args, set, &query)?, &query, reply);
     Ok(())
 }
 
@@ -78,7 +78,7 @@ fn search_or_store(
     if query.by_polygon {
         newer_option(write.state, "geosearchstore", "BYPOLYGON")?;
     }
-    let found = find(write.state, set, &query)?;
+    let found = find(write.state, args, set, &query)?;
     let Some(target) = query.store else {
         write_found(&found, &query, reply);
         return Ok(());
@@ -96,6 +96,7 @@ fn search_or_store(
 
 fn find<'a>(
     state: &State,
+    args: Args<'_>,
     set: Option<&'a SortedSetValue>,
     query: &Query<'_>,
 ) -> Result<Vec<Found<'a>>, Error> {
@@ -107,7 +108,7 @@ fn find<'a>(
         if found.len() >= enough {
             break;
         }
-        find_in_cell(set, area, cell, enough, &mut found);
+        args.charge(find_in_cell(set, area, cell, enough, &mut found));
     }
     state.check_buffer(size_of_val(&found[..]))?;
     match query.order {
@@ -121,24 +122,27 @@ fn find<'a>(
     Ok(found)
 }
 
-/// Adds the places of a cell that are in the area, until there are enough.
+/// Adds the places of a cell that are in the area, until there are enough; how many places it tested.
 fn find_in_cell<'a>(
     set: &'a SortedSetValue,
     area: &Area,
     cell: Cell,
     enough: usize,
     found: &mut Vec<Found<'a>>,
-) {
+) -> usize {
     let range = ScoreRange::between(cell.score() as f64, cell.score_end() as f64, true);
+    let mut tested = 0;
     for (member, score) in set.range(range.ranks(set)) {
+        tested += 1;
         let place = Cell::of_score(score).center();
         if let Some(distance) = area.distance_inside(place) {
             found.push(Found { member, score, place, distance });
             if found.len() >= enough {
-                return;
+                break;
             }
         }
     }
+    tested
 }
 
 fn write_found(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply) {

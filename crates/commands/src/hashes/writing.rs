@@ -43,7 +43,7 @@ pub(crate) fn hdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     write.bury_fields(key, fields.iter().copied());
     let (removed, empty) = {
-        let mut entry = write.get_mut(key).expect("the hash was found");
+        let mut entry = write.get_mut_elements(key, fields.iter().copied()).expect("the hash was found");
         let hash = hash_in(&mut entry);
         let removed = fields.iter().filter(|field| hash.remove(field)).count();
         (removed, hash.is_empty())
@@ -81,6 +81,7 @@ impl Write<'_> {
         self.hash(key)?;
         self.bury_fields(key, pairs.clone().map(|(field, _)| field));
         let (limits, seed) = (self.hash_limits(), self.state.keyspace.seed());
+        let fields = pairs.clone().map(|(field, _)| field);
         let set_in = |hash: &mut HashValue| {
             let mut added = 0;
             for (field, value) in pairs {
@@ -89,7 +90,7 @@ impl Write<'_> {
             }
             added
         };
-        if let Some(mut entry) = self.get_mut(key) {
+        if let Some(mut entry) = self.get_mut_elements(key, fields) {
             return Ok(set_in(hash_in(&mut entry)));
         }
         let mut hash = HashValue::new();

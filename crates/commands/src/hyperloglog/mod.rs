@@ -73,13 +73,18 @@ pub(crate) fn pfadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 pub(crate) fn pfcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let count = match args.from(1) {
         [key] => match read.get(key).map(sketch_of).transpose()? {
-            Some(sketch) => sketch.count()?,
+            Some(sketch) => {
+                args.charge_bytes(sketch.byte_len());
+                sketch.count()?
+            }
             None => 0,
         },
         keys => {
             let mut registers = sketch::Registers::default();
             for entry in distinct(keys.iter().filter_map(|key| read.get(key))) {
-                registers.merge(&sketch_of(entry)?)?;
+                let sketch = sketch_of(entry)?;
+                args.charge_bytes(sketch.byte_len());
+                registers.merge(&sketch)?;
             }
             registers.count()
         }
@@ -96,6 +101,7 @@ pub(crate) fn pfmerge(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let mut dense = false;
     for entry in distinct(args.from(1).iter().filter_map(|key| write.get(key))) {
         let sketch = sketch_of(entry)?;
+        args.charge_bytes(sketch.byte_len());
         dense |= sketch.encoding() == Encoding::Dense;
         registers.merge(&sketch)?;
     }
@@ -136,7 +142,8 @@ impl Write<'_> {
 
     /// Changes the sketch at a key where it is, which must be one.
     fn edit_sketch(&mut self, key: &[u8], edit: impl FnOnce(&mut Sketch<Vec<u8>>)) {
-        self.edit_string(key, |string| {
+        let all = 0..usize::MAX;
+        self.edit_string(key, &[all], |string| {
             let bytes = string.make_raw();
             let mut sketch = Sketch::of(std::mem::take(bytes)).expect("the sketch was found");
             edit(&mut sketch);

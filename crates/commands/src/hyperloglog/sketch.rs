@@ -56,6 +56,10 @@ impl<B: AsRef<[u8]>> Sketch<B> {
         self.encoding
     }
 
+    pub(super) fn byte_len(&self) -> usize {
+        self.bytes.as_ref().len()
+    }
+
     pub(super) fn into_bytes(self) -> B {
         self.bytes
     }

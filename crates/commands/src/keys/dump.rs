@@ -5,6 +5,7 @@ use quorate_resp::Reply;
 
 use crate::eviction::access_clock;
 use crate::rdb::{self, Shape};
+use crate::scripting::value_steps;
 use crate::{Args, Error, EventClass, Read, Write};
 
 /// `DUMP key`
@@ -12,6 +13,7 @@ pub(crate) fn dump(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
     match read.get(&args[1]) {
         Some(entry) => {
             read.state.check_buffer(entry.value().heap_bytes())?;
+            args.charge(value_steps(entry.value()));
             reply.bulk(&rdb::dump(entry.value()));
         }
         None => reply.null(),
@@ -84,6 +86,7 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         rdb::Error::Payload => Error::text("ERR DUMP payload version or checksum are wrong"),
         _ => Error::text("ERR Bad data format"),
     })?;
+    args.charge(value_steps(&value));
     if exists {
         write.remove(key);
     }

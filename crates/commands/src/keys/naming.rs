@@ -1,6 +1,6 @@
 //! Moving and copying whole keys: to another name, to another database.
 
-use quorate_keyspace::{DbIndex, Millis, Value};
+use quorate_keyspace::{DbIndex, Millis, StringValue, Value};
 use quorate_resp::Reply;
 
 use super::database;
@@ -68,6 +68,8 @@ pub(crate) fn copy(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         return Ok(());
     }
     write.check_copy(&value)?;
+    // Values are shared, but the first change of either string copies all of it.
+    args.charge_bytes(value.as_string().map_or(0, StringValue::len));
     put(write, target, to, value, expires);
     write.events.notify(EventClass::Generic, "copy_to", target, to);
     reply.integer(1);

@@ -1,9 +1,9 @@
 //! Replacing and removing elements anywhere in a list.
 
-use quorate_keyspace::{End, Value};
+use quorate_keyspace::{End, Item, ListValue, Value};
 use quorate_resp::Reply;
 
-use super::{index, list_in, range};
+use super::{index, items_from, list_in, range};
 use crate::{Args, Error, EventClass, Write};
 
 /// `LSET key index element`
@@ -27,17 +27,16 @@ pub(crate) fn lset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 pub(crate) fn lrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let count = args.integer_but_least(2)?;
     let (key, element) = (&args[1], &args[3]);
-    let found = write.list(key)?.is_some_and(|list| list.position(element).is_some());
-    if !found {
-        reply.integer(0);
-        return Ok(());
-    }
     let limit = write.list_limit();
     let from = if count < 0 { End::Tail } else { End::Head };
     let max = match usize::try_from(count.unsigned_abs()) {
         Ok(0) | Err(_) => usize::MAX,
         Ok(max) => max,
     };
+    if !write.list(key)?.is_some_and(|list| has_match(list, args, from, max)) {
+        reply.integer(0);
+        return Ok(());
+    }
     let (removed, empty) = {
         let mut entry = write.get_mut(key).expect("the list was found");
         let list = list_in(&mut entry);
@@ -49,6 +48,22 @@ pub(crate) fn lrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     reply.count(removed);
     Ok(())
+}
+
+/// Whether an `LREM` has anything to remove. A script is charged for the elements up to the last match that it removes.
+fn has_match(list: &ListValue, args: Args<'_>, from: End, max: usize) -> bool {
+    let wanted = Item::new(&args[3]);
+    let mut distances = items_from(list, from).zip(1..).filter(|(item, _)| *item == wanted).map(|(_, at)| at);
+    let first = distances.next();
+    if args.are_of_script() {
+        let last = if first.is_some() && max < list.len() {
+            first.into_iter().chain(distances).nth(max - 1)
+        } else {
+            None
+        };
+        args.charge_search(last.unwrap_or(list.len()), list, &args[3]);
+    }
+    first.is_some()
 }
 
 /// `LTRIM key start stop`
@@ -64,6 +79,7 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let limit = write.list_limit();
     // What is trimmed to nothing goes with its key; what stays whole counts as changed, as in Redis.
     if start < end {
+        args.charge_trim(len - (end - start));
         let mut entry = write.get_mut(key).expect("the list was found");
         for (start, end) in [(end, len), (0, start)] {
             let removed = list_in(&mut entry).remove_range(start, end, limit);

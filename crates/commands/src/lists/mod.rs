@@ -12,7 +12,7 @@ pub(crate) mod popping;
 pub(crate) mod pushing;
 pub(crate) mod reading;
 
-use quorate_keyspace::{End, Entry, ListLimit, ListValue};
+use quorate_keyspace::{End, Entry, Item, ListLimit, ListValue};
 
 use crate::{Args, Error, Read, Write};
 
@@ -43,6 +43,13 @@ impl Write<'_> {
     pub(crate) fn list_limit(&self) -> ListLimit {
         ListLimit::from_setting(self.state.settings.list_max_listpack_size())
     }
+}
+
+/// The elements of a list, starting at one end.
+fn items_from(list: &ListValue, end: End) -> impl Iterator<Item = Item<'_>> {
+    let forward = (end == End::Head).then(|| list.iter_from(0));
+    let backward = (end == End::Tail).then(|| list.iter_back_from(list.len()));
+    forward.into_iter().flatten().chain(backward.into_iter().flatten())
 }
 
 /// Argument `i`, which says `LEFT` or `RIGHT`.

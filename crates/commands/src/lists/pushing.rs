@@ -40,7 +40,9 @@ pub(crate) fn linsert(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         reply.integer(0);
         return Ok(());
     };
-    let Some(pivot) = list.position(&args[3]) else {
+    let pivot = list.position(&args[3]);
+    args.charge_search(pivot.map_or(list.len(), |at| at + 1), list, &args[3]);
+    let Some(pivot) = pivot else {
         reply.integer(-1);
         return Ok(());
     };

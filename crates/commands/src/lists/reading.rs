@@ -1,9 +1,9 @@
 //! Reading elements.
 
-use quorate_keyspace::{Item, ListValue};
+use quorate_keyspace::{End, Item, ListValue};
 use quorate_resp::Reply;
 
-use super::{index, range};
+use super::{index, items_from, range};
 use crate::items::write_item;
 use crate::{Args, Error, Read};
 
@@ -44,22 +44,20 @@ pub(crate) fn lrange(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 pub(crate) fn lpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let search = Search::parse(args)?;
     let list = read.list(&args[1])?;
-    let Some(wanted_count) = search.count else {
-        match list.and_then(|list| search.matches(list).next()) {
-            Some(index) => reply.count(index),
-            None => reply.null(),
-        }
-        return Ok(());
-    };
-    let place = reply.deferred();
-    let mut found = 0;
+    let place = search.count.map(|_| reply.deferred());
+    let (mut found, mut compared) = (0, 0);
     if let Some(list) = list {
-        for index in search.matches(list).take(wanted_count) {
+        for index in search.matches(list, &mut compared).take(search.count.unwrap_or(1)) {
             reply.count(index);
             found += 1;
         }
+        args.charge_search(compared, list, &args[2]);
     }
-    reply.finish_array(place, found);
+    match place {
+        Some(place) => reply.finish_array(place, found),
+        None if found == 0 => reply.null(),
+        None => {}
+    }
     Ok(())
 }
 
@@ -117,15 +115,13 @@ impl<'a> Search<'a> {
         Ok(search)
     }
 
-    /// The indexes of what is found, in the order of the search.
-    fn matches<'l>(&self, list: &'l ListValue) -> impl Iterator<Item = usize> + use<'a, 'l> {
+    /// The indexes of what is found, in the order of the search. Counts the elements that it passes in `compared`.
+    fn matches(&self, list: &ListValue, compared: &mut usize) -> impl Iterator<Item = usize> {
         let len = list.len();
         let Search { wanted, backward, skipped, compared_max, .. } = *self;
-        let forward_items = (!backward).then(|| list.iter_from(0));
-        let backward_items = backward.then(|| list.iter_back_from(len));
-        let items = forward_items.into_iter().flatten().chain(backward_items.into_iter().flatten());
-        items
+        items_from(list, if backward { End::Tail } else { End::Head })
             .take(compared_max)
+            .inspect(|_| *compared += 1)
             .enumerate()
             .filter(move |(_, item)| *item == wanted)
             .map(move |(at, _)| if backward { len - 1 - at } else { at })

@@ -5,12 +5,14 @@
 //! Invariants: no answer depends on the node. What a script has written depends on no text that a later version may
 //! change: after the answers that follow from the program's own table it may not write.
 
-use quorate_keyspace::{Db, DbIndex, Millis, Rng};
+use quorate_keyspace::{DbIndex, Millis, Rng};
 use quorate_resp::{Reply, Value};
-use quorate_script::{Flag as ScriptFlag, Flags, Host, LogLevel};
+use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Limits, LogLevel};
 
+use super::abort::{self, Checkpoint, Effect};
 use super::cost;
-use super::replies::{Replies, notification_bytes};
+use super::meter::Meter;
+use super::replies::{Replies, error_value, notification_bytes};
 use super::tally::Tally;
 use crate::{Args, Command, Denied, Error, Flag, Read, Route, State, User, Waits, Write, lookup, resolve};
 
@@ -44,6 +46,15 @@ pub(super) struct Writing<'w, 'a> {
     replies: Replies,
     /// What the data took when the script began.
     before_bytes: usize,
+    /// The connection's database, which `SELECT` changes only for the script.
+    db: DbIndex,
+    /// Where an abort goes back to, from [`State::SCRIPT_ROLLBACK`] on.
+    checkpoint: Option<Checkpoint>,
+    has_written: bool,
+    /// The error of a command that hit one of Quorate's own limits after the script had written.
+    abort_cause: Option<Error>,
+    /// The work of the last command.
+    steps_done: usize,
 }
 
 impl<'w, 'a> Writing<'w, 'a> {
@@ -60,13 +71,54 @@ impl<'w, 'a> Writing<'w, 'a> {
         }
         let tally = Tally::new(write.node);
         let before_bytes = write.state.used_bytes();
-        Ok(Writing { write, rules, rng_after: None, tally, replies: Replies::new(), before_bytes })
+        let checkpoint =
+            (write.state.feature_level >= State::SCRIPT_ROLLBACK).then(|| Checkpoint::new(write));
+        let (replies, db) = (Replies::new(write.state), write.db);
+        Ok(Writing {
+            write,
+            rules,
+            rng_after: None,
+            tally,
+            replies,
+            before_bytes,
+            db,
+            checkpoint,
+            has_written: false,
+            abort_cause: None,
+            steps_done: 0,
+        })
     }
 
-    /// From here on nothing that the script does may reach the state.
+    /// Undoes an aborted script, and returns the error for its client.
+    pub(super) fn roll_back(mut self, abort: Abort, limits: Limits) -> Error {
+        let effect =
+            if self.has_written && self.checkpoint.is_none() { Effect::Committed } else { Effect::None };
+        if let Some(checkpoint) = self.checkpoint.take() {
+            checkpoint.roll_back(self.write);
+        }
+        abort::error(abort, self.abort_cause.as_ref(), limits, effect)
+    }
+
+    fn commit(&mut self) {
+        if let Some(checkpoint) = self.checkpoint.take() {
+            checkpoint.commit(self.write);
+        }
+    }
+
+    /// A command has hit a limit that Redis does not have. Redis would have completed a script that has written, so that
+    /// one is aborted. Before its first write a script gets the error, as it gets Redis' `OOM`.
+    fn hit_limit(&mut self, error: Error) {
+        if self.has_written && self.checkpoint.is_some() {
+            self.abort_cause = Some(error);
+        }
+    }
+
+    /// From here on nothing that the script does may reach the state. That includes being aborted, which may now depend on
+    /// the node's version, so earlier writes are committed.
     fn know_program(&mut self) {
         if self.write.state.feature_level >= State::SAME_IN_ALL_VERSIONS {
             self.rules.knows_program = true;
+            self.commit();
             self.rng_after.get_or_insert_with(|| self.write.rng.clone());
         }
     }
@@ -74,6 +126,8 @@ impl<'w, 'a> Writing<'w, 'a> {
 
 impl Drop for Writing<'_, '_> {
     fn drop(&mut self) {
+        self.commit();
+        self.write.db = self.db;
         self.write.state.memory.script_bytes = 0;
         if let Some(rng) = self.rng_after.take() {
             *self.write.rng = rng;
@@ -86,25 +140,34 @@ pub(super) struct Reading<'a> {
     read: Read<'a>,
     tally: Tally<'a>,
     replies: Replies,
+    /// The work of the last command.
+    steps_done: usize,
 }
 
 impl<'a> Reading<'a> {
     pub(super) fn new(read: Read<'a>) -> Reading<'a> {
-        Reading { read, tally: Tally::new(read.node), replies: Replies::new() }
+        Reading { read, tally: Tally::new(read.node), replies: Replies::new(read.state), steps_done: 0 }
     }
 }
 
 impl Host for Writing<'_, '_> {
     fn steps(&mut self, args: &[Vec<u8>]) -> usize {
-        steps(self.write.db(), self.write.now, args)
+        steps(self.write.state, self.write.db, self.write.now, args)
     }
 
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        let args = Args::new(&slices).of_script();
+        let meter = Meter::default();
+        let args = Args::new(&slices).of_script(&meter);
         let command = match callable(args, self.rules) {
             Ok(command) => command,
-            Err((command, error)) => return self.tally.refused(command, &error),
+            Err((command, error)) => {
+                let refusal = self.tally.refused(command, &error);
+                if error == Error::MemoryCeiling {
+                    self.hit_limit(error);
+                }
+                return refusal;
+            }
         };
         if let Err(denied) = permitted(self.write.user, command, args) {
             return self.tally.denied(self.write.user, denied, command, args);
@@ -113,20 +176,38 @@ impl Host for Writing<'_, '_> {
         if command.stateless {
             self.know_program();
         }
-        let Writing { write, tally, replies, .. } = self;
+        let Writing { write, tally, replies, has_written, .. } = self;
         if command.is_write() {
             replies.retain(notification_bytes(command, args, write.events.is_wanted()));
         }
         write.state.memory.script_bytes = replies.occupied_bytes();
         let bytes_max = write.state.buffer_bytes_max();
-        tally.called(write.db, command, args, || {
-            replies.answer(command, resp3, bytes_max, |reply| match command.route {
+        let mut failure = None;
+        let value = tally.called(write.db, command, args, || {
+            let answer = replies.answer(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => of_the_session(command, &mut write.db, write.now, args, reply),
                 Route::Read(_) | Route::Write(_) | Route::Container | Route::Unsupported => {
-                    write.run(command, args, reply)
+                    write.run(command, args, reply).inspect(|()| *has_written |= command.is_write())
                 }
-            })
-        })
+            });
+            answer.unwrap_or_else(|error| error_value(failure.insert(error)))
+        });
+        self.steps_done = steps_done(self.write.state, &meter);
+        let is_limit = |error: &Error| {
+            matches!(error, Error::MemoryCeiling | Error::OutOfMemory) || meter.has_hit_limit()
+        };
+        if let Some(error) = failure.filter(is_limit) {
+            self.hit_limit(error);
+        }
+        value
+    }
+
+    fn steps_done(&mut self) -> usize {
+        std::mem::take(&mut self.steps_done)
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.abort_cause.is_some()
     }
 
     fn stored_bytes(&self) -> usize {
@@ -138,7 +219,8 @@ impl Host for Writing<'_, '_> {
     }
 
     fn retained_bytes(&self) -> usize {
-        let growth = self.write.state.used_bytes().saturating_sub(self.before_bytes);
+        let state = &self.write.state;
+        let growth = (state.used_bytes() + state.keyspace.journal_bytes()).saturating_sub(self.before_bytes);
         self.replies.retained_bytes().saturating_add(growth)
     }
 
@@ -161,13 +243,14 @@ impl Host for Writing<'_, '_> {
 
 impl Host for Reading<'_> {
     fn steps(&mut self, args: &[Vec<u8>]) -> usize {
-        steps(self.read.db(), self.read.now, args)
+        steps(self.read.state, self.read.db, self.read.now, args)
     }
 
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        let args = Args::new(&slices).of_script();
-        let Reading { read, tally, replies } = self;
+        let meter = Meter::default();
+        let args = Args::new(&slices).of_script(&meter);
+        let Reading { read, tally, replies, .. } = self;
         let command = match callable(args, Rules::READING) {
             Ok(command) => command,
             Err((command, error)) => return tally.refused(command, &error),
@@ -176,16 +259,23 @@ impl Host for Reading<'_> {
             return tally.denied(read.user, denied, command, args);
         }
         let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
-        tally.called(read.db, command, args, || {
-            replies.answer(command, resp3, bytes_max, |reply| match command.route {
+        let value = tally.called(read.db, command, args, || {
+            let answer = replies.answer(command, resp3, bytes_max, |reply| match command.route {
                 Route::Session(_) => of_the_session(command, &mut read.db, read.shown.time(), args, reply),
                 Route::Read(run) => {
                     read.seed = read.rng().next_u64();
                     run(read, args, reply)
                 }
                 Route::Write(_) | Route::Container | Route::Unsupported => Err(Error::text(READ_ONLY)),
-            })
-        })
+            });
+            answer.unwrap_or_else(|error| error_value(&error))
+        });
+        self.steps_done = steps_done(self.read.state, &meter);
+        value
+    }
+
+    fn steps_done(&mut self) -> usize {
+        std::mem::take(&mut self.steps_done)
     }
 
     fn stored_bytes(&self) -> usize {
@@ -221,11 +311,17 @@ const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script"
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 const KNOWS_PROGRAM: &str = "ERR Write commands are not allowed after COMMAND, HELP or LOLWUT in a script: versions of Quorate answer them differently";
 
-/// What a command costs by itself; one that cannot be run costs nothing.
-fn steps(db: &Db, now: Millis, args: &[Vec<u8>]) -> usize {
+/// What a command costs before it runs; one that cannot be run costs nothing.
+fn steps(state: &State, db: DbIndex, now: Millis, args: &[Vec<u8>]) -> usize {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let args = Args::new(&slices);
-    resolve(args).map_or(0, |command| cost::steps(db, now, command, args))
+    let db = state.keyspace.db(db);
+    resolve(args).map_or(0, |command| cost::upfront_steps(state.feature_level, db, now, command, args))
+}
+
+/// What a command costs after it has run.
+fn steps_done(state: &State, meter: &Meter) -> usize {
+    if state.feature_level >= State::SCRIPT_ROLLBACK { meter.steps() } else { 0 }
 }
 
 /// The command that a script asks for, if a script may ask for it now; else why not, and the command if there is one.

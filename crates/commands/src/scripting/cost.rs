@@ -1,19 +1,21 @@
-//! What commands cost a script beyond their arguments and their replies.
+//! What a script pays for a command before it runs.
 //!
-//! For: the budget of scripts. A command that passes over whole values takes as long as they are large, whatever it
-//! answers. Leaves to others: what arguments and replies cost (`quorate-script`).
-//! Invariant: it follows from the state alone, by the sizes that the memory limit goes by, the same on every node.
+//! From [`State::SCRIPT_ROLLBACK`] on, that is only work which is known in advance. Other commands report their work as
+//! they do it ([`super::meter`]). Below that level a command pays for the whole size of the values that it may pass over.
+//! Arguments and replies are charged by `quorate-script`.
 //!
-//! A step is about 10 ns elsewhere. Here it buys some twenty times as much, so that honest scripts over large values do
-//! not end; one that does nothing else runs for tens of seconds at most.
+//! Invariant: a charge follows from the replicated state alone, so it is the same on every node.
+//!
+//! A step of Lua takes about 10 ns. A step here buys about twenty times as much, so that ordinary scripts on large values
+//! finish. A script that does nothing else runs for tens of seconds at most on the default budget.
 
 use quorate_keyspace::{Db, Millis, Value};
 
-use crate::{Args, Command, KeyPosition, Work, keys};
+use crate::{Args, Command, KeyPosition, State, Work, keys};
 
 /// Bytes of a string that are passed over in a step, and of anything else.
-const STRING_BYTES_PER_STEP: usize = 256;
-const ELEMENT_BYTES_PER_STEP: usize = 64;
+pub(super) const STRING_BYTES_PER_STEP: usize = 256;
+pub(super) const ELEMENT_BYTES_PER_STEP: usize = 64;
 /// Pairs of bytes that `LCS` compares in a step.
 const PAIRS_PER_STEP: usize = 64;
 /// How many elements an iteration looks at when it does not say.
@@ -22,16 +24,29 @@ const COUNT_DEFAULT: usize = 10;
 const CONSTANT_STEPS: usize = 20_000;
 
 /// How much longer sorting takes than passing over the same elements.
-const SORTING: usize = 8;
+pub(crate) const SORTING: usize = 8;
 
 /// The steps of a command about to run.
-pub(super) fn steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> usize {
+pub(super) fn upfront_steps(
+    feature_level: u32,
+    db: &Db,
+    now: Millis,
+    command: &Command,
+    args: Args<'_>,
+) -> usize {
+    let is_metered = matches!(command.cost.work, Work::Values | Work::SmallestValue | Work::Sorting);
+    if is_metered && feature_level >= State::SCRIPT_ROLLBACK { 0 } else { steps(db, now, command, args) }
+}
+
+/// An upper estimate of a command's steps, from its row and the size of its values.
+fn steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> usize {
     let work = command.cost.work;
     if work == Work::Accounted {
         return 0;
     }
     let keys = keys(command, args).unwrap_or_default();
-    let size_of = |key: &KeyPosition| db.get(args.at(key.index), now).map_or(0, |entry| size(entry.value()));
+    let size_of =
+        |key: &KeyPosition| db.get(args.at(key.index), now).map_or(0, |entry| value_steps(entry.value()));
     let sizes = keys.iter().map(size_of);
     match work {
         Work::Accounted => 0,
@@ -48,7 +63,8 @@ pub(super) fn steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> 
     }
 }
 
-fn size(value: &Value) -> usize {
+/// The steps of passing over a whole value.
+pub(crate) fn value_steps(value: &Value) -> usize {
     match value {
         Value::String(string) => string.len() / STRING_BYTES_PER_STEP,
         other => other.heap_bytes() / ELEMENT_BYTES_PER_STEP,

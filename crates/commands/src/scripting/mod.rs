@@ -1,31 +1,35 @@
 //! Scripts and functions: `EVAL`, `FCALL`, and the commands that load and list them.
 //!
 //! For: arguments, who may run what, and Redis' errors. Leaves to others: Lua (`quorate-script`), what is loaded
-//! (`state::scripts`). Invariants: what a script does follows from the log; one that is ended, by its own error or by its
-//! budget, keeps what it had written, as in Redis, on every node alike.
+//! (`state::scripts`). Invariants: what a script does follows from the log. A script that fails with its own error keeps its
+//! writes, as in Redis. A script that Quorate aborts has no effect ([`abort`]).
 
+mod abort;
 mod cache;
 mod caller;
 mod cost;
 mod dump;
 mod libraries;
+mod meter;
 mod replies;
 pub(crate) mod session;
 mod tally;
 
 pub(crate) use self::cache::{debug, exists, flush, kill, load, show};
+pub(crate) use self::cost::{SORTING, value_steps};
 pub(crate) use self::dump::write as dump_libraries;
 pub(crate) use self::libraries::{
     delete, dump, flush as flush_functions, list, load as load_functions, restore, stats,
 };
+pub(crate) use self::meter::Meter;
 
 use std::sync::Arc;
 
 use quorate_resp::Reply;
-use quorate_script::{Abort, Call, Flag, Flags, Limits};
+use quorate_script::{Abort, Call, Flag, Flags, Host, Limits};
 
+use self::abort::Effect;
 use self::caller::{Reading, Writing};
-use crate::state::scripts::Script;
 use crate::{Args, Error, Read, State, Write};
 
 /// How much a script may do where a node of an older program applies the same log: all must end it at the same place.
@@ -33,17 +37,63 @@ const OLDER_LIMITS: Limits =
     Limits { steps_max: 50_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 200, ..Limits::RUN };
 
 fn limits(state: &State) -> Limits {
-    let limits = if state.feature_level >= State::LONGER_SCRIPTS { Limits::RUN } else { OLDER_LIMITS };
+    let limits = match state.feature_level {
+        State::SCRIPT_ROLLBACK.. => Limits { steps_max: state.settings.script_max_steps(), ..Limits::RUN },
+        State::LONGER_SCRIPTS.. => Limits::RUN,
+        _ => OLDER_LIMITS,
+    };
     Limits { free_bytes: state.free_bytes(), ..limits }
 }
 
-/// Runs a script, whose result is written while its heap is still there. Only the node that replies can find the result
-/// too large, which is after the script's last command: the state does not depend on it.
-fn with_bounded_result(limits: Limits, reply: &mut Reply, run: impl FnOnce(&mut Reply) -> Result<(), Abort>) {
-    let run = |reply: &mut Reply| run(reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
-    if reply.bounded(limits.free_bytes / 4, run).is_none() {
-        reply.error("OOM Script ended: its result is larger than the cluster's memory ceiling allows; return less at a time");
+/// Runs a script, or with `function` a function of a library, and writes its reply. Below [`State::SCRIPT_ROLLBACK`] that
+/// includes the reply to an abort.
+fn run(
+    feature_level: u32,
+    call: Call<'_>,
+    function: Option<&str>,
+    host: &mut dyn Host,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
+    let mut run = |reply: &mut Reply| match function {
+        Some(name) => quorate_script::call_function(call, name, host, reply),
+        None => quorate_script::eval(call, host, reply),
+    };
+    if feature_level >= State::SCRIPT_ROLLBACK {
+        return run(reply);
     }
+    // Only the node that replies can find the result too large, after the script's last command.
+    match reply.bounded(call.limits.free_bytes / 4, run) {
+        Some(Ok(())) => {}
+        Some(Err(abort)) => reply.error(abort.legacy_text()),
+        None => reply.error("OOM Script ended: its result is larger than the cluster's memory ceiling allows; return less at a time"),
+    }
+    Ok(())
+}
+
+fn run_writing(
+    write: &mut Write<'_>,
+    call: Call<'_>,
+    function: Option<&str>,
+    flags: Option<Flags>,
+    reply: &mut Reply,
+) -> Result<(), Error> {
+    let feature_level = write.state.feature_level;
+    let mut host = Writing::new(write, flags)?;
+    run(feature_level, call, function, &mut host, reply).map_err(|abort| host.roll_back(abort, call.limits))
+}
+
+fn run_reading(
+    read: &Read<'_>,
+    call: Call<'_>,
+    function: Option<&str>,
+    flags: Option<Flags>,
+    reply: &mut Reply,
+) -> Result<(), Error> {
+    if flags.is_some_and(|flags| !flags.has(Flag::NoWrites)) {
+        return Err(Error::text("ERR Can not execute a script with write flag using *_ro command."));
+    }
+    run(read.state.feature_level, call, function, &mut Reading::new(*read), reply)
+        .map_err(|abort| abort::error(abort, None, call.limits, Effect::None))
 }
 
 /// `EVAL script numkeys [key …] [arg …]`
@@ -54,7 +104,8 @@ pub(crate) fn eval(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         Some(script) => script,
         None => cache::keep(write.state, &sha, &args[1])?,
     };
-    run_writing(write, &sha, &script, keys, rest, reply)
+    let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(write.state) };
+    run_writing(write, call, None, script.flags, reply)
 }
 
 /// `EVALSHA sha1 numkeys [key …] [arg …]`
@@ -62,7 +113,8 @@ pub(crate) fn evalsha(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let (keys, rest) = keys_and_arguments(args)?;
     let sha = digest(&args[1])?;
     let script = write.state.scripts.script(&sha).ok_or_else(no_script)?;
-    run_writing(write, &sha, &script, keys, rest, reply)
+    let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(write.state) };
+    run_writing(write, call, None, script.flags, reply)
 }
 
 /// `EVAL_RO script numkeys [key …] [arg …]`
@@ -74,7 +126,8 @@ pub(crate) fn eval_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
         // A read leaves no trace: the script is not kept.
         None => Arc::new(cache::compiled(&sha, &args[1])?),
     };
-    run_reading(read, &sha, &script, keys, rest, reply)
+    let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(read.state) };
+    run_reading(read, call, None, script.flags, reply)
 }
 
 /// `EVALSHA_RO sha1 numkeys [key …] [arg …]`
@@ -82,75 +135,26 @@ pub(crate) fn evalsha_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let (keys, rest) = keys_and_arguments(args)?;
     let sha = digest(&args[1])?;
     let script = read.state.scripts.script(&sha).ok_or_else(no_script)?;
-    run_reading(read, &sha, &script, keys, rest, reply)
+    let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(read.state) };
+    run_reading(read, call, None, script.flags, reply)
 }
 
 /// `FCALL function numkeys [key …] [arg …]`
 pub(crate) fn fcall(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (library, name, flags) = function(&write.state.scripts, args)?;
     let (keys, args) = function_arguments(args)?;
-    let limits = limits(write.state);
-    let call = Call { sha: &library.sha, code: &library.library.code, keys, args, limits };
-    let db = write.db;
-    let mut host = Writing::new(write, Some(flags))?;
-    with_bounded_result(limits, reply, |reply| quorate_script::call_function(call, &name, &mut host, reply));
-    drop(host);
-    write.db = db;
-    Ok(())
+    let call =
+        Call { sha: &library.sha, code: &library.library.code, keys, args, limits: limits(write.state) };
+    run_writing(write, call, Some(&name), Some(flags), reply)
 }
 
 /// `FCALL_RO function numkeys [key …] [arg …]`
 pub(crate) fn fcall_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (library, name, flags) = function(&read.state.scripts, args)?;
     let (keys, args) = function_arguments(args)?;
-    must_only_read(Some(flags))?;
-    let limits = limits(read.state);
-    let call = Call { sha: &library.sha, code: &library.library.code, keys, args, limits };
-    let mut host = Reading::new(*read);
-    with_bounded_result(limits, reply, |reply| quorate_script::call_function(call, &name, &mut host, reply));
-    Ok(())
-}
-
-fn run_writing(
-    write: &mut Write<'_>,
-    sha: &str,
-    script: &Script,
-    keys: &[&[u8]],
-    args: &[&[u8]],
-    reply: &mut Reply,
-) -> Result<(), Error> {
-    let call = Call { sha, code: &script.code, keys, args, limits: limits(write.state) };
-    let db = write.db;
-    let mut host = Writing::new(write, script.flags)?;
-    with_bounded_result(call.limits, reply, |reply| quorate_script::eval(call, &mut host, reply));
-    drop(host);
-    write.db = db;
-    Ok(())
-}
-
-fn run_reading(
-    read: &Read<'_>,
-    sha: &str,
-    script: &Script,
-    keys: &[&[u8]],
-    args: &[&[u8]],
-    reply: &mut Reply,
-) -> Result<(), Error> {
-    if script.flags.is_some() {
-        must_only_read(script.flags)?;
-    }
-    let call = Call { sha, code: &script.code, keys, args, limits: limits(read.state) };
-    with_bounded_result(call.limits, reply, |reply| {
-        quorate_script::eval(call, &mut Reading::new(*read), reply)
-    });
-    Ok(())
-}
-
-fn must_only_read(flags: Option<Flags>) -> Result<(), Error> {
-    if flags.is_some_and(|flags| flags.has(Flag::NoWrites)) {
-        return Ok(());
-    }
-    Err(Error::text("ERR Can not execute a script with write flag using *_ro command."))
+    let call =
+        Call { sha: &library.sha, code: &library.library.code, keys, args, limits: limits(read.state) };
+    run_reading(read, call, Some(&name), Some(flags), reply)
 }
 
 /// Whether a request runs a script or a function that says that it writes nothing, known by its text, digest or name:

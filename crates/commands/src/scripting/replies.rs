@@ -1,13 +1,14 @@
 //! The replies of a script's commands, and the memory that they occupy outside Lua.
 //!
-//! Every reply is kept until the script ends, because the script may have to run again on a fresh Lua state.
+//! Below [`State::SCRIPT_ROLLBACK`] every reply is kept until the script ends, because the script may have to run again on
+//! a fresh Lua state.
 //! Invariant: the counts follow from the replies' contents, so they are the same on every node.
 
 use bytes::{Bytes, BytesMut};
 use quorate_resp::{Protocol, Reply, Value};
 
 use crate::key_search::all_keys;
-use crate::{Args, Command, Error, Flag};
+use crate::{Args, Command, Error, Flag, State};
 
 /// What a decoded element takes beside its bytes.
 const ELEMENT_BYTES: usize = 56;
@@ -19,19 +20,27 @@ const COPIED_BYTES_MAX: usize = 16 << 10;
 /// The buffer for a script's commands, with the account of its run.
 pub(super) struct Replies {
     reply: Reply,
+    keeps_replies: bool,
     retained_bytes: usize,
     /// What the Lua heap and the arguments of the current command count as.
     pub(super) heap_bytes: usize,
 }
 
 impl Replies {
-    pub(super) fn new() -> Replies {
-        Replies { reply: Reply::new(Protocol::Resp2), retained_bytes: 0, heap_bytes: 0 }
+    pub(super) fn new(state: &State) -> Replies {
+        let keeps_replies = state.feature_level < State::SCRIPT_ROLLBACK;
+        Replies { reply: Reply::new(Protocol::Resp2), keeps_replies, retained_bytes: 0, heap_bytes: 0 }
     }
 
     /// Counts memory that stays allocated until the script ends.
     pub(super) fn retain(&mut self, bytes: usize) {
         self.retained_bytes = self.retained_bytes.saturating_add(bytes);
+    }
+
+    fn retain_reply(&mut self, bytes: usize) {
+        if self.keeps_replies {
+            self.retain(RECORD_BYTES + bytes);
+        }
     }
 
     pub(super) fn retained_bytes(&self) -> usize {
@@ -50,20 +59,20 @@ impl Replies {
         resp3: bool,
         bytes_max: usize,
         run: impl FnOnce(&mut Reply) -> Result<(), Error>,
-    ) -> Value {
+    ) -> Result<Value, Error> {
         self.reply.set_protocol(if resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
         let elements_before = self.reply.elements();
         let outcome = self.reply.bounded(bytes_max, run);
         let bytes = self.reply.len() + self.reply.elements().wrapping_sub(elements_before) * ELEMENT_BYTES;
         let error = match outcome {
             Some(Ok(())) if bytes <= bytes_max => {
-                self.retain(RECORD_BYTES + bytes);
+                self.retain_reply(bytes);
                 let bytes = self.reply.take();
                 if bytes.len() > COPIED_BYTES_MAX {
                     // The buffer is no longer shared then, and is decoded without a copy.
                     self.reply = Reply::new(Protocol::Resp2);
                 }
-                return decode(bytes);
+                return Ok(decode(bytes));
             }
             Some(Err(error)) => error,
             Some(Ok(())) | None => {
@@ -75,10 +84,14 @@ impl Replies {
             }
         };
         self.reply = Reply::new(Protocol::Resp2);
-        let text = Bytes::from(error.to_string());
-        self.retain(RECORD_BYTES + text.len());
-        Value::Error(text)
+        self.retain_reply(error.to_string().len());
+        Err(error)
     }
+}
+
+/// An error as a script gets it.
+pub(super) fn error_value(error: &Error) -> Value {
+    Value::Error(Bytes::from(error.to_string()))
 }
 
 /// The memory of the Pub/Sub message or the keyspace events of a write, which is held until the entry is applied. It

@@ -16,7 +16,7 @@ pub(crate) fn sinter(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     let place = reply.deferred();
     let mut count = 0;
     if let Some(sets) = by_size(&sets) {
-        intersect(&sets, |member| {
+        intersect(args, &sets, |member| {
             write_item(member, reply);
             count += 1;
             true
@@ -51,7 +51,7 @@ pub(crate) fn sintercard(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let sets = operands(read, &args.from(2)[..keys])?;
     let mut count = 0;
     if let Some(sets) = by_size(&sets) {
-        intersect(&sets, |_| {
+        intersect(args, &sets, |_| {
             count += 1;
             count < limit
         });
@@ -71,7 +71,7 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
             result = SetValue::with_first(b"", 1, limits, seed);
         }
         let (mut digits, bytes_max) = (itoa::Buffer::new(), write.state.growth_bytes_max());
-        intersect(&sets, |member| {
+        intersect(args, &sets, |member| {
             result.insert(member.text(&mut digits), limits, seed) && result.heap_bytes() <= bytes_max
         });
         write.state.check_growth(result.heap_bytes())?;
@@ -91,7 +91,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     // With one set nothing is added, so nothing of it is copied.
     let is_shared = distinct(sets.iter().copied().flatten()).len() == 1;
     let bytes_max = if is_shared { usize::MAX } else { read.state.buffer_bytes_max() };
-    write_set(&union(result, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
+    write_set(&union(args, result, &sets, limits, read.state.keyspace.seed(), bytes_max)?, reply);
     Ok(())
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (limits, seed) = (write.set_limits(), write.state.keyspace.seed());
     let sets = operands(&write.as_read(), args.from(2))?;
-    let result = union(SetValue::new(), &sets, limits, seed, write.state.growth_bytes_max())?;
+    let result = union(args, SetValue::new(), &sets, limits, seed, write.state.growth_bytes_max())?;
     store(write, &args[1], result, "sunionstore", reply);
     Ok(())
 }
@@ -111,14 +111,14 @@ pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
     if probes(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.state.buffer_bytes_max()) {
         let place = reply.deferred();
         let mut count = 0;
-        subtract(&sets, |member| {
+        subtract(args, &sets, |member| {
             write_item(member, reply);
             count += 1;
         });
         reply.finish_set(place, count);
     } else {
         let first = sets[0].map_or_else(SetValue::new, SetValue::clone);
-        write_set(&remove_others(first, &sets), reply);
+        write_set(&remove_others(args, first, &sets), reply);
     }
     Ok(())
 }
@@ -136,12 +136,13 @@ pub(crate) fn sdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
         }
     };
     if probes(&sets) {
-        subtract(&sets, add);
+        subtract(args, &sets, add);
         write.state.check_growth(result.heap_bytes())?;
     } else {
+        sets[0].iter().for_each(|first| charge(args, first, first.len()));
         sets[0].iter().flat_map(|set| set.iter()).for_each(&mut add);
         write.state.check_growth(result.heap_bytes())?;
-        result = remove_others(result, &sets);
+        result = remove_others(args, result, &sets);
     }
     store(write, &args[1], result, "sdiffstore", reply);
     Ok(())
@@ -160,17 +161,26 @@ fn by_size<'a>(sets: &[Option<&'a SetValue>]) -> Option<Vec<&'a SetValue>> {
 }
 
 /// Visits what all sets have in common, as long as the visitor wants to go on.
-fn intersect(sets: &[&SetValue], mut visit: impl FnMut(Item<'_>) -> bool) {
+fn intersect(args: Args<'_>, sets: &[&SetValue], mut visit: impl FnMut(Item<'_>) -> bool) {
     let (smallest, others) = sets.split_first().expect("commands have at least one key");
+    let mut visited = 0;
     for member in smallest.iter() {
+        visited += 1;
         if others.iter().all(|other| other.contains_item(member)) && !visit(member) {
-            return;
+            break;
         }
     }
+    charge(args, smallest, visited * sets.len());
+}
+
+/// Charges a script for handling `count` members of a set.
+fn charge(args: Args<'_>, set: &SetValue, count: usize) {
+    args.charge_elements(count, set.len(), set.heap_bytes());
 }
 
 /// Adds the members of all sets, unless the result takes more than `bytes_max`.
 fn union(
+    args: Args<'_>,
     mut to: SetValue,
     sets: &[Option<&SetValue>],
     limits: SetLimits,
@@ -178,7 +188,9 @@ fn union(
     bytes_max: usize,
 ) -> Result<SetValue, Error> {
     let mut digits = itoa::Buffer::new();
-    for member in distinct(sets.iter().copied().flatten()).into_iter().flat_map(SetValue::iter) {
+    let sets = distinct(sets.iter().copied().flatten());
+    sets.iter().for_each(|set| charge(args, set, set.len()));
+    for member in sets.into_iter().flat_map(SetValue::iter) {
         to.insert(member.text(&mut digits), limits, seed);
         if to.heap_bytes() > bytes_max {
             return Err(Error::MemoryCeiling);
@@ -198,21 +210,23 @@ fn probes(sets: &[Option<&SetValue>]) -> bool {
 }
 
 /// Visits what the first set has and the others lack.
-fn subtract(sets: &[Option<&SetValue>], visit: impl FnMut(Item<'_>)) {
+fn subtract(args: Args<'_>, sets: &[Option<&SetValue>], visit: impl FnMut(Item<'_>)) {
     let Some((Some(first), others)) = sets.split_first() else { return };
     let mut others = distinct(others.iter().copied().flatten());
     if others.iter().any(|other| std::ptr::eq(*other, *first)) {
         return;
     }
+    charge(args, first, first.len() * others.len().max(1));
     // The largest is the likeliest to have a member.
     others.sort_by_key(|set| std::cmp::Reverse(set.len()));
     first.iter().filter(|member| !others.iter().any(|other| other.contains_item(*member))).for_each(visit);
 }
 
 /// Removes the members of all sets but the first.
-fn remove_others(mut from: SetValue, sets: &[Option<&SetValue>]) -> SetValue {
+fn remove_others(args: Args<'_>, mut from: SetValue, sets: &[Option<&SetValue>]) -> SetValue {
     let mut digits = itoa::Buffer::new();
     for other in distinct(sets[1..].iter().copied().flatten()) {
+        charge(args, other, if from.is_empty() { 0 } else { other.len() });
         for member in other.iter() {
             if from.is_empty() {
                 return from;

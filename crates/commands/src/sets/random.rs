@@ -1,6 +1,6 @@
 //! Picking members at random, to show them or to take them away.
 
-use quorate_keyspace::{Item, SetValue};
+use quorate_keyspace::{Item, Scope, SetValue};
 use quorate_resp::Reply;
 
 use super::reading::write_set;
@@ -65,7 +65,7 @@ pub(crate) fn spop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     };
     let rank = write.rng.index(len);
     let member = {
-        let mut entry = write.get_mut(key).expect("the set was found");
+        let mut entry = write.get_mut_within(key, Scope::Ranks(rank..rank + 1)).expect("the set was found");
         set_in(&mut entry).take_nth(rank).expect("a rank is below the number of members")
     };
     write.notify(EventClass::Set, "spop", key);

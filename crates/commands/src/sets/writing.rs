@@ -47,7 +47,8 @@ impl Write<'_> {
         let added = match self.set_at(key)? {
             Some(set) if members.iter().all(|member| set.contains(member)) => return Ok(0),
             Some(_) => {
-                let mut entry = self.get_mut(key).expect("the set was found");
+                let mut entry =
+                    self.get_mut_elements(key, members.iter().copied()).expect("the set was found");
                 let set = set_in(&mut entry);
                 set.expect(members.len(), limits, seed);
                 add_to(set)
@@ -71,7 +72,7 @@ impl Write<'_> {
             return Ok(0);
         }
         let (removed, empty) = {
-            let mut entry = self.get_mut(key).expect("the set was found");
+            let mut entry = self.get_mut_elements(key, members.iter().copied()).expect("the set was found");
             let set = set_in(&mut entry);
             let removed = members.iter().filter(|member| set.remove(member)).count();
             (removed, set.is_empty())

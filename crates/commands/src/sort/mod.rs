@@ -14,6 +14,7 @@ use quorate_resp::Reply;
 use self::pattern::Pattern;
 use crate::ceiling::share;
 use crate::command::{KeyFlag, KeyFlags};
+use crate::scripting::SORTING;
 use crate::{Args, Error, EventClass, KeyPosition, Read, State, User, Write, lookup};
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
@@ -82,21 +83,24 @@ const LIST_ELEMENT_BYTES: usize = 8;
 const SORTED_ELEMENT_BYTES: usize = 64;
 
 /// The bytes that patterns have found so far.
-struct Copied {
+struct Copied<'a> {
+    args: Args<'a>,
     bytes: usize,
     /// What the memory ceiling leaves for them.
     bytes_max: usize,
     feature_level: u32,
 }
 
-impl Copied {
-    fn new(state: &State) -> Copied {
-        Copied { bytes: 0, bytes_max: state.buffer_bytes_max(), feature_level: state.feature_level }
+impl<'a> Copied<'a> {
+    fn new(state: &State, args: Args<'a>) -> Copied<'a> {
+        Copied { args, bytes: 0, bytes_max: state.buffer_bytes_max(), feature_level: state.feature_level }
     }
 
     fn add(&mut self, found: Option<Blob>) -> Result<Option<Blob>, Error> {
         self.bytes += size_of_val(&found) + found.as_deref().map_or(0, <[u8]>::len);
+        self.args.charge(1);
         if self.bytes > FOUND_BYTES_MAX {
+            self.args.hit_limit();
             return Err(Error::reworded(
                 self.feature_level,
                 "ERR SORT finds more than 512 MB by its patterns",
@@ -117,8 +121,7 @@ struct Options<'a> {
     descending: bool,
     alpha: bool,
     store: Option<&'a [u8]>,
-    /// A script gets the elements.
-    of_script: bool,
+    args: Args<'a>,
 }
 
 /// What elements are compared by.
@@ -151,7 +154,7 @@ impl<'a> Options<'a> {
             descending: false,
             alpha: false,
             store: None,
-            of_script: args.are_of_script(),
+            args,
         };
         let mut unsorted = false;
         let mut i = 2;
@@ -201,7 +204,7 @@ impl<'a> Options<'a> {
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
-        let (mut found, mut copied) = (Vec::new(), Copied::new(read.state));
+        let (mut found, mut copied) = (Vec::new(), Copied::new(read.state, self.args));
         for element in &elements {
             for pattern in &self.get {
                 found.push(copied.add(pattern.look_up(read, element))?);
@@ -216,7 +219,7 @@ impl<'a> Options<'a> {
         let value = entry.value();
         let is_set = value.as_set().is_some();
         let (start, end) = self.bounds(order::len(value)?);
-        let sorts_for_script = self.of_script && read.state.feature_level >= State::NEWER_COMMANDS;
+        let sorts_for_script = self.args.are_of_script() && read.state.feature_level >= State::NEWER_COMMANDS;
         let (by, alpha) = match self.by {
             // What is stored must not be in a set's own order, and scripts rely on one that never changes.
             By::Nothing if is_set && (self.store.is_some() || sorts_for_script) => (By::Element, true),
@@ -225,13 +228,15 @@ impl<'a> Options<'a> {
         let len = order::len(value)?;
         let copied = if matches!(by, By::Nothing) { end - start } else { len };
         read.state.check_buffer(share(value.heap_bytes(), copied, len) + copied * SORTED_ELEMENT_BYTES)?;
+        let visits = if matches!(by, By::Nothing) { copied } else { copied * SORTING };
+        self.args.charge_elements(visits, len, value.heap_bytes());
         if matches!(by, By::Nothing) {
             return Ok(order::native(value, start..end, self.descending));
         }
         let mut elements = order::native(value, 0..len, false);
         match (by, alpha) {
             (By::Pattern(pattern), true) => {
-                let mut copied = Copied::new(read.state);
+                let mut copied = Copied::new(read.state, self.args);
                 let text = |element: &Blob| copied.add(pattern.look_up(read, element));
                 order::by_text(&mut elements, self.descending, text)?;
             }

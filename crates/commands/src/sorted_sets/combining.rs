@@ -46,7 +46,11 @@ pub(crate) fn zdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
 pub(crate) fn zintercard(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (sources, query) = Query::parse(read, args, 1, Operation::Intersection, Purpose::Count)?;
     let limit = if query.limit == 0 { usize::MAX } else { query.limit };
-    let count = intersection(sources, query.aggregate).take(limit).count();
+    let mut count = 0;
+    intersect(args, sources, query.aggregate, |_| {
+        count += 1;
+        count < limit
+    });
     reply.integer(count as i64);
     Ok(())
 }
@@ -92,7 +96,7 @@ fn reply_result(
 ) -> Result<(), Error> {
     let (sources, query) = Query::parse(read, args, 1, operation, Purpose::Reply)?;
     read.state.check_buffer(buffer_bytes(operation, &sources))?;
-    let mut result = combine(operation, sources, query.aggregate);
+    let mut result = combine(args, operation, sources, query.aggregate);
     result.sort_by(|(name, score), (other, other_score)| {
         score.partial_cmp(other_score).expect("a score is a number").then_with(|| name.cmp(other))
     });
@@ -112,7 +116,7 @@ fn store_result(
         let (sources, query) = Query::parse(&read, args, 2, operation, Purpose::Store)?;
         let buffer_bytes = buffer_bytes(operation, &sources);
         write.state.check_buffer(buffer_bytes)?;
-        write.checked_sorted_set(combine(operation, sources, query.aggregate), buffer_bytes)?
+        write.checked_sorted_set(combine(args, operation, sources, query.aggregate), buffer_bytes)?
     };
     let stored = write.store_sorted_set(&args[1], result, event);
     reply.integer(stored);
@@ -141,7 +145,7 @@ impl Query {
             let contents = read.get(key).map(Contents::of).transpose()?;
             sources.push(Source { contents: contents.unwrap_or(Contents::None), weight: 1.0 });
         }
-        check_repeats(&sources, read.state.feature_level)?;
+        check_repeats(args, &sources, read.state.feature_level)?;
         let mut query = Query { aggregate: Aggregate::Sum, with_scores: false, limit: 0 };
         let scored = operation != Operation::Difference && purpose != Purpose::Count;
         let mut i = count_at + 1 + keys.len();
@@ -178,11 +182,12 @@ impl Query {
 /// order, so that a repeat cannot be reckoned in at once.
 const REPEATED_MEMBERS_MAX: usize = 10_000_000;
 
-fn check_repeats(sources: &[Source<'_>], feature_level: u32) -> Result<(), Error> {
+fn check_repeats(args: Args<'_>, sources: &[Source<'_>], feature_level: u32) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
     let again = sources.iter().filter(|source| !seen.insert(source.contents.place()));
     let members = again.fold(0, |sum: usize, source| sum.saturating_add(source.contents.len()));
     if members > REPEATED_MEMBERS_MAX {
+        args.hit_limit();
         return Err(Error::reworded(
             feature_level,
             format!("ERR the keys that are given again have more than {REPEATED_MEMBERS_MAX} members"),
@@ -233,6 +238,16 @@ impl<'a> Contents<'a> {
             Contents::SortedSet(set) => set.len(),
             Contents::Set(set) => set.len(),
         }
+    }
+
+    /// Charges a script for handling `count` members.
+    fn charge(self, args: Args<'_>, count: usize) {
+        let heap_bytes = match self {
+            Contents::None => 0,
+            Contents::SortedSet(set) => set.heap_bytes(),
+            Contents::Set(set) => set.heap_bytes(),
+        };
+        args.charge_elements(count, self.len(), heap_bytes);
     }
 
     fn score(self, member: &[u8]) -> Option<f64> {
@@ -313,11 +328,23 @@ fn buffer_bytes(operation: Operation, sources: &[Source<'_>]) -> usize {
 }
 
 /// The members of the result, in no particular order.
-fn combine(operation: Operation, sources: Vec<Source<'_>>, aggregate: Aggregate) -> Vec<Member<'_>> {
+fn combine<'a>(
+    args: Args<'_>,
+    operation: Operation,
+    sources: Vec<Source<'a>>,
+    aggregate: Aggregate,
+) -> Vec<Member<'a>> {
     match operation {
-        Operation::Union => union(sources, aggregate),
-        Operation::Intersection => intersection(sources, aggregate).collect(),
-        Operation::Difference => difference(&sources),
+        Operation::Union => union(args, sources, aggregate),
+        Operation::Intersection => {
+            let mut members = Vec::new();
+            intersect(args, sources, aggregate, |member| {
+                members.push(member);
+                true
+            });
+            members
+        }
+        Operation::Difference => difference(args, &sources),
     }
 }
 
@@ -327,9 +354,10 @@ fn by_size(mut sources: Vec<Source<'_>>) -> Vec<Source<'_>> {
     sources
 }
 
-fn union(sources: Vec<Source<'_>>, aggregate: Aggregate) -> Vec<Member<'_>> {
+fn union<'a>(args: Args<'_>, sources: Vec<Source<'a>>, aggregate: Aggregate) -> Vec<Member<'a>> {
     let mut result: BTreeMap<Cow<'_, [u8]>, f64> = BTreeMap::new();
     for source in by_size(sources) {
+        source.contents.charge(args, source.contents.len());
         for (member, score) in source.contents.members() {
             let score = source.weighted(score);
             result.entry(member).and_modify(|sum| *sum = aggregate.join(*sum, score)).or_insert(score);
@@ -338,10 +366,18 @@ fn union(sources: Vec<Source<'_>>, aggregate: Aggregate) -> Vec<Member<'_>> {
     result.into_iter().collect()
 }
 
-fn intersection(sources: Vec<Source<'_>>, aggregate: Aggregate) -> impl Iterator<Item = Member<'_>> {
+/// Visits the members that all sources have, until `visit` returns false.
+fn intersect<'a>(
+    args: Args<'_>,
+    sources: Vec<Source<'a>>,
+    aggregate: Aggregate,
+    visit: impl FnMut(Member<'a>) -> bool,
+) {
     let sources = by_size(sources);
     let smallest = sources.first().map_or(Contents::None, |source| source.contents);
-    smallest.members().filter_map(move |(member, score)| {
+    let mut visited = 0;
+    let common = smallest.members().filter_map(|(member, score)| {
+        visited += 1;
         let (first, others) = sources.split_first()?;
         let mut sum = first.weighted(score);
         for other in others {
@@ -349,24 +385,29 @@ fn intersection(sources: Vec<Source<'_>>, aggregate: Aggregate) -> impl Iterator
             sum = aggregate.join(sum, score);
         }
         Some((member, sum))
-    })
+    });
+    common.map(visit).take_while(|continues| *continues).for_each(drop);
+    smallest.charge(args, visited * sources.len());
 }
 
 /// What the first has and no other: by looking each of its members up in the others, or by taking theirs away,
 /// whichever is less work.
-fn difference<'a>(sources: &[Source<'a>]) -> Vec<Member<'a>> {
+fn difference<'a>(args: Args<'_>, sources: &[Source<'a>]) -> Vec<Member<'a>> {
     let Some((first, others)) = sources.split_first() else { return Vec::new() };
     let size = first.contents.len();
     let other_sizes: usize = others.iter().map(|other| other.contents.len()).sum();
     if size.saturating_mul(sources.len()) / 2 <= size + other_sizes {
+        first.contents.charge(args, size * others.len().max(1));
         let missing = |member: &[u8]| others.iter().all(|other| other.contents.score(member).is_none());
         return first.contents.members().filter(|(member, _)| missing(member)).collect();
     }
+    first.contents.charge(args, size);
     let mut left: BTreeMap<Cow<'_, [u8]>, f64> = first.contents.members().collect();
     for other in others {
         if left.is_empty() {
             break;
         }
+        other.contents.charge(args, other.contents.len());
         for (member, _) in other.contents.members() {
             left.remove(&member);
         }

@@ -17,7 +17,7 @@ pub(crate) mod removing;
 pub(crate) mod walk;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, SortedSetLimits, SortedSetValue, Value};
+use quorate_keyspace::{Entry, Scope, SortedSetLimits, SortedSetValue, Value};
 
 use crate::blocking::Taken;
 use crate::{Error, EventClass, Read, Write};
@@ -96,7 +96,8 @@ impl Write<'_> {
         let all =
             self.get(key).and_then(|entry| entry.value().as_sorted_set()).map_or(0, SortedSetValue::len);
         if ranks.len() < all {
-            let mut entry = self.get_mut(key).expect("the members were found");
+            let mut entry =
+                self.get_mut_within(key, Scope::Ranks(ranks.clone())).expect("the members were found");
             sorted_set_in(&mut entry).remove_range(ranks);
             drop(entry);
             self.notify(EventClass::SortedSet, event, key);

@@ -43,7 +43,11 @@ pub(crate) fn zrevrangebylex(read: &Read<'_>, args: Args<'_>, reply: &mut Reply)
 pub(crate) fn zrangestore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let query = Query::parse(args, 2, Form::ANY, true)?;
     let result = match write.sorted_set(&args[2])? {
-        Some(set) => write.checked_sorted_set(set.range(query.ranks(set)), 0)?,
+        Some(set) => {
+            let ranks = query.ranks(set);
+            args.charge_elements(ranks.len(), set.len(), set.heap_bytes());
+            write.checked_sorted_set(set.range(ranks), 0)?
+        }
         None => SortedSetValue::new(),
     };
     let stored = write.store_sorted_set(&args[1], result, "zrangestore");

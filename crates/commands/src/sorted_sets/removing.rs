@@ -12,7 +12,7 @@ use crate::{Args, Error, Write};
 /// `ZREMRANGEBYRANK key start stop`
 pub(crate) fn zremrangebyrank(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (first, last) = (args.integer(2)?, args.integer(3)?);
-    remove(write, &args[1], |set| index_range(first, last, set.len()), "zremrangebyrank", reply)
+    remove(write, args, |set| index_range(first, last, set.len()), "zremrangebyrank", reply)
 }
 
 /// `ZREMRANGEBYSCORE key min max`
@@ -22,24 +22,27 @@ pub(crate) fn zremrangebyscore(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let range = ScoreRange::parse(&args[2], &args[3])?;
-    remove(write, &args[1], |set| range.ranks(set), "zremrangebyscore", reply)
+    remove(write, args, |set| range.ranks(set), "zremrangebyscore", reply)
 }
 
 /// `ZREMRANGEBYLEX key min max`
 pub(crate) fn zremrangebylex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let range = NameRange::parse(args.at(2), args.at(3))?;
-    remove(write, &args[1], |set| range.ranks(set, false), "zremrangebylex", reply)
+    remove(write, args, |set| range.ranks(set, false), "zremrangebylex", reply)
 }
 
 fn remove(
     write: &mut Write<'_>,
-    key: &[u8],
+    args: Args<'_>,
     ranks: impl FnOnce(&SortedSetValue) -> Range<usize>,
     event: &'static str,
     reply: &mut Reply,
 ) -> Result<(), Error> {
-    let ranks = write.sorted_set(key)?.map_or(0..0, ranks);
+    let key = &args[1];
+    let (ranks, len) = write.sorted_set(key)?.map_or((0..0, 0), |set| (ranks(set), set.len()));
     let removed = ranks.len();
+    // Removing all members drops the value as `DEL` does.
+    args.charge(if removed < len { removed } else { 0 });
     if removed > 0 {
         write.remove_ranks(key, ranks, event);
     }

@@ -27,7 +27,8 @@ pub(crate) fn zrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         return Ok(());
     }
     let (removed, empty) = {
-        let mut entry = write.get_mut(key).expect("the sorted set was found");
+        let mut entry =
+            write.get_mut_elements(key, members.iter().copied()).expect("the sorted set was found");
         let set = sorted_set_in(&mut entry);
         let removed = members.iter().filter(|member| set.remove(member).is_some()).count();
         (removed, set.is_empty())
@@ -220,7 +221,7 @@ impl Write<'_> {
             }
             tally
         };
-        if let Some(mut entry) = self.get_mut(key) {
+        if let Some(mut entry) = self.get_mut_elements(key, members.iter().map(|(_, member)| *member)) {
             return add_to(sorted_set_in(&mut entry));
         }
         let mut set = SortedSetValue::new();

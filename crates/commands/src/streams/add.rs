@@ -174,7 +174,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     });
     write.notify(EventClass::Stream, "xadd", key);
     if let Some(trim) = options.trim {
-        write.trim_stream(key, trim, options.references);
+        write.trim_stream(args, trim, options.references);
     }
     write_id(id, reply);
     Ok(())
@@ -200,15 +200,17 @@ fn next_id(last_id: StreamId, asked: Option<(StreamId, bool)>, now_ms: i64) -> R
 }
 
 impl Write<'_> {
-    /// Shortens a stream, which was found; how many entries went.
-    pub(super) fn trim_stream(&mut self, key: &[u8], trim: Trim, references: References) -> usize {
+    /// Shortens the stream of a request, which was found; how many entries went.
+    pub(super) fn trim_stream(&mut self, args: Args<'_>, trim: Trim, references: References) -> usize {
+        let key = args.at(1);
         if !would_trim(self.stream(key).ok().flatten().map(StreamValue::entries), trim) {
             return 0;
         }
         let mut entry = self.get_mut(key).expect("the stream was found");
         let stream = entry.value_mut().as_stream_mut().expect("the type was checked");
-        let trimmed = references.trim(stream, trim);
+        let trimmed = references.trim(args, stream, trim);
         let count = trimmed.count;
+        args.charge_trim(count);
         entry.discard(Value::stream(StreamValue::of_rest(Some(trimmed), None)));
         drop(entry);
         if count > 0 {

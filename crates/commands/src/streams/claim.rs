@@ -169,6 +169,7 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
             if claimed.len() + gone.len() == count {
                 break;
             }
+            args.charge(1);
             (next, found) = (pending.id, true);
             if entries.get(pending.id).is_none() {
                 gone.push(pending.id);

@@ -139,6 +139,7 @@ pub(crate) fn delconsumer(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
     }
     let pending = write.edit_group(key, name, |_, group| group.remove_consumer(consumer));
     write.notify(EventClass::Stream, "xgroup-delconsumer", key);
+    args.charge(pending.unwrap_or(0));
     reply.count(pending.unwrap_or(0));
     Ok(())
 }

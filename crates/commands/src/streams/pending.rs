@@ -66,7 +66,7 @@ pub(crate) fn xpending(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
         read.stream(key)?.and_then(|stream| stream.group(name)).ok_or_else(|| no_group(key, name, ""))?;
     match query {
         None => write_summary(group, reply),
-        Some(query) => write_pending(read, group, &query, reply),
+        Some(query) => write_pending(read, args, group, &query, reply),
     }
     Ok(())
 }
@@ -93,10 +93,11 @@ fn write_summary(group: &Group, reply: &mut Reply) {
     reply.finish_array(place, written);
 }
 
-fn write_pending(read: &Read<'_>, group: &Group, query: &Query<'_>, reply: &mut Reply) {
+fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'_>, reply: &mut Reply) {
     let place = reply.deferred();
     let mut written = 0;
     let mut write = |pending: &Pending| {
+        args.charge(1);
         let idle = read.shown.since(pending.delivered);
         if query.min_idle == 0 || idle >= query.min_idle {
             reply.array(4);

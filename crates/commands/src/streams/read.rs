@@ -301,6 +301,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
             group.see(consumer, now);
             match asked {
                 Wanted::New => {
+                    args.charge(claim.map_or(0, |_| group.pending_len()));
                     let idle = delivery.idle(entries, group);
                     let has_new = entries.top_id().is_some_and(|top| top > group.last_id());
                     if has_new || !idle.is_empty() {

@@ -42,25 +42,27 @@ impl References {
     }
 
     /// Shortens a stream.
-    pub(super) fn trim(self, stream: &mut StreamValue, trim: Trim) -> Trimmed {
+    pub(super) fn trim(self, args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
         match self {
             References::Keep => stream.entries_mut().trim(trim),
             References::Delete => {
                 let before = stream.entries().clone();
                 let trimmed = stream.entries_mut().trim(trim);
                 let gone = before.range(StreamId::MIN, StreamId::MAX).take(trimmed.count);
+                args.charge(trimmed.count);
                 gone.for_each(|entry| stream.confirm_everywhere(entry.id()));
                 trimmed
             }
-            References::Acked => trim_confirmed(stream, trim),
+            References::Acked => trim_confirmed(args, stream, trim),
         }
     }
 }
 
 /// Takes away as much as a trim would, but for what a group refers to; where it is approximate, only what stands before
 /// the first of those.
-fn trim_confirmed(stream: &mut StreamValue, trim: Trim) -> Trimmed {
+fn trim_confirmed(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
     let surplus = stream.entries().clone().trim(trim).count;
+    args.charge(surplus);
     let ids = |stream: &StreamValue, start, end| -> Vec<StreamId> {
         stream.entries().range(start, end).take(surplus).map(|entry: StreamEntry<'_>| entry.id()).collect()
     };
@@ -76,7 +78,7 @@ fn trim_confirmed(stream: &mut StreamValue, trim: Trim) -> Trimmed {
         TrimTo::Len(_) => read_by_all,
         TrimTo::Id(min) => read_by_all.min(min.previous().unwrap_or(StreamId::MIN)),
     };
-    let entries = stream.entries().range(first_kept, end).map(|entry| entry.id());
+    let entries = stream.entries().range(first_kept, end).map(|entry| entry.id()).inspect(|_| args.charge(1));
     let unwanted = entries.filter(|id| !stream.refers_to(*id)).take(surplus - trimmed.count);
     for id in unwanted.collect::<Vec<_>>() {
         trimmed.count += usize::from(stream.entries_mut().trim_one(id));

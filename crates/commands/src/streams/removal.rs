@@ -37,7 +37,7 @@ pub(crate) fn xtrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let trim = options.trim.expect("a missing stream was already rejected");
     let key = &args[1];
     let found = write.stream(key)?.is_some();
-    let count = if found { write.trim_stream(key, trim, options.references) } else { 0 };
+    let count = if found { write.trim_stream(args, trim, options.references) } else { 0 };
     reply.count(count);
     Ok(())
 }

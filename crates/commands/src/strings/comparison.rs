@@ -38,13 +38,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// Whether a string is as it should be; none at all is unlike every other.
-    pub(super) fn holds(self, string: Option<&StringValue>) -> Result<bool, Error> {
+    pub(super) fn holds(self, string: Option<&StringValue>, args: Args<'_>) -> Result<bool, Error> {
         let Some(string) = string else { return Ok(!self.equal) };
         let is_equal = if self.by_digest {
             if self.with.len() != DIGEST_LEN {
                 return Err(Error::text("ERR must be exactly 16 hexadecimal characters"));
             }
-            digest(string).as_bytes().eq_ignore_ascii_case(self.with)
+            digest(string, args).as_bytes().eq_ignore_ascii_case(self.with)
         } else {
             string.with_bytes(|bytes| bytes == self.with)
         };
@@ -55,12 +55,13 @@ impl<'a> Comparison<'a> {
 /// `DIGEST key`
 pub(crate) fn show_digest(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     match read.string(&args[1])? {
-        Some(string) => reply.bulk(digest(string).as_bytes()),
+        Some(string) => reply.bulk(digest(string, args).as_bytes()),
         None => reply.null(),
     }
     Ok(())
 }
 
-fn digest(string: &StringValue) -> String {
+fn digest(string: &StringValue, args: Args<'_>) -> String {
+    args.charge_bytes(string.len());
     string.with_bytes(|bytes| format!("{:0DIGEST_LEN$x}", xxh3_64(bytes)))
 }

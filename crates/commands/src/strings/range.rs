@@ -45,7 +45,8 @@ pub(crate) fn setrange(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
     }
     check_length(write.state, offset, value.len())?;
     write.check_string_edit(old_len.max(offset + value.len()))?;
-    let new_len = write.edit_string(key, |string| string.set_range(offset, value));
+    let range = offset..offset + value.len();
+    let new_len = write.edit_string(key, &[range], |string| string.set_range(offset, value));
     write.notify(EventClass::String, "setrange", key);
     reply.count(new_len);
     Ok(())
@@ -63,7 +64,7 @@ pub(crate) fn append(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         Some(old_len) => {
             check_length(write.state, old_len, value.len())?;
             write.check_string_edit(old_len + value.len())?;
-            write.edit_string(key, |string| string.append(value))
+            write.edit_string(key, &[], |string| string.append(value))
         }
         None => {
             write.put_string(key, StringValue::new(value));

@@ -8,7 +8,7 @@ use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Write};
 /// `DELIFEQ key value`, as Valkey has it
 pub(crate) fn delifeq(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let matches = match write.string(&args[1])? {
-        Some(string) => Comparison::equal(args.at(2)).holds(Some(string))?,
+        Some(string) => Comparison::equal(args.at(2)).holds(Some(string), args)?,
         None => false,
     };
     remove_if(write, &args[1], matches, reply);
@@ -28,7 +28,7 @@ pub(crate) fn delex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
                 .ok_or(Error::text("ERR Key should be of string type if conditions are specified"))?;
             let comparison = Comparison::from_option(&args[2], args.at(3))
                 .ok_or(Error::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"))?;
-            comparison.holds(Some(string))?
+            comparison.holds(Some(string), args)?
         }
         _ => return Err(Error::WrongArity("delex".into())),
     };

@@ -88,7 +88,7 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
         Condition::Always => true,
         Condition::Missing => write.get(key).is_none(),
         Condition::Present => write.get(key).is_some(),
-        Condition::Value(comparison) => comparison.holds(write.string(key)?)?,
+        Condition::Value(comparison) => comparison.holds(write.string(key)?, args)?,
     };
     match (get, met, old) {
         (true, _, Some(old)) => write_old_string(write.state, old, reply)?,

@@ -1,6 +1,6 @@
 //! Commands that build a value from others are checked against the memory ceiling, in the same way on every node.
 
-use quorate_commands::MemoryCeiling;
+use quorate_commands::{MemoryCeiling, State};
 use quorate_resp::Value;
 
 use crate::node::Node;
@@ -71,6 +71,8 @@ fn a_script_near_the_ceiling_ends_in_the_same_place_whatever_ran_before() {
     let run = |before: &'static str| {
         let on_own_thread = move || {
             let mut node = Node::new();
+            // From this level on the script is rolled back, which hides where it has ended.
+            node.state.feature_level = State::SCRIPT_ROLLBACK - 1;
             eval(&mut node, before);
             node.run("SCRIPT FLUSH");
             node.state.memory = MemoryCeiling::new(&[128 * MIB], 0);

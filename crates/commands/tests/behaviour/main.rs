@@ -3,6 +3,7 @@
 mod budget;
 mod ceiling;
 mod chance;
+mod charges;
 mod events;
 mod hand_overs;
 mod history;
@@ -10,6 +11,7 @@ mod kept;
 mod levels;
 mod node;
 mod operands;
+mod rollback;
 mod versions;
 mod waiters;
 mod walks;

@@ -1,0 +1,93 @@
+//! Aborted scripts: the rollback of their effects, and the error that the client gets.
+//!
+//! Redis never stops a script that has written, and applications rely on that. So a script that hits one of Quorate's own
+//! limits must have no effect at all.
+//!
+//! A script's commands can change the keyspace, pending deliveries (`FLUSHDB`, `SWAPDB`), the batch's notifications and its
+//! random numbers. Everything else that they cause, such as serving blocked clients, tracking and the feed of Redis
+//! replicas, follows from those after the script has ended.
+
+use quorate_keyspace::{CowTree, Rng};
+use quorate_script::{Abort, Limits};
+
+use crate::blocking::hand_overs::Open;
+use crate::{Error, Write};
+
+/// The point before a script's first command.
+pub(super) struct Checkpoint {
+    notices: usize,
+    rng: Rng,
+    hand_overs: CowTree<Open>,
+}
+
+impl Checkpoint {
+    /// Starts the keyspace's journal. The caller ends it with [`Checkpoint::commit`] or [`Checkpoint::roll_back`].
+    pub(super) fn new(write: &mut Write<'_>) -> Checkpoint {
+        write.state.keyspace.begin_journal();
+        let hand_overs = write.state.hand_overs.capture();
+        Checkpoint { notices: write.events.len(), rng: write.rng.clone(), hand_overs }
+    }
+
+    pub(super) fn commit(self, write: &mut Write<'_>) {
+        write.state.keyspace.commit();
+    }
+
+    pub(super) fn roll_back(self, write: &mut Write<'_>) {
+        write.state.keyspace.roll_back();
+        write.state.hand_overs.restore(self.hand_overs);
+        write.events.truncate(self.notices);
+        *write.rng = self.rng;
+    }
+}
+
+/// What an aborted script leaves behind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effect {
+    None,
+    /// Its writes were committed when it called a command whose reply depends on the node's version.
+    Committed,
+}
+
+/// The reply to an aborted script. `cause` is the error of the command that hit a limit, for [`Abort::Host`].
+pub(super) fn error(abort: Abort, cause: Option<&Error>, limits: Limits, effect: Effect) -> Error {
+    const SPLIT: &str = "Split the work into several calls";
+    const CEILING: &str = "Process less at a time, delete data, or give the voters more memory";
+    let (code, reason, remedy): (_, String, String) = match (abort, cause) {
+        (Abort::Steps, _) => (
+            "ERR",
+            format!("it exceeded its budget of {} steps", limits.steps_max),
+            format!("{SPLIT}, or raise 'script-max-steps'"),
+        ),
+        (Abort::Memory, _) => (
+            "ERR",
+            format!("it exceeded the Lua memory limit of {} MiB", limits.memory_bytes_max >> 20),
+            SPLIT.into(),
+        ),
+        (Abort::Ceiling, _) | (Abort::Host, None | Some(Error::MemoryCeiling)) => {
+            ("OOM", "it needs more memory than the cluster's memory ceiling leaves".into(), CEILING.into())
+        }
+        (Abort::ResultSize, _) => (
+            "OOM",
+            "its result is larger than the cluster's memory ceiling allows".into(),
+            "Return less at a time".into(),
+        ),
+        (Abort::Depth, _) => (
+            "ERR",
+            "a pattern or a MessagePack value is nested too deeply".into(),
+            "Reduce the nesting".into(),
+        ),
+        (Abort::Host, Some(Error::OutOfMemory)) => (
+            "OOM",
+            "it added too much data beyond the memory limit".into(),
+            format!("{SPLIT}, or raise 'maxmemory'"),
+        ),
+        (Abort::Host, Some(cause)) => {
+            ("ERR", format!("a command exceeded a size limit ({cause})"), SPLIT.into())
+        }
+    };
+    let effect = match effect {
+        Effect::None => "nothing was changed",
+        Effect::Committed => "its writes before COMMAND, HELP or LOLWUT have taken effect",
+    };
+    Error::text(format!("{code} Script aborted: {reason}; {effect}. {remedy}"))
+}
