@@ -18,6 +18,7 @@
 //! | 3 | what exists follows from the stamps of the log alone |
 //! | 3 | scripts that do not write after `COMMAND`, `HELP` or `LOLWUT` |
 //! | 4 | the replicated memory ceiling |
+//! | 5 | rollback of aborted scripts, charges for the work of their commands, the setting `script-max-steps` |
 //! | 5 | reworded errors that scripts can see (`SORT`, `ZUNION` and related commands) |
 //!
 //! To add a feature that older programs cannot apply: a row here, one more in [`LEVEL`], and a look at
