@@ -1,6 +1,8 @@
 """A stock redis-py client, which greets with HELLO 3 by default in its newest versions."""
 import sys
+import time
 import redis
+from redis.cache import CacheConfig
 
 port, ports = int(sys.argv[1]), [int(p) for p in sys.argv[2:]]
 for protocol in (2, 3):
@@ -55,3 +57,14 @@ for protocol in (2, 3):
     listener.unsubscribe()
     assert heard("unsubscribe")["channel"] == "py:news"
     listener.close()
+
+# redis-py enables client-side caching only for Redis 7.4 or later.
+cached = redis.Redis(port=port, protocol=3, cache_config=CacheConfig(), decode_responses=True, socket_timeout=20)
+for other_port in ports:
+    other = redis.Redis(port=other_port, socket_timeout=20)
+    other.set("cached", other_port)
+    deadline = time.monotonic() + 60
+    while cached.get("cached") != str(other_port):
+        assert time.monotonic() < deadline, f"a write on port {other_port} did not invalidate the cache"
+        time.sleep(0.01)
+    assert cached.get_cache().size == 1

@@ -176,3 +176,19 @@ fn clients_of_all_nodes_are_seen_from_each() {
         }
     }
 }
+
+#[test]
+fn client_kill_maxage_closes_the_old_connections_of_all_nodes() {
+    let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
+    let mut old: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
+    until("all three connections are a second old", COMES_UP, || {
+        let is_old =
+            |client: &mut Client| !client.text(&["CLIENT", "INFO"]).expect("a line").contains(" age=0 ");
+        old.iter_mut().all(is_old).then_some(())
+    });
+    let mut admin = cluster.client(0);
+    assert_eq!(admin.integer(&["CLIENT", "KILL", "MAXAGE", "3600"]), 0);
+    assert_eq!(admin.integer(&["CLIENT", "KILL", "MAXAGE", "1"]), 3);
+    assert!(old.iter_mut().all(|client| client.receive().is_err()));
+    assert_eq!(admin.text(&["PING"]).as_deref(), Some("PONG"));
+}

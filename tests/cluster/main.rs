@@ -11,6 +11,7 @@
 mod backup;
 mod bench;
 mod blocking;
+mod cluster_mode;
 mod conversations;
 mod disk;
 mod eviction;
@@ -40,6 +41,7 @@ mod snapshots;
 mod stock_client;
 mod tls;
 mod transactions;
+mod unix_socket;
 mod users;
 mod waiting;
 

@@ -18,7 +18,7 @@ fn files(folder: &Path, i: usize) -> [String; 2] {
 }
 
 /// Three nodes with a certificate each, and the CA of these.
-fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
+pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(more));
     let folder = cluster.folder().to_owned();
     let trusted = ca.write(&folder, "ca").display().to_string();
@@ -31,7 +31,7 @@ fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
     cluster
 }
 
-fn start(cluster: &mut Cluster) {
+pub(crate) fn start(cluster: &mut Cluster) {
     for i in 0..3 {
         cluster.spawn(i);
     }
@@ -136,12 +136,15 @@ fn a_living_cluster_moves_to_tls() {
     write(&mut cluster.client(0), "moved", "on");
 }
 
-fn tls_client(cluster: &Cluster, i: usize, host: &str) -> std::io::Result<BlockingStream> {
-    let port = match cluster.client(i).call(&["CONFIG", "GET", "tls-port"])? {
+pub(crate) fn port(cluster: &Cluster, i: usize) -> u16 {
+    match cluster.client(i).call(&["CONFIG", "GET", "tls-port"]).expect("a reply") {
         Value::Array(pair) => pair[1].as_str().and_then(|port| port.parse().ok()).expect("a port"),
         other => panic!("{other:?}"),
-    };
-    let stream = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port)))?;
+    }
+}
+
+pub(crate) fn tls_client(cluster: &Cluster, i: usize, host: &str) -> std::io::Result<BlockingStream> {
+    let stream = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port(cluster, i))))?;
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let ca = Some(cluster.folder().join("ca.crt"));
     let client = quorate_tls::Client::load(&ClientOptions { ca, certificate: None }).expect("good files");

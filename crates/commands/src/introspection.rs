@@ -8,7 +8,7 @@ use quorate_resp::Reply;
 use crate::command::{Argument, ArgumentKind, BeginSearch, Command, FindKeys, KeySpec};
 use crate::key_search::{KeyPositions, keys};
 use crate::table::{commands, lookup};
-use crate::{Args, Category, Error, Flag, REDIS_VERSION, Read, glob};
+use crate::{Args, Category, Error, Flag, Read, glob, redis_version};
 
 /// `COMMAND`, `COMMAND INFO [name …]`
 pub(crate) fn info(_: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -29,11 +29,12 @@ pub(crate) fn info(_: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<()
 }
 
 /// `LOLWUT [VERSION version]`: what Redis says of versions for which it has no picture.
-pub(crate) fn lolwut(_: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+pub(crate) fn lolwut(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     if args.len() > 2 && args.is(1, "VERSION") {
         args.integer(2)?;
     }
-    reply.verbatim("txt", format!("Redis ver. {REDIS_VERSION}\n").as_bytes());
+    let version = redis_version(read.state.feature_level);
+    reply.verbatim("txt", format!("Redis ver. {version}\n").as_bytes());
     Ok(())
 }
 

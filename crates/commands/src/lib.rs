@@ -59,6 +59,7 @@ mod state;
 mod streams;
 mod strings;
 pub mod table;
+mod version;
 
 pub use acl::{DEFAULT_USER, Denial, Denied, PasswordHash, User, Users};
 pub use answering::{Answering, Called};
@@ -88,6 +89,7 @@ pub use state::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscri
 pub use state::{DecodeError, Scripts, State, StateDecoder, StateEncoder, StateSnapshot};
 pub use streams::read::{ReadWait, read_wait, settle_ids};
 pub use table::{commands, lookup, resolve};
+pub use version::redis_version;
 
-/// The version of Redis whose behaviour clients may rely on.
+/// The version of Redis whose behaviour clients may rely on at every feature level; see [`redis_version`].
 pub const REDIS_VERSION: &str = "7.2.4";

@@ -65,7 +65,7 @@ fn replace_between(page: &str, part: &str, text: &str) -> String {
 fn commands_page() -> String {
     let mut page = String::from(
         "# Commands\n\n\
-         Quorate implements the commands of Redis 7.2, with the same replies and error texts. \
+         Quorate implements the commands of Redis 7.4, with the same replies and error texts. \
          [Differences from Redis](differences.md) lists the exceptions.\n\n\
          Commands marked with a later version behave as in Redis 7.4, Redis 8 or Valkey 9. They are available once every \
          node runs a version that supports them. Where Redis and Valkey have different commands for one purpose, Quorate \

@@ -1,6 +1,7 @@
 //! Quorate's sockets: the RESP listener, the Sentinel façade, the admin HTTP API, and the composition of a serving node.
 
 pub mod admin;
+mod cluster;
 mod descriptors;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;

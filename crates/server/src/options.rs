@@ -41,6 +41,10 @@ pub struct ServeOptions {
 
     /// Where Redis clients connect.
     pub resp_bind: String,
+    /// The path of a Unix socket for Redis clients.
+    pub unixsocket: Option<PathBuf>,
+    /// The permission bits of that socket; 0 leaves them to the umask.
+    pub unixsocketperm: u32,
     /// Where the admin HTTP API listens.
     pub admin_bind: String,
     /// Where clients that look for their Redis through Sentinels connect; empty, the default: nowhere.
@@ -106,6 +110,10 @@ pub struct ServeOptions {
     pub sentinel_auth: bool,
     /// Which nodes call themselves master; see [`ServeOptions::roles_by_ports`].
     pub roles: Roles,
+    /// Whether the node emulates a Redis Cluster with one shard.
+    pub cluster_enabled: bool,
+    /// The TLS port advertised to Redis Cluster clients; 0 derives it.
+    pub cluster_announce_tls_port: u64,
     /// Who may use `DEBUG`, as in Redis.
     pub enable_debug_command: DebugAccess,
 
@@ -174,6 +182,8 @@ impl Default for ServeOptions {
             data_dir: settings::DATA_DIR.default.into(),
             rdb_file: None,
             resp_bind: settings::RESP_BIND.default.into(),
+            unixsocket: None,
+            unixsocketperm: settings::UNIXSOCKETPERM.default,
             admin_bind: settings::ADMIN_BIND.default.into(),
             sentinel_bind: settings::SENTINEL_BIND.default.into(),
             peer_bind: settings::PEER_BIND.default.into(),
@@ -205,6 +215,8 @@ impl Default for ServeOptions {
             sentinel_names: settings::SENTINEL_NAMES.default.iter().map(ToString::to_string).collect(),
             sentinel_auth: settings::SENTINEL_AUTH.default,
             roles: settings::ROLES.default,
+            cluster_enabled: settings::CLUSTER_ENABLED.default,
+            cluster_announce_tls_port: settings::CLUSTER_ANNOUNCE_TLS_PORT.default,
             enable_debug_command: settings::ENABLE_DEBUG_COMMAND.default,
             log_engine: settings::LOG_ENGINE.default,
             read_mode: settings::READ_MODE.default,
@@ -305,9 +317,10 @@ impl fmt::Display for HostPort<'_> {
 impl ServeOptions {
     /// The roles that go with these ports, for who has not chosen. Who asks Sentinels compares what they say, and asks
     /// the nodes what they are: they are to tell of one master. Who knows the address of a node alone needs a master there.
+    /// Redis Cluster clients compare the replies of several nodes too.
     #[must_use]
     pub fn roles_by_ports(&self) -> Roles {
-        if self.has_sentinel() { Roles::Leader } else { Roles::Any }
+        if self.has_sentinel() || self.cluster_enabled { Roles::Leader } else { Roles::Any }
     }
 
     /// Finds what cannot work, before a socket or a file is touched.
@@ -430,6 +443,11 @@ impl ServeOptions {
                 taken.push((name, address.clone()));
             }
         }
+        if self.cluster_enabled && self.resp_bind.is_empty() && tls.is_empty() {
+            return Err(OptionsError(
+                "cluster-enabled: requires a TCP port; set resp-bind or tls-port".into(),
+            ));
+        }
         if self.peer_bind.is_empty() {
             return Err(OptionsError("peer-bind: the peer port cannot be disabled; give HOST:PORT".into()));
         }
@@ -529,6 +547,7 @@ impl ServeOptions {
             (settings::BATCH_REQUESTS_MAX, self.batch_requests_max),
             (settings::BATCH_BYTES_MAX, self.batch_bytes_max),
             (settings::BATCHES_IN_FLIGHT_MAX, self.batches_in_flight_max),
+            (settings::CLUSTER_ANNOUNCE_TLS_PORT, self.cluster_announce_tls_port),
             (settings::THREADS, self.threads),
             (settings::PROCESS_MEMORY_MAX, self.process_memory_max),
             (settings::SEGMENT_BYTES, self.segment_bytes),

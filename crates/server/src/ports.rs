@@ -14,6 +14,7 @@ use quorate_tls::Server;
 
 use crate::descriptors::Places;
 use crate::listening::Listening;
+use crate::resp::unix::UnixSocket;
 use crate::resp::{Listener, ListenerOptions};
 use crate::sentinel::Sockets;
 use crate::{Bound, ServeError, ServeOptions};
@@ -100,10 +101,16 @@ async fn bind_clients(
         (Some(address), Some(server)) => Some((bind("tls-port", &address, true).await?, server.clone())),
         _ => None,
     };
-    if plain.is_empty() && secure.is_none() {
+    let unix = options.unixsocket.as_deref().map(|path| {
+        let failed =
+            |source| ServeError::Bind { name: "unixsocket", address: path.display().to_string(), source };
+        UnixSocket::bind(path, options.unixsocketperm, listener_options.backlog).map_err(failed)
+    });
+    let unix = unix.transpose()?;
+    if plain.is_empty() && secure.is_none() && unix.is_none() {
         return Ok(None);
     }
-    Ok(Some(Listener::of(plain, secure, listener_options)))
+    Ok(Some(Listener::of(plain, secure, unix, listener_options)))
 }
 
 async fn bind_sentinel(

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin::{self, AdminOptions};
+use crate::cluster::{Emulation, TlsPort};
 use crate::descriptors::Places;
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
@@ -29,7 +30,7 @@ use crate::secret::{is_open_to_all, password};
 use crate::secret_file::{self, SecretFile};
 use crate::sentinel::{Facade, FacadeOptions};
 use crate::targets::Connections;
-use crate::{Binds, Bound, OptionsError, PeerTls, Roles, Secret, ServeOptions};
+use crate::{Binds, Bound, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
 
 /// How long a node that has failed may take to end. What it waits for may never come.
 const FAILED_END_MAX: Duration = Duration::from_secs(5);
@@ -152,6 +153,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let places = Places::of_process(&options);
     let ports = Ports::bind(&options, tls.clients.as_ref(), &places).await?;
     let announce = ports.announce(&options)?;
+    let cluster_tls = cluster_tls_port(&options, &ports, &announce);
     let mut secret_files = Vec::new();
     let token = match options.admin_token_file.clone() {
         Some(path) => {
@@ -186,6 +188,13 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     (hooks.bound)(ports.bound(node.peer_addr()));
 
     let [clients, sentinel, admin, others] = std::array::from_fn(|_| Part::of(&node));
+    let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), options.roles, cluster_tls));
+    if let Some(emulation) = &emulation {
+        node.front().emulate_cluster_by(emulation);
+        if cluster_tls.is_some() {
+            others.run("peer TLS ports", emulation.clone().poll_tls_ports());
+        }
+    }
     if let Some(listener) = ports.resp {
         let listener = listener.owned_by(node.essential());
         clients.tasks.spawn("clients", listener.serve(Arc::new(node.clone()), clients.stop.clone()));
@@ -259,6 +268,18 @@ impl Part {
         self.running.close();
         self.running.wait().await;
     }
+}
+
+/// The TLS port as the Redis Cluster emulation needs it.
+fn cluster_tls_port(options: &ServeOptions, ports: &Ports, announce: &Addresses) -> Option<TlsPort> {
+    let bound = ports.tls_port();
+    let advertised = match u16::try_from(options.cluster_announce_tls_port) {
+        Ok(port @ 1..) => port,
+        // Without a plaintext port, the advertised client address is the TLS one.
+        _ if ports.resp_port() == 0 => HostPort::parse(&announce.resp).map_or(bound, |address| address.port),
+        _ => bound,
+    };
+    (bound != 0).then_some(TlsPort { bound, advertised })
 }
 
 /// The Sentinel port of a node.
@@ -406,6 +427,10 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
         ("port", ports.resp_port().to_string()),
         ("tls-port", ports.tls_port().to_string()),
         ("bind", hosts),
+        ("unixsocket", file(&options.unixsocket)),
+        ("unixsocketperm", format!("{:o}", options.unixsocketperm)),
+        ("cluster-enabled", options.cluster_enabled.name().to_owned()),
+        ("cluster-announce-tls-port", options.cluster_announce_tls_port.to_string()),
         ("dir", dir.display().to_string()),
         ("dbfilename", dump.display().to_string()),
         ("enable-debug-command", options.enable_debug_command.name().to_owned()),

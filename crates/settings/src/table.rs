@@ -53,6 +53,11 @@ settings! {
         /// addresses, separated by spaces or commas: 10.0.0.5:6379 -[fd00::5]:6379. As in Redis, an address
         /// prefixed with - is skipped if it is not available on this host.
         RESP_BIND: Text = "resp-bind", "0.0.0.0:6379";
+        /// Path of a Unix socket for Redis clients on this host. The node replaces a stale socket file at
+        /// startup, and removes the file at shutdown.
+        UNIXSOCKET: Unset = "unixsocket", ();
+        /// Permissions of unixsocket as octal digits, such as "770". 0 leaves them to the umask.
+        UNIXSOCKETPERM: Setting<u32> = "unixsocketperm", 0;
         // Loopback, because without a token anyone who reaches it governs the cluster.
         /// Listen address of the admin HTTP API. Empty disables the listener. A non-loopback address requires
         /// admin-token-file.
@@ -95,10 +100,16 @@ settings! {
     "Roles" {
         /// Master names under which the Sentinel port reports this cluster.
         SENTINEL_NAMES: Setting<&'static [&'static str]> = "sentinel-names", &["mymaster", "myprimary"];
-        /// Which nodes report themselves as master in ROLE, INFO, HELLO and on the Sentinel port: every node
-        /// (any) or only the leader (leader). All nodes serve all commands either way. Defaults to leader on
-        /// a node with a Sentinel port.
+        /// Which nodes report themselves as master in ROLE, INFO, HELLO, CLUSTER and on the Sentinel port:
+        /// every node (any) or only the leader (leader). All nodes serve all commands either way. Defaults to
+        /// leader on a node with a Sentinel port or cluster-enabled.
         ROLES: Setting<Roles> = "roles", Roles::Any;
+        /// Emulate a Redis Cluster with one shard, for clients in cluster mode. Use the same value on all
+        /// nodes.
+        CLUSTER_ENABLED: Switch = "cluster-enabled", false;
+        /// TLS port advertised to Redis Cluster clients, if it differs from tls-port, for example behind NAT.
+        /// 0 advertises tls-port, or the port of announce-resp on a node that accepts only TLS.
+        CLUSTER_ANNOUNCE_TLS_PORT: Number = "cluster-announce-tls-port", 0, Count.from(0).to(65_535);
     }
     "TLS" {
         /// TLS listener for Redis clients: a port on the hosts of resp-bind, or HOST:PORT. 0 disables it. To

@@ -6,10 +6,24 @@ glide_client.py WAY KEY HOST:PORT…
 import asyncio
 import sys
 
-from glide import BackoffStrategy, GlideClient, GlideClientConfiguration, GlideError, NodeAddress, ReadFrom
+from glide import (
+    BackoffStrategy,
+    GlideClient,
+    GlideClientConfiguration,
+    GlideClusterClient,
+    GlideClusterClientConfiguration,
+    GlideError,
+    NodeAddress,
+    ReadFrom,
+)
 from rounds import PAUSE, addresses
 
 way, key, *nodes = sys.argv[1:]
+Client, Configuration = (
+    (GlideClusterClient, GlideClusterClientConfiguration)
+    if way == "cluster"
+    else (GlideClient, GlideClientConfiguration)
+)
 
 
 async def again(what, call):
@@ -22,13 +36,13 @@ async def again(what, call):
 
 
 async def main():
-    configuration = GlideClientConfiguration(
+    configuration = Configuration(
         [NodeAddress(host, port) for host, port in addresses(nodes)],
         request_timeout=5000,
         reconnect_strategy=BackoffStrategy(num_of_retries=5, factor=50, exponent_base=2),
-        read_from=ReadFrom.PREFER_REPLICA if way == "several" else ReadFrom.PRIMARY,
+        read_from=ReadFrom.PRIMARY if way == "one" else ReadFrom.PREFER_REPLICA,
     )
-    client = await GlideClient.create(configuration)
+    client = await Client.create(configuration)
     number = 0
     while True:
         number += 1

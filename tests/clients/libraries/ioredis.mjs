@@ -18,6 +18,10 @@ function client(more) {
 let writer, reader;
 if (way === "one") {
     writer = reader = client(nodes[0]);
+} else if (way === "cluster") {
+    [writer, reader] = ["master", "slave"].map((scaleReads) =>
+        new Client.Cluster(nodes, { scaleReads }).on("error", (error) => console.error(`${error}`)),
+    );
 } else {
     const through = { sentinels: nodes, name: "mymaster", sentinelRetryStrategy: (times) => Math.min(times * 50, 1000) };
     writer = client({ ...through, role: "master" });

@@ -11,7 +11,7 @@ import tomllib
 HERE = pathlib.Path(__file__).parent
 ROOT = HERE.parents[2]
 PAGE = ROOT / "docs" / "clients.md"
-WAYS = {"one": "one address", "several": "several addresses", "sentinels": "Sentinels"}
+WAYS = {"one": "one address", "several": "several addresses", "sentinels": "Sentinels", "cluster": "cluster mode"}
 
 
 @dataclasses.dataclass
@@ -53,12 +53,20 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         return [python, str(HERE / program), *args]
 
     both = ["one", "sentinels"]
+    node_redis_6 = Library(
+        "node-redis 6",
+        npm("redis6"),
+        ["node", str(node / "node_redis.mjs"), "redis6"],
+        [*both, "cluster"],
+        "as for node-redis; `topologyRefreshOnReconnectionAttemptStrategy: 100` in cluster mode",
+        "A command in flight fails with an error. By default, the cluster client looks for a new master after 5 s.",
+    )
     return [
         Library(
             "redis-py",
             pypi("redis"),
             script("redis_py.py", "redis"),
-            ["one", "several", "sentinels"],
+            ["one", "several", "sentinels", "cluster"],
             "`retry=Retry(ExponentialBackoff(cap=1, base=0.05), 10)`",
             "For several addresses, use `MultiDBClient`, which redis-py marks as experimental.",
         ),
@@ -74,7 +82,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "Valkey GLIDE",
             pypi("valkey-glide"),
             script("glide_client.py"),
-            ["one", "several"],
+            ["one", "several", "cluster"],
             "`request_timeout=5000`, because an election can exceed the default of 250 ms",
             "A command in flight fails with an error. GLIDE rejects an address list in which "
             "more than one node reports itself as master.",
@@ -83,7 +91,7 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "ioredis",
             npm("ioredis"),
             ["node", str(node / "ioredis.mjs"), "ioredis"],
-            both,
+            [*both, "cluster"],
             "`maxRetriesPerRequest: null`; no `failoverDetector`",
             "With `failoverDetector`, the client can stop reconnecting if a new master is announced while it "
             "connects. The option is not needed, because a former leader keeps serving.",
@@ -99,11 +107,13 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         Library(
             "node-redis",
             npm("redis"),
-            ["node", str(node / "node_redis.mjs")],
+            ["node", str(node / "node_redis.mjs"), "redis"],
             both,
             "`createSentinel` with `replicaPoolSize: 1` to read from replicas",
-            "A command in flight fails with an error. `-LOADING` from a starting node is not retried.",
+            "A command in flight fails with an error. `-LOADING` from a starting node is not retried. "
+            "The cluster client connects, but waits for a failed master to return; use version 6.",
         ),
+        *([node_redis_6] if int(said("node", "--version")[1:].split(".")[0]) >= 20 else []),
         Library(
             "redis-rb",
             debian("ruby-redis"),
@@ -140,9 +150,10 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
             "go-redis",
             said(str(go_redis), "version"),
             [str(go_redis)],
-            both,
+            [*both, "cluster"],
             "`MaxRetries: 10`",
-            "Use `NewFailoverClient`, with `ReplicaOnly` to read from a replica.",
+            "Use `NewFailoverClient`, with `ReplicaOnly` to read from a replica. "
+            "The cluster client can take 10 s to reload the slot map.",
         ),
     ]
 

@@ -1,16 +1,19 @@
 // node-redis.
 //
-//     node_redis.mjs WAY KEY HOST:PORT…
-import { createClient, createSentinel } from "redis";
+//     node_redis.mjs MODULE WAY KEY HOST:PORT…
 import { rounds } from "./rounds.mjs";
 
-const [way, key, ...texts] = process.argv.slice(2);
+const [name, way, key, ...texts] = process.argv.slice(2);
+const { createClient, createCluster, createSentinel } = await import(name);
 const nodes = texts.map((text) => text.split(":")).map(([host, port]) => ({ host, port: Number(port) }));
 const told = (error) => console.error(`${error}`);
 
 let client;
 if (way === "one") {
     client = createClient({ socket: nodes[0] });
+} else if (way === "cluster") {
+    const rootNodes = nodes.map((socket) => ({ socket }));
+    client = createCluster({ rootNodes, topologyRefreshOnReconnectionAttemptStrategy: 100 });
 } else {
     // Reads go to the replicas.
     client = createSentinel({ name: "mymaster", sentinelRootNodes: nodes, replicaPoolSize: 1 });

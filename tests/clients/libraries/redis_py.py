@@ -24,6 +24,11 @@ nodes = addresses(nodes)
 if way == "one":
     ((host, port),) = nodes
     writer = reader = Client(host=host, port=port, **options)
+elif way == "cluster":
+    # One seed address: the client has to discover the others.
+    seed = {"host": nodes[0][0], "port": nodes[0][1], "socket_timeout": 5, "retry": options["retry"]}
+    writer = library.RedisCluster(**seed)
+    reader = library.RedisCluster(**seed, load_balancing_strategy=library.cluster.LoadBalancingStrategy.RANDOM_REPLICA)
 elif way == "several":
     from redis.multidb.client import MultiDBClient
     from redis.multidb.config import DatabaseConfig, InitialHealthCheck, MultiDbConfig
@@ -42,5 +47,7 @@ else:
 rounds(
     lambda number: writer.sadd(key, number),
     lambda: reader.scard(key),
-    (library.RedisError if name == "redis" else library.ValkeyError, OSError),
+    (library.RedisError, library.exceptions.RedisClusterException, OSError)
+    if name == "redis"
+    else (library.ValkeyError, OSError),
 )

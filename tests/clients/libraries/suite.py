@@ -1,11 +1,13 @@
 """Client libraries, each in the ways that it has, while the leader is killed under them and comes back.
 
-Two clusters, one after the other: one for clients that know the address of one node (`roles any`), one for those that
-ask several nodes or Sentinels, and are to find one master (`roles leader`). All programs run at the same time. Each puts
+Three clusters, one after the other: one for clients that know the address of one node (`roles any`), one for those that
+ask several nodes or Sentinels, and are to find one master (`roles leader`), and one for Redis Cluster clients, which get
+one seed address and must recover while the killed leader stays down. All programs run at the same time. Each puts
 numbers into a set, and prints those that were acknowledged. It has to go on by itself, and every node to have them all.
 """
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -14,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 
 sys.path.append(str(pathlib.Path(__file__).parents[2]))
 from dev import Cluster, Failed, until
@@ -22,6 +25,12 @@ from libraries import WAYS, Library, compare, libraries
 # What a program does before the first death, and again after each, in numbers put in.
 ROUNDS = 20
 KILLS = 2
+# The ways that share a cluster, and the flags of its nodes.
+SETUPS = [
+    (["one"], ["--roles", "any"]),
+    (["several", "sentinels"], ["--roles", "leader"]),
+    (["cluster"], ["--roles", "leader", "--cluster-enabled", "yes"]),
+]
 
 
 class Program:
@@ -70,14 +79,25 @@ def numbers(port: int, key: str) -> set[str]:
     return set(said.stdout.split())
 
 
-def attempt(cluster: Cluster, programs: list[Program], nodes: list[int]) -> dict[str, str]:
+@contextlib.contextmanager
+def without_restarts(cluster: Cluster) -> Iterator[None]:
+    """Pauses `quorate dev`, so that a killed node stays down."""
+    cluster.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        cluster.process.send_signal(signal.SIGCONT)
+
+
+def attempt(cluster: Cluster, programs: list[Program], nodes: list[int], stays_down: bool) -> dict[str, str]:
     """Kills leaders under the programs; why each that failed did."""
     failed = go_on(programs, 0)
     for node in nodes:
         make_leader(cluster, node)
         killed = cluster.process_of(node)
-        os.kill(killed, signal.SIGKILL)
-        failed |= go_on([program for program in programs if program.name not in failed], time.monotonic())
+        with without_restarts(cluster) if stays_down else contextlib.nullcontext():
+            os.kill(killed, signal.SIGKILL)
+            failed |= go_on([program for program in programs if program.name not in failed], time.monotonic())
         until(f"node {node} is started again", lambda node=node, killed=killed: cluster.process_of(node) != killed)
         until("all nodes are ready", cluster.are_ready)
     for program in programs:
@@ -121,6 +141,7 @@ def main() -> int:
     parser.add_argument("--redis-rs", type=pathlib.Path, required=True)
     parser.add_argument("--go-redis", type=pathlib.Path, required=True)
     parser.add_argument("--base-port", type=int, required=True)
+    parser.add_argument("--way", choices=WAYS, help="run only the cluster that this way uses")
     parser.add_argument("libraries", nargs="*")
     args = parser.parse_args()
     found = libraries(args.work, args.redis_rs, args.go_redis)
@@ -130,16 +151,18 @@ def main() -> int:
     found = [library for library in found if library.name in (args.libraries or known)]
     failed: dict[str, str] = {}
     count = 0
-    for roles, ways in (("any", ["one"]), ("leader", ["several", "sentinels"])):
-        base_port = args.base_port + (10 if roles == "leader" else 0)
+    for number, (ways, flags) in enumerate(SETUPS):
+        if args.way and args.way not in ways:
+            continue
         with (
             tempfile.TemporaryDirectory(dir=args.work) as data,
-            Cluster(args.quorate, pathlib.Path(data) / roles, base_port, "--roles", roles) as cluster,
+            Cluster(args.quorate, pathlib.Path(data) / ways[0], args.base_port + 10 * number, *flags) as cluster,
         ):
             nodes = [f"127.0.0.1:{port}" for port in cluster.ports]
             told = {
                 "one": nodes[:1],
                 "several": nodes,
+                "cluster": nodes[:1],
                 "sentinels": [f"127.0.0.1:{port + 2000}" for port in cluster.ports],
             }
             programs = [
@@ -147,7 +170,8 @@ def main() -> int:
             ]
             try:
                 # A client that knows one address has its node killed; the others have to look for the next one each time.
-                failed |= attempt(cluster, programs, [1] * KILLS if roles == "any" else list(range(1, KILLS + 1)))
+                victims = [1] * KILLS if "one" in ways else list(range(1, KILLS + 1))
+                failed |= attempt(cluster, programs, victims, stays_down="cluster" in ways)
             finally:
                 for program in programs:
                     program.end()

@@ -192,6 +192,25 @@ impl Kind for File {
     }
 }
 
+/// The permission bits of a file, in octal.
+pub(crate) struct FileMode;
+
+impl Kind for FileMode {
+    type Value = u32;
+    fn placeholder(&self) -> &'static str {
+        "OCTAL"
+    }
+    fn parse(&self, text: &str) -> Result<u32, String> {
+        let mode = u32::from_str_radix(text.trim(), 8).ok().filter(|mode| *mode <= 0o777);
+        mode.ok_or_else(|| {
+            format!("invalid permissions {text:?}: expected octal digits from 0 to 777, such as 770")
+        })
+    }
+    fn show(&self, value: &u32) -> Option<String> {
+        Some(format!("{value:o}"))
+    }
+}
+
 /// A node's number, if it is set.
 pub(crate) struct NodeNumber;
 

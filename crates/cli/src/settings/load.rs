@@ -87,7 +87,7 @@ impl Loaded {
                 None => format!("{at}: {name}"),
             };
             let setting = SETTINGS.iter().find(|s| s.name == name).ok_or_else(|| unknown(&origin, &name))?;
-            let text = toml_text(&value).ok_or_else(|| {
+            let text = octal_digits(file, &name).or_else(|| toml_text(&value)).ok_or_else(|| {
                 format!(
                     "{origin}: unsupported TOML {} value: expected a string, an integer, a boolean, an \
                      array or a table of strings",
@@ -121,6 +121,14 @@ fn in_line(text: &str, error: &toml::de::Error) -> String {
 }
 
 /// A value of the file as the text that environment or flag would give.
+/// The digits of `unixsocketperm = 0o660`. Its decimal value, 432, would be read as other permissions.
+fn octal_digits(file: &str, name: &str) -> Option<String> {
+    let table =
+        (name == quorate_settings::UNIXSOCKETPERM.name).then(|| toml::de::DeTable::parse(file))?.ok()?;
+    let number = table.get_ref().get(name)?.get_ref().as_integer()?;
+    (number.radix() == 8).then(|| number.as_str().to_owned())
+}
+
 fn toml_text(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),
@@ -223,8 +231,19 @@ mod tests {
         assert_eq!(roles(&[], &[]), "roles = \"any\" # default");
         assert_eq!(roles(&[], &plain), "roles = \"leader\" # default");
         assert_eq!(roles(&[], &tls), "roles = \"leader\" # default");
+        assert_eq!(roles(&[], &["--cluster-enabled"]), "roles = \"leader\" # default");
         assert_eq!(roles(&[("QUORATE_ROLES", "any")], &plain), "roles = \"any\" # QUORATE_ROLES");
         assert_eq!(roles(&[], &["--roles", "leader"]), "roles = \"leader\" # --roles");
+    }
+
+    #[test]
+    fn socket_permissions_are_octal_in_every_notation() {
+        let mode = |value: &str| {
+            let loaded = check(Some(&format!("unixsocketperm = {value}")), &[], &[]);
+            loaded.map(|loaded| loaded.settings.options.unixsocketperm).ok()
+        };
+        assert_eq!(["660", "\"660\"", "\"0660\"", "0o660"].map(mode), [Some(0o660); 4]);
+        assert_eq!(["800", "1777", "-1", "\"rw\""].map(mode), [None; 4]);
     }
 
     #[test]
@@ -274,6 +293,7 @@ mod tests {
             announce_sentinel: Some("h:1".into()),
             secret_file: Some("f".into()),
             rdb_file: Some("f".into()),
+            unixsocket: Some("f".into()),
             requirepass_file: Some("f".into()),
             admin_token_file: Some("f".into()),
             tls_cert_file: Some("f".into()),

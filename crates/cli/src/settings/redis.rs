@@ -32,11 +32,11 @@ const NAMES: [(&[&str], &str); 12] = [
         "a node always runs in the foreground; supervise it with systemd or a container runtime",
     ),
     (&["io-threads"], "use threads"),
-    (
-        &["include", "loadmodule", "rename-command", "unixsocket", "unixsocketperm"],
-        "Quorate has no equivalent; remove it",
-    ),
+    (&["include", "loadmodule", "rename-command"], "Quorate has no equivalent; remove it"),
 ];
+
+/// Names that a `redis.conf` and our file have in common.
+const SHARED: [&str; 4] = ["tls-port", "unixsocket", "unixsocketperm", "cluster-enabled"];
 
 /// What to do about a name that Redis has.
 pub(super) fn advice(name: &str) -> Option<String> {
@@ -53,7 +53,7 @@ pub(super) fn is_redis_conf(text: &str) -> bool {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let is_known = |line: &str| {
         let (name, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-        !value.trim_start().starts_with('=') && (advice(name).is_some() || name == "tls-port")
+        !value.trim_start().starts_with('=') && (advice(name).is_some() || SHARED.contains(&name))
     };
     lines.into_iter().any(is_known)
 }

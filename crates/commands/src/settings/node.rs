@@ -12,8 +12,8 @@ const INT_MAX: i64 = i32::MAX as i64;
 pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("port", Node, Integer(0, 65535), "6379", "Client port."),
     Setting::new("bind", Node, Text, "* -::*", "Addresses that clients connect to."),
-    Setting::new("unixsocket", Node, Text, "", "Path of a Unix socket for clients.").kept(),
-    Setting::new("unixsocketperm", Node, Text, "0", "Permissions of the Unix socket.").kept(),
+    Setting::new("unixsocket", Node, Text, "", "Path of a Unix socket for clients."),
+    Setting::new("unixsocketperm", Node, Text, "0", "Permissions of the Unix socket, in octal."),
     Setting::new("tls-port", Node, Integer(0, 65535), "0", "Client port with TLS. 0: none."),
     Setting::new("tls-cert-file", Node, Text, "", "Certificate for the TLS ports."),
     Setting::new("tls-key-file", Node, Text, "", "Private key of the certificate."),
@@ -109,9 +109,15 @@ pub(super) const SETTINGS: &[Setting] = &[
         Node,
         Switch,
         "no",
-        "Enable Redis Cluster, which Quorate does not support.",
-    )
-    .kept(),
+        "Whether this node emulates a Redis Cluster with one shard.",
+    ),
+    Setting::new(
+        "cluster-announce-tls-port",
+        Node,
+        Integer(0, 65535),
+        "0",
+        "TLS port advertised to Redis Cluster clients. 0: `tls-port`.",
+    ),
     Setting::new("replicaof", Node, Text, "", "Master to replicate from. A node cannot be a Redis replica.")
         .alias("slaveof")
         .kept(),

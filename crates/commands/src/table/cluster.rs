@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Rejected: Redis Cluster is not supported.",
+        summary: "Has no effect. Requires `cluster-enabled`.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "cluster",
         arity: -2,
         since: "3.0.0",
-        summary: "Rejected: Redis Cluster is not supported.",
+        summary: "Reports the nodes as a Redis Cluster with one shard. Requires `cluster-enabled`.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Loading, Stale, Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Rejected: Redis Cluster is not supported.",
+        summary: "Has no effect: every node serves reads. Requires `cluster-enabled`.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[Loading, Stale, Fast]),
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
-        summary: "Rejected: Redis Cluster is not supported.",
+        summary: "Has no effect: every node serves writes. Requires `cluster-enabled`.",
         route: Route::in_place(InPlace::Cluster),
         ..ROW
     },

@@ -214,6 +214,7 @@ const CLIENT: &[Command] = &[
                         Argument::new("ip:port", String).token("ADDR").optional(),
                         Argument::new("ip:port", String).token("LADDR").optional(),
                         Argument::new("yes/no", String).token("SKIPME").optional(),
+                        Argument::new("maxage", Integer).token("MAXAGE").optional(),
                     ],
                 )
                 .multiple(),

@@ -9,7 +9,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
@@ -84,6 +84,8 @@ pub struct Front {
     pub(crate) outside: Outside,
     tunables: RwLock<Arc<Tunables>>,
     version: AtomicU64,
+    /// The cluster's feature level, so that `HELLO` need not lock the state.
+    feature_level: AtomicU32,
     peak_bytes: AtomicU64,
     output_bytes: AtomicUsize,
     /// The number of the [`PEAK_SECONDS`] since the start that the peaks of buffers are of.
@@ -159,6 +161,7 @@ impl Front {
             notable_micros: AtomicU64::new(tunables.notable_micros()),
             tunables: RwLock::new(Arc::new(tunables)),
             version: AtomicU64::new(0),
+            feature_level: AtomicU32::new(0),
             peak_bytes: AtomicU64::new(0),
             output_bytes: AtomicUsize::new(0),
             peak_period: AtomicU64::new(0),
@@ -174,6 +177,10 @@ impl Front {
 
     /// Takes over the replicated settings and users, if they have changed. Cheap if they have not.
     pub fn refresh(&self, state: &State) {
+        // All connections call this, so avoid writing to the shared cache line.
+        if self.feature_level() != state.feature_level {
+            self.feature_level.store(state.feature_level, Ordering::Relaxed);
+        }
         let is_known = |known: &Tunables| {
             known.settings == state.settings
                 && (known.users.is_same(&state.users) || known.users == state.users)
@@ -196,6 +203,10 @@ impl Front {
         if !before.users.is_same(&state.users) {
             self.retire_users(&before.users, &state.users);
         }
+    }
+
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.feature_level.load(Ordering::Relaxed)
     }
 
     /// Notes how many connections this node has room for at most.

@@ -5,14 +5,17 @@
 //! Invariant: a node without either is whole, but for the commands that need them, which say so.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use quorate_commands::{Args, Error};
+use quorate_resp::Reply;
 
 use super::front::Front;
 use super::moving::Moving;
+use super::registry::ClientOrigin;
 
 /// What a node was given by the program that it runs in.
 #[derive(Debug, Default)]
@@ -20,6 +23,8 @@ pub(crate) struct Outside {
     targets: OnceLock<Arc<dyn Targets>>,
     log: OnceLock<Arc<dyn Log>>,
     release_memory: OnceLock<fn()>,
+    /// Weak, because the emulation holds the node.
+    cluster: OnceLock<Weak<dyn ClusterEmulation>>,
     /// Keys on their way to other servers.
     pub(crate) moving: Moving,
 }
@@ -88,7 +93,35 @@ pub trait Log: fmt::Debug + Send + Sync {
     fn set_level(&self, level: &'static str) -> Result<(), String>;
 }
 
+/// The Redis Cluster emulation of `quorate-server`; not part of the library's API.
+pub trait ClusterEmulation: Send + Sync {
+    /// Replies to a `CLUSTER` command of this client.
+    ///
+    /// # Errors
+    /// The error reply.
+    fn answer(&self, client: &ClientOrigin, args: Args<'_>, reply: &mut Reply) -> Result<(), Error>;
+
+    /// The TLS port that this node advertises, or 0.
+    fn tls_port(&self) -> u16;
+}
+
 impl Front {
+    /// Makes the node report itself as part of a Redis Cluster while `emulation` exists. Only the first call counts.
+    #[doc(hidden)]
+    pub fn emulate_cluster_by(&self, emulation: &Arc<impl ClusterEmulation + 'static>) {
+        let emulation = Arc::downgrade(emulation);
+        let _has_one = self.outside.cluster.set(emulation);
+    }
+
+    pub(crate) fn cluster_emulation(&self) -> Option<Arc<dyn ClusterEmulation>> {
+        self.outside.cluster.get()?.upgrade()
+    }
+
+    /// The mode that `INFO` and `HELLO` report.
+    pub(crate) fn redis_mode(&self) -> &'static str {
+        if self.cluster_emulation().is_some() { "cluster" } else { "standalone" }
+    }
+
     /// Lets clients of this node move keys to other servers. Only the first call counts.
     pub fn reach_others_by(&self, targets: Arc<dyn Targets>) {
         let _has_one = self.outside.targets.set(targets);

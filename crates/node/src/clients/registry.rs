@@ -21,6 +21,7 @@ use quorate_resp::Protocol;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+use super::buffer_limits::LimitDisconnections;
 use super::mailbox::{Mailbox, OUTPUT_BYTES_UNCOUNTED};
 use super::stats::{Stats, StatsIndex};
 use crate::clients::notifications::outbox::Relay;
@@ -39,6 +40,7 @@ pub struct ClientRegistry {
     pub(crate) relay: Relay,
     clients: Mutex<BTreeMap<u64, Arc<ConnectedClient>>>,
     open: AtomicUsize,
+    pub(crate) limit_disconnections: LimitDisconnections,
 }
 
 /// Where a connection comes from.
@@ -104,6 +106,8 @@ pub struct ConnectedClient {
     pub input_ended: AtomicBool,
     /// It has left more unread than it may, and is being disconnected for it.
     pub(crate) over_limit: AtomicBool,
+    /// It is being disconnected for exceeding `client-query-buffer-limit`.
+    pub(crate) over_input_limit: AtomicBool,
     /// What waits for it besides replies.
     pub(crate) mailbox: Mailbox,
     /// How it tracks keys: one more than the client that is told instead, or 0 if it does not track.
@@ -119,6 +123,8 @@ pub struct ConnectedClient {
     pub(crate) subscriptions: [AtomicUsize; 3],
     /// Commands that a transaction has queued; -1 without one.
     pub(crate) queued: AtomicI64,
+    /// The number of keys that it watches.
+    pub(crate) watched_keys: AtomicUsize,
     /// Bytes of what it has queued and watches.
     pub(crate) queued_bytes: AtomicUsize,
     /// Bytes of requests that wait in the input buffer.
@@ -204,6 +210,7 @@ impl ClientRegistry {
             unblock: Mutex::default(),
             input_ended: AtomicBool::new(false),
             over_limit: AtomicBool::new(false),
+            over_input_limit: AtomicBool::new(false),
             mailbox: Mailbox::default(),
             tracking: AtomicU64::new(0),
             tracks_by_prefix: AtomicBool::new(false),
@@ -213,6 +220,7 @@ impl ClientRegistry {
             replica: OnceLock::new(),
             subscriptions: Default::default(),
             queued: AtomicI64::new(-1),
+            watched_keys: AtomicUsize::new(0),
             queued_bytes: AtomicUsize::new(0),
             input_bytes: AtomicUsize::new(0),
             input_free_bytes: AtomicUsize::new(0),
@@ -283,6 +291,7 @@ impl std::ops::Deref for Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
+        self.registry.limit_disconnections.count(&self.client);
         if self.registry.clients.lock().remove(&self.client.id).is_some() {
             self.registry.open.fetch_sub(1, Relaxed);
         }
@@ -474,7 +483,7 @@ impl ConnectedClient {
         flags
     }
 
-    /// The connection's line of `CLIENT LIST`, without a line end, as Redis 7.2 writes it.
+    /// The connection's line of `CLIENT LIST`, without a line end, as Redis 7.4 writes it.
     pub fn line<'a>(&'a self, stats: &'a Stats) -> impl fmt::Display + 'a {
         Line { client: self, stats }
     }
@@ -504,7 +513,8 @@ impl fmt::Display for Line<'_> {
         write!(f, " age={} idle={}", client.age_seconds(), client.idle_seconds())?;
         write!(f, " flags={} db={}", client.flags(), client.db.load(Relaxed))?;
         let [sub, psub, ssub] = client.subscriptions.each_ref().map(|count| count.load(Relaxed));
-        write!(f, " sub={sub} psub={psub} ssub={ssub} multi={queued} qbuf={input} qbuf-free={free}")?;
+        write!(f, " sub={sub} psub={psub} ssub={ssub} multi={queued}")?;
+        write!(f, " watch={} qbuf={input} qbuf-free={free}", client.watched_keys.load(Relaxed))?;
         write!(f, " argv-mem={request} multi-mem={queued_bytes} rbs={output} rbp={output}")?;
         // What Redis keeps in a client's own buffer, and the pieces in its list behind that.
         let first = output.min(OUTPUT_BYTES_UNCOUNTED);
@@ -571,7 +581,7 @@ mod tests {
             line.starts_with("id=1 addr=1.2.3.4:5 laddr=6.7.8.9:10 fd=8 name=me age=0 idle=0 flags=N db=0 ")
         );
         let fields: Vec<_> = line.split(' ').filter_map(|field| field.split_once('=')).map(|f| f.0).collect();
-        let expected = "id addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem \
+        let expected = "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem \
                         multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp lib-name lib-ver";
         assert_eq!(fields.join(" "), expected);
     }

@@ -52,6 +52,8 @@ pub struct Stats {
     index: Vec<(usize, u32)>,
     errors: Mutex<BTreeMap<String, u64>>,
     error_replies: AtomicU64,
+    /// Hash fields that active expiry has removed.
+    pub(crate) expired_fields: AtomicU64,
     /// Whether the times of calls are collected.
     tracks_latency: AtomicBool,
     rates: Mutex<Rates>,
@@ -124,6 +126,7 @@ impl Default for Stats {
             index,
             errors: Mutex::default(),
             error_replies: AtomicU64::new(0),
+            expired_fields: AtomicU64::new(0),
             tracks_latency: AtomicBool::new(true),
             rates: Mutex::new(Rates {
                 last: Instant::now(),
@@ -220,6 +223,7 @@ impl Stats {
         self.errors.lock().clear();
         for count in [
             &self.error_replies,
+            &self.expired_fields,
             &self.commands_processed,
             &self.connections,
             &self.connections_rejected,

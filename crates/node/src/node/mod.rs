@@ -24,6 +24,7 @@ mod runtime;
 pub(crate) mod service;
 mod start;
 mod supervision;
+mod tls_ports;
 
 pub use self::error::Error;
 pub(crate) use self::handle::{Inner, REMOVED, Running};

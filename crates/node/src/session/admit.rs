@@ -52,9 +52,9 @@ impl<B: Backend> Session<B> {
             Admission::Loading | Admission::Removed => {
                 Err(Some(Error::text(admission.refusal().unwrap_or_default())))
             }
-            Admission::OutOfMemory if self.needs_memory(command) => Err(Some(Error::OutOfMemory)),
+            Admission::OutOfMemory if self.needs_memory(command, false) => Err(Some(Error::OutOfMemory)),
             Admission::Cramped { runs_scripts }
-                if self.needs_memory(command) || !runs_scripts && self.runs_script(command) =>
+                if self.needs_memory(command, true) || !runs_scripts && self.runs_script(command) =>
             {
                 Err(Some(Error::text(CRAMPED)))
             }
@@ -92,13 +92,15 @@ impl<B: Backend> Session<B> {
         self.ready(silent, |reply| reply.error(&text));
     }
 
-    /// Whether a command is refused while the memory limit is reached.
-    fn needs_memory(&self, command: &Command) -> bool {
+    /// Whether a command is refused while the memory limit is reached. Since Redis 7.4, `maxmemory` allows transactions that
+    /// add no data. The queue itself counts only when the hosts are short of memory.
+    fn needs_memory(&self, command: &Command, counts_queue: bool) -> bool {
         match command.in_multi {
             InMulti::Executes => self.multi.has(|queued| queued.flags.has(Flag::DenyOom)),
             InMulti::Ends => false,
-            // What is queued takes memory, whatever it does.
-            InMulti::Queued | InMulti::Runs => command.flags.has(Flag::DenyOom) || self.multi.is_open(),
+            InMulti::Queued | InMulti::Runs => {
+                command.flags.has(Flag::DenyOom) || counts_queue && self.multi.is_open()
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! `CLIENT` and its subcommands.
 //!
-//! For: what a client says of itself, and what it asks about others, as Redis 7.2 answers it.
+//! For: what a client says of itself, and what it asks about others, as Redis 7.4 answers it.
 //! Leaves to others: `CLIENT REPLY` (`connection`), the entries (`registry`), waiting for a pause (`execute`).
 //! Invariant: nothing that a client says of itself can break the format of `CLIENT LIST`.
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorate_commands::{Args, Error};
+use quorate_commands::{Args, Error, State};
 
 use super::backend::{Backend, ReadMode};
 use super::front::Front;
@@ -29,6 +29,8 @@ struct Filter<'a> {
     laddr: Option<&'a [u8]>,
     kind: Option<Kind>,
     user: Option<&'a [u8]>,
+    /// `MAXAGE`: younger connections are kept.
+    age_seconds_min: Option<u64>,
     keep_self: bool,
 }
 
@@ -142,6 +144,10 @@ impl<B: Backend> Session<B> {
     pub(super) async fn client_kill(&mut self, args: Args<'_>) -> Result<Flow, Error> {
         let old_form = args.len() == 3;
         let filter = kill_filter(args)?;
+        // An older node would keep all its clients, and the reply would not show it.
+        if filter.age_seconds_min.is_some() && self.backend.front().feature_level() < State::REDIS_7_4 {
+            return Err(Error::TooNew("client|kill … MAXAGE".into()));
+        }
         if let Some(user) = filter.user.filter(|user| self.tunables.users.get(user).is_none()) {
             let user = String::from_utf8_lossy(user);
             return Err(Error::text(format!("ERR No such user '{user}'")));
@@ -243,6 +249,7 @@ impl Filter<'_> {
             && self.laddr.is_none_or(|laddr| laddr == client.origin.laddr.as_bytes())
             && self.user.is_none_or(|user| user == client.user().name())
             && self.kind.is_none_or(|kind| kind.is_of(client))
+            && self.age_seconds_min.is_none_or(|seconds| client.age_seconds() >= seconds)
     }
 }
 
@@ -258,6 +265,14 @@ fn kill_filter(args: Args<'_>) -> Result<Filter<'_>, Error> {
             b"id" => {
                 let id = quorate_resp::parse_u64(value).filter(|&id| id > 0 && i64::try_from(id).is_ok());
                 filter.id = Some(id.ok_or_else(|| Error::text("ERR client-id should be greater than 0"))?);
+            }
+            b"maxage" => {
+                let seconds = quorate_resp::parse_i64(value)
+                    .ok_or_else(|| Error::text("ERR maxage is not an integer or out of range"))?;
+                if seconds <= 0 {
+                    return Err(Error::text("ERR maxage should be greater than 0"));
+                }
+                filter.age_seconds_min = Some(seconds.unsigned_abs());
             }
             b"type" => filter.kind = Some(client_kind(value)?),
             b"addr" => filter.addr = Some(value),

@@ -19,7 +19,7 @@ use quorate_resp::Protocol;
 use super::acl_log::Context;
 use super::backend::{Admission, Backend};
 use super::diagnosis::MEMORY_DOCTOR;
-use super::{Flow, REDIS_VERSION, ReplyMode, Session};
+use super::{Flow, ReplyMode, Session};
 
 /// How long a login waits for a node that starts, and how often it looks.
 const START_MAX: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ impl<B: Backend> Session<B> {
             Kind::Echo => self.reply.bulk(&args[1]),
             Kind::Select => self.select(args)?,
             Kind::AclWhoami => self.reply.bulk(self.user.name()),
-            Kind::Cluster => return Err(Error::text("ERR This instance has cluster support disabled")),
+            Kind::Cluster => self.cluster(args)?,
             Kind::Module if args.is(1, "LIST") && args.len() == 2 => self.reply.array(0),
             Kind::Module => return Err(Error::text("ERR Quorate does not support modules")),
             // A node that shows itself as a master is one already.
@@ -289,9 +289,10 @@ impl<B: Backend> Session<B> {
         let role = if facts.shown_master().is_some() { "replica" } else { "master" };
         let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
         let id = i64::try_from(self.client.id).unwrap_or(i64::MAX);
+        let (redis_version, mode) = (self.redis_version(), self.backend.front().redis_mode());
         let reply = &mut self.reply;
         reply.map(7);
-        for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+        for (name, value) in [("server", "redis"), ("version", redis_version)] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         }
@@ -299,7 +300,7 @@ impl<B: Backend> Session<B> {
             reply.bulk(name.as_bytes());
             reply.integer(value);
         }
-        for (name, value) in [("mode", "standalone"), ("role", role)] {
+        for (name, value) in [("mode", mode), ("role", role)] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         }

@@ -9,6 +9,7 @@
 //! WATCHES number             1; what clients run here is shown to that node for a while
 //! RAN line                   1; those who watch here are shown a command of the asker's
 //! MISSED                     1; those who watch here have missed some, and are disconnected
+//! TLSPORT                    the TLS port that this node advertises to Redis Cluster clients, or 0
 //! ```
 //!
 //! For: both ends of these. Leaves to others: the way (`Backend::ask_elsewhere`, `crate::node::relay`), and what a
@@ -65,13 +66,14 @@ async fn answer_one<B: Backend>(backend: &B, request: &Request) -> i64 {
             front.notifications.monitors.cut_off();
             1
         }
+        b"TLSPORT" => front.cluster_emulation().map_or(0, |emulation| emulation.tls_port().into()),
         // Of a later version.
         _ => 0,
     }
 }
 
 /// A question as it is sent.
-pub(super) fn question(args: &[&[u8]]) -> Bytes {
+pub(crate) fn question(args: &[&[u8]]) -> Bytes {
     let mut body = BytesMut::new();
     encode_request(args, &mut body);
     body.freeze()

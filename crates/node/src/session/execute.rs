@@ -327,6 +327,9 @@ impl<B: Backend> Session<B> {
         silent: bool,
     ) -> Flow {
         let args: ArgList<'_> = request.args().collect();
+        if kind == SessionCommand::InPlace(InPlace::Cluster) {
+            Box::pin(self.wait_for_topology(Args::new(&args))).await;
+        }
         let start = self.reply.len();
         let started = Instant::now();
         let result = match kind {

@@ -26,6 +26,7 @@ mod admit;
 mod backend;
 mod blocking;
 mod client;
+mod cluster;
 mod connection;
 mod debug;
 mod diagnosis;
@@ -71,6 +72,8 @@ pub use self::transaction::TRANSACTION_BYTES_MAX;
 pub use crate::clients::front::{Front, Tunables};
 pub use crate::clients::latency::Delays;
 pub use crate::clients::mailbox::{MAIL_BYTES_MAX, OUTPUT_BYTES_UNCOUNTED, OutputLimits};
+#[doc(hidden)]
+pub use crate::clients::outside::ClusterEmulation;
 pub use crate::clients::outside::{Answers, Log, Lost, Target, Targets};
 pub use crate::clients::pause::{Pause, PauseScope};
 /// What released versions call it.
@@ -81,9 +84,11 @@ pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, St
 pub use crate::clients::waiting::Reader;
 use crate::clients::{acl_log, answering, front, latency, pause, registry, stats};
 use crate::host::process;
+use crate::membership::level::LEVEL;
 use crate::requests::group::{Slot, Style};
 
-/// The version of Redis whose behaviour clients may rely on.
+/// The version of Redis whose behaviour clients may rely on in every cluster. A cluster whose nodes all support a later
+/// version reports that one.
 pub const REDIS_VERSION: &str = quorate_commands::REDIS_VERSION;
 
 /// The reply while the node does not serve yet. Clients know it from Redis.
@@ -267,7 +272,9 @@ impl<B: Backend> Session<B> {
 
     /// Answers bytes that are no request; the connection is to be closed then.
     pub fn protocol_error(&mut self, error: &quorate_resp::ProtocolError) {
-        if *error != quorate_resp::ProtocolError::RequestTooBig && self.reply_mode != ReplyMode::Off {
+        if *error == quorate_resp::ProtocolError::RequestTooBig {
+            self.client.note_input_limit_exceeded();
+        } else if self.reply_mode != ReplyMode::Off {
             self.reply.protocol_error(error);
         }
         self.backend.front().stats.error(b"ERR");
@@ -328,6 +335,12 @@ impl<B: Backend> Session<B> {
             self.reply = Reply::new(self.reply.protocol());
         }
         self.output.push(self.backend.front().memory.count_replies(piece));
+    }
+
+    /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:
+    /// libraries keep the first version that they see, and some silently skip features if it is too low.
+    fn redis_version(&self) -> &'static str {
+        quorate_commands::redis_version(if self.early { LEVEL } else { self.backend.front().feature_level() })
     }
 
     fn style(&self, silent: bool) -> Style {

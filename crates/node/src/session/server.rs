@@ -23,6 +23,7 @@ impl<B: Backend> Session<B> {
 
     pub(super) fn reset_stats(&mut self) {
         self.backend.front().stats.reset();
+        self.backend.front().clients.limit_disconnections.reset();
         self.reply.ok();
     }
 

@@ -394,9 +394,10 @@ impl<B: Backend> Session<B> {
 
     /// Shows others how much is queued.
     fn note_queue(&self) {
-        let Multi { open, queue, bytes, .. } = &self.multi;
+        let Multi { open, queue, watched, bytes, .. } = &self.multi;
         let queued = if *open { i64::try_from(queue.len()).unwrap_or(i64::MAX) } else { -1 };
         self.client.queued.store(queued, Relaxed);
+        self.client.watched_keys.store(watched.len(), Relaxed);
         self.client.queued_bytes.store(*bytes, Relaxed);
     }
 }

@@ -285,11 +285,12 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                             note_soft_limit(over_soft_limit, client, &tunables, output);
                         }
                     }
-                    () = too_slow => return Err(End::Killed),
+                    () = too_slow => return Err(over_output_limit(client)),
                     read = read_ahead(reader, input, client, &tunables), if !*input_ended => {
                         let read = read.map_err(|_| End::Gone)?;
                         if client.is_between_replies() && input.bytes.len() >= tunables.request_bytes_max {
                             // As Redis, which keeps all that comes behind a request that waits, up to this.
+                            client.note_input_limit_exceeded();
                             return Err(End::Killed);
                         }
                         if read == 0 {
@@ -419,7 +420,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         let unauthenticated = self.session.must_authenticate()
             && now.saturating_duration_since(self.connected) >= AUTHENTICATION_MAX;
         let too_long_idle = !self.client.may_idle() && tunables.idle_max.is_some_and(|max| idle >= max);
-        (over_soft_limit || unauthenticated || too_long_idle).then_some(End::Killed)
+        let over_soft_limit = over_soft_limit.then(|| over_output_limit(&self.client));
+        over_soft_limit.or((unauthenticated || too_long_idle).then_some(End::Killed))
     }
 
     /// Shows others what the buffers hold.
@@ -533,9 +535,14 @@ fn check_output(client: &ConnectedClient, tunables: &Tunables, output: &Output) 
     let bytes = output.bytes();
     if tunables.output_limits.are_exceeded(client, bytes) {
         tracing::warn!(client = %client.origin.addr, bytes, "closing a client that exceeded client-output-buffer-limit");
-        return Err(End::Killed);
+        return Err(over_output_limit(client));
     }
     Ok(())
+}
+
+fn over_output_limit(client: &ConnectedClient) -> End {
+    client.note_output_limit_exceeded();
+    End::Killed
 }
 
 /// Notes since when a client has left more unread than it may for long.

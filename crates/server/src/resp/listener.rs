@@ -17,12 +17,13 @@ use quorate::session::{Admission, Backend, ClientOrigin, Session, Tunables};
 use quorate_tls::{Server, Stream};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::{self, Stop};
 use super::secure::TlsAcceptor;
+use super::unix::UnixSocket;
 use crate::descriptors::{Place, Places};
 use crate::listening::{self, Listening};
 
@@ -58,7 +59,7 @@ pub struct ListenerOptions {
     pub protected_mode: bool,
     /// Connections that may wait to be accepted.
     pub backlog: i32,
-    /// The path of a Unix socket to listen on as well; a socket that is left there is replaced.
+    /// The path of a Unix socket to listen on as well; a stale socket file is replaced.
     pub unix_socket: Option<PathBuf>,
     /// Addresses for clients that use TLS, and what it is spoken with.
     pub tls: Option<(Vec<SocketAddr>, Arc<Server>)>,
@@ -86,7 +87,7 @@ impl Default for ListenerOptions {
 pub struct Listener {
     sockets: Vec<TcpListener>,
     tls: Vec<TcpListener>,
-    unix: Option<(UnixListener, PathBuf)>,
+    unix: Option<UnixSocket>,
     options: ListenerOptions,
     essential: Essential,
 }
@@ -106,10 +107,12 @@ impl Listener {
         };
         let sockets = bind_all(addresses)?;
         let tls = options.tls.as_ref().map_or(Ok(Vec::new()), |(addresses, _)| bind_all(addresses))?;
-        let unix = match &options.unix_socket {
-            Some(path) => Some((bind_unix(path)?, path.clone())),
-            None => None,
-        };
+        let unix = options.unix_socket.as_deref().map(|path| {
+            let named =
+                |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+            UnixSocket::bind(path, 0, options.backlog).map_err(named)
+        });
+        let unix = unix.transpose()?;
         Ok(Listener { sockets, tls, unix, options, essential: Essential::default() })
     }
 
@@ -117,13 +120,14 @@ impl Listener {
     pub(crate) fn of(
         plain: Listening,
         secure: Option<(Listening, Arc<Server>)>,
+        unix: Option<UnixSocket>,
         options: ListenerOptions,
     ) -> Listener {
         let (tls, server) = secure.map(|(sockets, server)| (sockets.into_sockets(), server)).unzip();
         Listener {
             sockets: plain.into_sockets(),
             tls: tls.unwrap_or_default(),
-            unix: None,
+            unix,
             options: ListenerOptions { tls: server.map(|server| (Vec::new(), server)), ..options },
             essential: Essential::default(),
         }
@@ -169,8 +173,8 @@ impl Listener {
                 loops.spawn("client TLS port", accept_tcp(socket, shared.clone(), Some(acceptor.clone())));
             }
         }
-        if let Some((socket, path)) = unix {
-            loops.spawn("client socket", accept_unix(socket, path, shared.clone()));
+        if let Some(socket) = unix {
+            loops.spawn("client socket", accept_unix(socket, shared.clone()));
         }
         loops.spawn("messages", carry_messages(shared.clone()));
         loops.spawn("client settings", tick(shared));
@@ -348,20 +352,17 @@ async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Shared<B>, acceptor
     }
 }
 
-async fn accept_unix<B: Backend>(socket: UnixListener, path: PathBuf, shared: Shared<B>) {
+async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
     loop {
         let accepted = tokio::select! {
             biased;
-            () = shared.stop.drain.cancelled() => break,
+            () = shared.stop.drain.cancelled() => return,
             accepted = socket.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _)) => shared.take_unix(stream, &path),
+            Ok(stream) => shared.take_unix(stream, socket.path()),
             Err(error) => pause_after(&error).await,
         }
-    }
-    if let Err(error) = std::fs::remove_file(&path) {
-        tracing::debug!(path = %path.display(), %error, "cannot remove the Unix socket");
     }
 }
 
@@ -396,16 +397,6 @@ async fn tick<B: Backend>(shared: Shared<B>) {
         let rate = front.stats.rate();
         pause = if rate.commands + rate.input_kib + rate.output_kib > 0.0 { TICK } else { IDLE_TICK };
     }
-}
-
-fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    use std::os::unix::fs::FileTypeExt;
-    if std::fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket()) {
-        std::fs::remove_file(path)?;
-    }
-    UnixListener::bind(path).map_err(|error| {
-        io::Error::new(error.kind(), format!("cannot listen for clients on {}: {error}", path.display()))
-    })
 }
 
 fn prepare(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {

@@ -28,6 +28,7 @@ pub(crate) mod secure;
 mod stream;
 #[cfg(test)]
 mod tests;
+pub(crate) mod unix;
 
 pub use self::connection::{AUTHENTICATION_MAX, OUTPUT_BYTES_MAX, READ_AHEAD_BYTES_MAX};
 pub use self::listener::{Listener, ListenerOptions};

@@ -17,8 +17,6 @@ use super::events::Event;
 use super::lookup::{self, Wish};
 use super::{Peer, Shared, info};
 
-pub(super) const REDIS_VERSION: &str = quorate::session::REDIS_VERSION;
-
 /// Channels and patterns that one client may subscribe to.
 const SUBSCRIPTIONS_MAX: usize = 128;
 
@@ -335,7 +333,7 @@ impl Client {
         reply.set_protocol(protocol);
         reply.map(6);
         let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-        for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+        for (name, value) in [("server", "redis"), ("version", self.shared.view().redis_version)] {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         }

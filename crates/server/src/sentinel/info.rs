@@ -5,7 +5,6 @@
 use std::fmt::Write as _;
 
 use super::Shared;
-use super::client::REDIS_VERSION;
 use super::view::View;
 
 type Section = fn(&Shared, &View, &mut String);
@@ -46,7 +45,7 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
 fn server(shared: &Shared, view: &View, text: &mut String) {
     let uptime = shared.started.elapsed().as_secs();
     let own = view.member(view.me).and_then(|member| member.sentinel.as_ref());
-    line(text, format_args!("redis_version:{REDIS_VERSION}"));
+    line(text, format_args!("redis_version:{}", view.redis_version));
     line(text, format_args!("redis_mode:sentinel"));
     line(text, format_args!("server_name:redis"));
     line(text, format_args!("quorate_version:{}", env!("CARGO_PKG_VERSION")));

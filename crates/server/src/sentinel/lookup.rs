@@ -359,7 +359,7 @@ fn info_cache(shared: &Shared, view: &View, args: Args<'_>, reply: &mut Reply) {
             let role = if Some(node.id) == view.master { "master" } else { "slave" };
             let text = format!(
                 "# Server\r\nredis_version:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\r\n# Replication\r\nrole:{role}\r\n",
-                super::client::REDIS_VERSION,
+                view.redis_version,
                 view.run_id(node.id),
                 node.data.port
             );

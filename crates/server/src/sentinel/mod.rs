@@ -21,7 +21,7 @@ mod info;
 mod lookup;
 #[cfg(test)]
 mod tests;
-mod view;
+pub(crate) mod view;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -183,7 +183,10 @@ impl<B: Backend> Facade<B> {
 
     /// Takes a new view, and tells subscribers what has changed.
     fn look(&self, leaderless: &mut Option<Instant>) {
-        self.backend.with_state(|state| self.backend.front().refresh(state));
+        let feature_level = self.backend.with_state(|state| {
+            self.backend.front().refresh(state);
+            state.feature_level
+        });
         let facts = self.backend.facts();
         if facts.in_touch {
             *leaderless = None;
@@ -195,10 +198,11 @@ impl<B: Backend> Facade<B> {
         };
         let old = self.shared.view();
         let new = View::of(&facts, self.backend.admission(), self.roles, since, old.master);
-        let new = match self.backend.readiness() {
+        let mut new = match self.backend.readiness() {
             Ok(()) => new,
             Err(cause) => new.not_ready(&cause, self.roles, since),
         };
+        new.redis_version = quorate_commands::redis_version(feature_level);
         if new == *old {
             return;
         }

@@ -1,6 +1,7 @@
 //! What the façade knows: the cluster in Sentinel's terms, at one moment.
 //!
 //! For: deciding which node is the master of every set, and which are its replicas and Sentinels.
+//! The Redis Cluster emulation reports the same master.
 //! Leaves to others: telling it (`lookup`), and what changed (`events`). Invariant: a view follows from the node's
 //! facts, its readiness and from how long it has been without a leader, nothing else.
 
@@ -16,25 +17,25 @@ pub(super) const DOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// One node of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) id: u64,
+pub(crate) struct Member {
+    pub(crate) id: u64,
     /// Where clients reach it.
-    pub(super) data: Address,
+    pub(crate) data: Address,
     /// Where its façade listens, if it has one.
     pub(super) sentinel: Option<Address>,
     pub(super) votes: bool,
     /// Whether it was heard of lately.
-    pub(super) alive: bool,
+    pub(crate) alive: bool,
     /// Whether it takes clients.
-    pub(super) open: bool,
-    pub(super) offset: u64,
+    pub(crate) open: bool,
+    pub(crate) offset: u64,
 }
 
 /// A host and a port, as Sentinel gives them apart.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Address {
-    pub(super) host: String,
-    pub(super) port: u16,
+pub(crate) struct Address {
+    pub(crate) host: String,
+    pub(crate) port: u16,
 }
 
 impl Address {
@@ -46,22 +47,24 @@ impl Address {
 
 /// The cluster as this node sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct View {
+pub(crate) struct View {
     cluster: String,
-    pub(super) me: u64,
+    pub(crate) me: u64,
     /// Raft's term, which is Sentinel's epoch.
-    pub(super) epoch: u64,
+    pub(crate) epoch: u64,
     pub(super) leader: Option<u64>,
     /// All members that clients can reach, by id.
     pub(super) members: Vec<Member>,
     pub(super) master: Option<u64>,
     /// Since when there is no leader, once that is too long.
-    pub(super) down: Option<Duration>,
+    pub(crate) down: Option<Duration>,
+    /// The version that the Sentinel port reports; the port sets it from the cluster's feature level.
+    pub(super) redis_version: &'static str,
 }
 
 impl View {
     /// `leaderless` is the time without a leader, `last` the master of the view before.
-    pub(super) fn of(
+    pub(crate) fn of(
         facts: &NodeFacts,
         admission: Admission,
         roles: Roles,
@@ -90,11 +93,12 @@ impl View {
             members,
             master,
             down,
+            redis_version: quorate_commands::REDIS_VERSION,
         }
     }
 
     /// The view of a node that is not ready: it sends clients to a node that is, or calls the master down.
-    pub(super) fn not_ready(mut self, cause: &NotReady, roles: Roles, leaderless: Duration) -> View {
+    pub(crate) fn not_ready(mut self, cause: &NotReady, roles: Roles, leaderless: Duration) -> View {
         let me = self.me;
         // The readiness timeout has passed already.
         let down = Some(DOWN_AFTER + leaderless);
@@ -123,17 +127,17 @@ impl View {
         self
     }
 
-    pub(super) fn member(&self, id: u64) -> Option<&Member> {
+    pub(crate) fn member(&self, id: u64) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
     /// The master, as long as there is a node that can be one.
-    pub(super) fn master(&self) -> Option<&Member> {
+    pub(crate) fn master(&self) -> Option<&Member> {
         self.member(self.master?)
     }
 
     /// All nodes but the master.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| Some(member.id) != self.master)
     }
 
@@ -164,7 +168,7 @@ impl View {
     }
 
     /// Forty digits that stand for a node as a server, the same on every node.
-    pub(super) fn run_id(&self, node: u64) -> String {
+    pub(crate) fn run_id(&self, node: u64) -> String {
         format!("{:08x}{:0>32}", node & 0xffff_ffff, self.cluster)
     }
 }
@@ -183,11 +187,11 @@ fn of_member(facts: &NodeFacts, admission: Admission, member: &MemberFacts) -> O
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Three nodes, of which the second tells and the first leads.
-    pub(in super::super) fn facts() -> NodeFacts {
+    pub(crate) fn facts() -> NodeFacts {
         let member = |id: u64| MemberFacts {
             id,
             resp: format!("10.0.0.{id}:6379"),

@@ -34,10 +34,13 @@ func main() {
 		return
 	}
 	way, key, nodes := os.Args[1], os.Args[2], os.Args[3:]
-	var writer, reader *redis.Client
+	var writer, reader redis.Cmdable
 	if way == "one" {
 		writer = redis.NewClient(&redis.Options{Addr: nodes[0], MaxRetries: 10})
 		reader = writer
+	} else if way == "cluster" {
+		writer = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes})
+		reader = redis.NewClusterClient(&redis.ClusterOptions{Addrs: nodes, ReadOnly: true})
 	} else {
 		through := func(replica bool) *redis.Client {
 			return redis.NewFailoverClient(&redis.FailoverOptions{

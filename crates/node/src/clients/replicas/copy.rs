@@ -6,10 +6,8 @@
 //! meanwhile; the same moment makes the same bytes each time.
 
 use quorate_commands::rdb::{self, Expiries};
-use quorate_commands::{Scripts, State};
+use quorate_commands::{Scripts, State, redis_version};
 use quorate_keyspace::{Blob, DbIndex, Entry, Millis, Snapshot};
-
-use quorate_commands::REDIS_VERSION;
 
 /// Bytes from which on a piece is handed out.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
@@ -19,11 +17,17 @@ pub(crate) struct Moment {
     pub(crate) keyspace: Snapshot,
     pub(crate) scripts: Scripts,
     pub(crate) now: Millis,
+    redis_version: &'static str,
 }
 
 impl Moment {
     pub(crate) fn of(state: &State) -> Moment {
-        Moment { keyspace: state.keyspace.capture(), scripts: state.scripts.clone(), now: state.clock }
+        Moment {
+            keyspace: state.keyspace.capture(),
+            scripts: state.scripts.clone(),
+            now: state.clock,
+            redis_version: redis_version(state.feature_level),
+        }
     }
 }
 
@@ -98,7 +102,7 @@ impl<'m> Copier<'m> {
         } else {
             rdb::file::head(out);
         }
-        rdb::file::note("redis-ver", REDIS_VERSION, out);
+        rdb::file::note("redis-ver", self.moment.redis_version, out);
         rdb::file::note("redis-bits", "64", out);
         rdb::file::note("quorate-clock", &self.moment.now.0.to_string(), out);
         if self.parts.functions {

@@ -1,6 +1,6 @@
 //! `INFO`: the node in the terms in which tools of Redis read it, and a section of our own.
 //!
-//! For: choosing sections and putting them together as Redis 7.2 does. Leaves to others: the sections' lines.
+//! For: choosing sections and putting them together as Redis 7.4 does. Leaves to others: the sections' lines.
 //! Invariants: names and formats of fields are Redis'; what Quorate does not have is 0 or absent, and no
 //! field claims what is not so. The keyspace is shown as this node has applied it, without a barrier, so that
 //! `INFO` answers when nothing else does.
@@ -13,13 +13,14 @@ use quorate_commands::{Args, Scripts, SubscriptionKind};
 use quorate_keyspace::DbIndex;
 
 use super::backend::{Backend, NodeFacts};
-use super::{Front, REDIS_VERSION, Session, Tunables};
+use super::{Front, Session, Tunables};
 
 /// What the sections are made from, gathered at one moment.
 struct Facts<'a> {
     front: &'a Front,
     tunables: &'a Tunables,
     node: NodeFacts,
+    redis_version: &'static str,
     data_bytes: u64,
     /// The cluster's memory ceiling, once one is replicated.
     ceiling_bytes: Option<usize>,
@@ -28,8 +29,8 @@ struct Facts<'a> {
     hand_overs: usize,
     /// Keys that they wait for, and those that clients of this node wait to read.
     awaited_keys: usize,
-    /// Keys, and those of them that expire, by database.
-    databases: Vec<(DbIndex, usize, usize)>,
+    /// Keys, keys that expire, and hashes with a field that expires, by database.
+    databases: Vec<(DbIndex, [usize; 3])>,
     /// Channels, patterns and shard channels that anybody in the cluster is subscribed to.
     subscriptions: [usize; 3],
     scripts: Scripts,
@@ -60,7 +61,8 @@ impl<B: Backend> Session<B> {
     pub(super) fn info(&mut self, args: Args<'_>) {
         let wanted = Wanted::of(args.from(1));
         if self.refusal_of_early().is_some() {
-            return self.reply.verbatim("txt", starting(&wanted).as_bytes());
+            let text = starting(&wanted, self.redis_version(), self.backend.front().redis_mode());
+            return self.reply.verbatim("txt", text.as_bytes());
         }
         let front = self.backend.front();
         if front.notifications.tracking.is_on() {
@@ -68,8 +70,11 @@ impl<B: Backend> Session<B> {
             while front.notifications.work(&self.tunables.output_limits) {}
         }
         let databases = |state: &quorate_commands::State| {
-            let sizes = |db| (db, state.keyspace.db(db).len(), state.keyspace.db(db).expiring_len());
-            let databases = DbIndex::all().map(sizes).filter(|(_, keys, _)| *keys > 0).collect();
+            let sizes = |index| {
+                let db = state.keyspace.db(index);
+                (index, [db.len(), db.expiring_len(), db.expiring_fields_len()])
+            };
+            let databases = DbIndex::all().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect();
             let subscriptions = SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind));
             let bytes = state.keyspace.memory_bytes() as u64;
             let awaited = DbIndex::all().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
@@ -87,6 +92,7 @@ impl<B: Backend> Session<B> {
             front: self.backend.front(),
             tunables: &self.tunables,
             node: self.backend.facts(),
+            redis_version: self.redis_version(),
             data_bytes,
             ceiling_bytes,
             waiters,
@@ -118,12 +124,12 @@ fn heading(name: &str) -> String {
 }
 
 /// All that is told to clients whose rights are not known yet: that they have to wait.
-fn starting(wanted: &Wanted<'_>) -> String {
+fn starting(wanted: &Wanted<'_>, version: &str, mode: &str) -> String {
     let mut text = String::new();
     if wanted.has("server", true) {
         text.push_str("# Server\r\n");
-        line(&mut text, "redis_version", REDIS_VERSION);
-        line(&mut text, "redis_mode", "standalone");
+        line(&mut text, "redis_version", version);
+        line(&mut text, "redis_mode", mode);
     }
     if wanted.has("persistence", true) {
         text.push_str(if text.is_empty() { "# Persistence\r\n" } else { "\r\n# Persistence\r\n" });
@@ -185,13 +191,15 @@ fn human(bytes: u64) -> String {
 
 fn modules(_: &Facts<'_>, _: &mut String) {}
 
-fn cluster(_: &Facts<'_>, text: &mut String) {
-    line(text, "cluster_enabled", 0);
+fn cluster(facts: &Facts<'_>, text: &mut String) {
+    line(text, "cluster_enabled", u8::from(facts.front.cluster_emulation().is_some()));
 }
 
 fn keyspace(facts: &Facts<'_>, text: &mut String) {
-    for (db, keys, expires) in &facts.databases {
-        line(text, &format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl=0"));
+    for (db, [keys, expires, hashes]) in &facts.databases {
+        // Omitted when 0, so that the line stays as it was for parsers that expect three values.
+        let subexpiry = if *hashes > 0 { format!(",subexpiry={hashes}") } else { String::new() };
+        line(text, &format!("db{db}"), format_args!("keys={keys},expires={expires},avg_ttl=0{subexpiry}"));
     }
 }
 
@@ -220,8 +228,8 @@ mod tests {
     fn who_must_wait_is_told_so_in_the_sections_that_were_asked_for() {
         let check = |names: &[&str], expected: &str| {
             let names: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
-            let lines = starting(&Wanted::of(&names)).replace("\r\n", "|");
-            assert_eq!(lines.replace(REDIS_VERSION, "VERSION"), expected, "{names:?}");
+            let lines = starting(&Wanted::of(&names), "VERSION", "standalone").replace("\r\n", "|");
+            assert_eq!(lines, expected, "{names:?}");
         };
         let server = "# Server|redis_version:VERSION|redis_mode:standalone|";
         let persistence = "# Persistence|loading:1|async_loading:0|loading_eta_seconds:1|";

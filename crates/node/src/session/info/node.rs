@@ -3,8 +3,8 @@
 use super::{Facts, line};
 use crate::clients::replicas::Replica;
 use crate::host::clock::unix_time;
+use crate::session::process;
 use crate::session::server::host_and_port;
-use crate::session::{REDIS_VERSION, process};
 
 /// How often Redis' background work runs; tools expect the fields.
 const HZ: u32 = 10;
@@ -12,11 +12,11 @@ const HZ: u32 = 10;
 pub(super) fn server(facts: &Facts<'_>, text: &mut String) {
     let now = unix_time();
     let uptime = facts.node.uptime.as_secs();
-    line(text, "redis_version", REDIS_VERSION);
+    line(text, "redis_version", facts.redis_version);
     line(text, "redis_git_sha1", "00000000");
     line(text, "redis_git_dirty", 0);
     line(text, "redis_build_id", 0);
-    line(text, "redis_mode", "standalone");
+    line(text, "redis_mode", facts.front.redis_mode());
     // Clients tell Redis from Valkey by it, and what they can do; who looks for Quorate finds its version.
     line(text, "server_name", "redis");
     line(text, "quorate_version", env!("CARGO_PKG_VERSION"));

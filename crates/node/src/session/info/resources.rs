@@ -15,9 +15,14 @@ pub(super) fn clients(facts: &Facts<'_>, text: &mut String) {
     line(text, "maxclients", facts.front.clients_max(facts.tunables));
     line(text, "client_recent_max_input_buffer", stats.input_buffer_bytes_peak.load(Relaxed));
     line(text, "client_recent_max_output_buffer", stats.output_buffer_bytes_peak.load(Relaxed));
-    line(text, "blocked_clients", facts.front.clients.all().iter().filter(|c| c.is_blocked()).count());
+    let clients = facts.front.clients.all();
+    let watched = || clients.iter().map(|client| client.watched_keys.load(Relaxed));
+    line(text, "blocked_clients", clients.iter().filter(|c| c.is_blocked()).count());
     line(text, "tracking_clients", facts.front.notifications.tracking.figures().clients);
+    line(text, "pubsub_clients", clients.iter().filter(|client| client.is_subscribed()).count());
+    line(text, "watching_clients", watched().filter(|keys| *keys > 0).count());
     line(text, "clients_in_timeout_table", 0);
+    line(text, "total_watched_keys", watched().sum::<usize>());
     line(text, "total_blocking_keys", facts.awaited_keys);
 }
 
@@ -44,6 +49,7 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
     line(text, "allocator_allocated", allocated);
     line(text, "allocator_active", resident);
     line(text, "allocator_resident", resident);
+    line(text, "allocator_muzzy", 0);
     amount(text, "total_system_memory", process::machine_bytes());
     line(text, "used_memory_lua", 0);
     line(text, "used_memory_vm_eval", 0);
@@ -76,6 +82,7 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
     line(text, "mem_cluster_links", 0);
     line(text, "mem_aof_buffer", 0);
     line(text, "mem_allocator", if facts.node.allocated_bytes.is_some() { "jemalloc" } else { "libc" });
+    line(text, "mem_overhead_db_hashtable_rehashing", 0);
     line(text, "active_defrag_running", 0);
     line(text, "lazyfree_pending_objects", 0);
     line(text, "lazyfreed_objects", 0);
@@ -100,6 +107,7 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     line(text, "sync_full", syncs.whole.load(Relaxed));
     line(text, "sync_partial_ok", syncs.gone_on.load(Relaxed));
     line(text, "sync_partial_err", syncs.refused.load(Relaxed));
+    line(text, "expired_subkeys", stats.expired_fields.load(Relaxed));
     line(text, "expired_keys", facts.node.expired_keys);
     line(text, "expired_stale_perc", "0.00");
     for name in ["expired_time_cap_reached_count", "expire_cycle_cpu_milliseconds"] {
@@ -147,6 +155,9 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     ] {
         line(text, name, 0);
     }
+    let disconnections = &facts.front.clients.limit_disconnections;
+    line(text, "client_query_buffer_limit_disconnections", disconnections.input.load(Relaxed));
+    line(text, "client_output_buffer_limit_disconnections", disconnections.output.load(Relaxed));
     let [auth, command, key, channel] = facts.front.denials.counts();
     line(text, "acl_access_denied_auth", auth);
     line(text, "acl_access_denied_cmd", command);

@@ -66,6 +66,10 @@ async fn kill() {
         ("CLIENT KILL TYPE what", "-ERR Unknown client type 'what'|"),
         ("CLIENT KILL USER what", "-ERR No such user 'what'|"),
         ("CLIENT KILL SKIPME perhaps", "-ERR syntax error|"),
+        ("CLIENT KILL MAXAGE x", "-ERR maxage is not an integer or out of range|"),
+        ("CLIENT KILL MAXAGE 0", "-ERR maxage should be greater than 0|"),
+        ("CLIENT KILL MAXAGE -1", "-ERR maxage should be greater than 0|"),
+        ("CLIENT KILL ID 2 MAXAGE 9999", ":0|"),
         ("CLIENT KILL ID 2", ":1|"),
         ("CLIENT KILL TYPE pubsub", ":0|"),
     ];
@@ -101,4 +105,30 @@ async fn what_is_not_there_is_told_truthfully() {
     ];
     check(&mut talk, &cases).await;
     assert!(talk.text("CLIENT INFO").await.contains(" flags=teT "));
+}
+
+#[tokio::test]
+async fn info_has_the_fields_of_redis_7_4() {
+    let mut talk = Talk::new();
+    let solo = talk.solo();
+    let (mut subscriber, mut greedy) = (Talk::to(&solo), Talk::to(&solo));
+    subscriber.say("SUBSCRIBE news").await;
+    greedy.session.protocol_error(&quorate_resp::ProtocolError::RequestTooBig);
+    drop(greedy);
+    talk.say("HSET h f v\nHEXPIRE h 100 FIELDS 1 f\nWATCH a b a").await;
+    let info = talk.text("INFO").await;
+    for line in [
+        "pubsub_clients:1",
+        "watching_clients:1",
+        "total_watched_keys:2",
+        "client_query_buffer_limit_disconnections:1",
+        "client_output_buffer_limit_disconnections:0",
+        "db0:keys=1,expires=0,avg_ttl=0,subexpiry=1",
+    ] {
+        assert!(info.lines().any(|found| found == line), "{line}: {info}");
+    }
+    assert!(talk.text("CLIENT INFO").await.contains(" watch=2 "));
+    talk.say("UNWATCH\nCONFIG RESETSTAT").await;
+    let info = talk.text("INFO").await;
+    assert!(info.contains("watching_clients:0") && info.contains("query_buffer_limit_disconnections:0"));
 }

@@ -33,7 +33,7 @@ async fn simple_commands() {
 #[tokio::test]
 async fn hello_chooses_the_protocol() {
     let mut talk = Talk::new();
-    let resp2 = "*14|$6|server|$5|redis|$7|version|$5|7.2.4|$5|proto|:2|$2|id|:1|$4|mode|$10|standalone|\
+    let resp2 = "*14|$6|server|$5|redis|$7|version|$5|7.4.0|$5|proto|:2|$2|id|:1|$4|mode|$10|standalone|\
                  $4|role|$6|master|$7|modules|*0|";
     let resp3 = resp2.replace("*14|", "%7|").replace(":2|", ":3|");
     let cases = [

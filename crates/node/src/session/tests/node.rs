@@ -15,7 +15,7 @@ async fn info_has_what_clients_read() {
     let info = talk.text("INFO").await;
     for line in [
         "# Server",
-        "redis_version:7.2.4",
+        "redis_version:7.4.0",
         "redis_mode:standalone",
         "server_name:redis",
         "# CPU",

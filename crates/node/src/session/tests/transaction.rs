@@ -141,9 +141,12 @@ async fn a_full_memory_lets_a_transaction_end() {
     solo.set_admission(Admission::OutOfMemory);
     let aborted = format!("-EXECABORT Transaction discarded because of: {oom}|");
     check(&mut talk, &[("EXEC", &aborted), ("EXEC", "-ERR EXEC without MULTI|")]).await;
-    // What is queued takes memory: everything but the end of the transaction is refused.
+    // As in Redis 7.4, only commands that add data are rejected.
     let refused = format!("+OK|-{oom}|");
-    check(&mut talk, &[("MULTI\nGET k", &refused), ("DISCARD", "+OK|"), ("GET k", "$-1|")]).await;
+    check(&mut talk, &[("MULTI\nSET k 1", &refused), ("DISCARD", "+OK|"), ("GET k", "$-1|")]).await;
+    check(&mut talk, &[("MULTI\nGET k\nDEL k\nEXEC", "+OK|+QUEUED|+QUEUED|*2|$-1|:0|")]).await;
+    solo.set_admission(Admission::Cramped { runs_scripts: true });
+    assert!(talk.say("MULTI\nGET k\nDISCARD").await.starts_with("+OK|-OOM "), "the queue needs memory");
     solo.set_admission(Admission::Open);
     talk.say("MULTI\nDEL k").await;
     solo.set_admission(Admission::OutOfMemory);

@@ -1,0 +1,45 @@
+//! Counts of the clients that were disconnected for exceeding a buffer limit, for `INFO`.
+//!
+//! The code that detects the excess marks the client. The registry counts each marked client once, when it leaves.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::registry::ConnectedClient;
+
+/// Disconnections since the start or `CONFIG RESETSTAT`.
+#[derive(Debug, Default)]
+pub(crate) struct LimitDisconnections {
+    /// For `client-query-buffer-limit`.
+    pub(crate) input: AtomicU64,
+    /// For `client-output-buffer-limit`.
+    pub(crate) output: AtomicU64,
+}
+
+impl LimitDisconnections {
+    pub(super) fn count(&self, client: &ConnectedClient) {
+        if client.over_input_limit.load(Relaxed) {
+            self.input.fetch_add(1, Relaxed);
+        }
+        if client.over_limit.load(Relaxed) {
+            self.output.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn reset(&self) {
+        self.input.store(0, Relaxed);
+        self.output.store(0, Relaxed);
+    }
+}
+
+/// For `quorate-server`; not part of the library's API.
+#[doc(hidden)]
+impl ConnectedClient {
+    pub fn note_input_limit_exceeded(&self) {
+        self.over_input_limit.store(true, Relaxed);
+    }
+
+    pub fn note_output_limit_exceeded(&self) {
+        self.over_limit.store(true, Relaxed);
+    }
+}

@@ -1,0 +1,196 @@
+//! The emulated shard as one client sees it, in the reply formats of Redis Cluster.
+//!
+//! Invariants: each address appears once; a TLS client is given only TLS ports; a node that reports the master as down
+//! gives no slot map, so that the client asks another node.
+
+use quorate_commands::Error;
+use quorate_resp::Reply;
+
+use super::slot::SLOTS;
+use crate::sentinel::view::{Member, View};
+
+const NO_MASTER: &str = "CLUSTERDOWN The cluster is down";
+
+/// The one shard.
+#[derive(Debug)]
+pub(super) struct Shard {
+    pub(super) id: String,
+    /// The id of the node that replies.
+    pub(super) own_id: String,
+    epoch: u64,
+    is_down: bool,
+    /// The master, then its replicas.
+    nodes: Vec<ShardNode>,
+}
+
+#[derive(Debug)]
+struct ShardNode {
+    id: String,
+    host: String,
+    /// The port for the client that asks.
+    port: u16,
+    plain_port: Option<u16>,
+    tls_port: Option<u16>,
+    offset: u64,
+    is_alive: bool,
+    accepts_clients: bool,
+}
+
+impl Shard {
+    /// `tls_port` gives the advertised TLS port of a node, or 0.
+    pub(super) fn of(view: &View, uses_tls: bool, tls_port: impl Fn(u64) -> u16) -> Shard {
+        let node = |member: &Member| {
+            let tls_port = Some(tls_port(member.id)).filter(|port| *port != 0);
+            Some(ShardNode {
+                id: view.run_id(member.id),
+                host: member.data.host.clone(),
+                port: if uses_tls { tls_port? } else { member.data.port },
+                // A node without a plaintext port advertises its TLS port as its address.
+                plain_port: Some(member.data.port).filter(|port| Some(*port) != tls_port),
+                tls_port,
+                offset: member.offset,
+                is_alive: member.alive,
+                accepts_clients: member.open,
+            })
+        };
+        // If the client cannot connect to the master, this node stands in: every node accepts writes.
+        let members = view.master().into_iter().chain(view.member(view.me)).chain(view.replicas());
+        let mut nodes: Vec<ShardNode> = Vec::new();
+        for node in members.filter_map(node) {
+            // Nodes behind one load balancer advertise the same address, and clients identify nodes by address.
+            if nodes.iter().all(|known| (&known.host, known.port) != (&node.host, node.port)) {
+                nodes.push(node);
+            }
+        }
+        // Clients compare the replies of several nodes.
+        if let Some(replicas) = nodes.get_mut(1..) {
+            replicas.sort_by(|a, b| a.id.cmp(&b.id));
+        }
+        Shard {
+            id: view.run_id(0),
+            own_id: view.run_id(view.me),
+            epoch: view.epoch,
+            is_down: view.down.is_some() || view.master().is_none() || nodes.is_empty(),
+            nodes,
+        }
+    }
+
+    /// `CLUSTER SLOTS`, which omits replicas that cannot serve.
+    pub(super) fn slots(&self, reply: &mut Reply) -> Result<(), Error> {
+        self.check_up()?;
+        let replicas = self.nodes[1..].iter().filter(|node| node.accepts_clients);
+        let nodes: Vec<_> = self.nodes[..1].iter().chain(replicas).collect();
+        reply.array(1);
+        reply.array(2 + nodes.len());
+        write_slot_range(reply);
+        for node in nodes {
+            reply.array(4);
+            reply.bulk(node.host.as_bytes());
+            reply.integer(node.port.into());
+            reply.bulk(node.id.as_bytes());
+            reply.map(0);
+        }
+        Ok(())
+    }
+
+    /// `CLUSTER SHARDS`
+    pub(super) fn shards(&self, reply: &mut Reply) -> Result<(), Error> {
+        self.check_up()?;
+        reply.array(1);
+        reply.map(2);
+        reply.bulk(b"slots");
+        reply.array(2);
+        write_slot_range(reply);
+        reply.bulk(b"nodes");
+        reply.array(self.nodes.len());
+        for (position, node) in self.nodes.iter().enumerate() {
+            let health = match (node.accepts_clients, node.is_alive) {
+                (true, _) => "online",
+                (false, true) => "loading",
+                (false, false) => "fail",
+            };
+            let role = if position == 0 { "master" } else { "replica" };
+            let texts = [
+                ("id", &*node.id),
+                ("ip", &node.host),
+                ("endpoint", &node.host),
+                ("role", role),
+                ("health", health),
+            ];
+            let numbers = [
+                ("port", node.plain_port.map(i64::from)),
+                ("tls-port", node.tls_port.map(i64::from)),
+                ("replication-offset", i64::try_from(node.offset).ok()),
+            ];
+            let numbers: Vec<_> =
+                numbers.iter().filter_map(|(name, value)| Some((name, (*value)?))).collect();
+            reply.map(texts.len() + numbers.len());
+            for (name, value) in texts {
+                reply.bulk(name.as_bytes());
+                reply.bulk(value.as_bytes());
+            }
+            for (name, value) in numbers {
+                reply.bulk(name.as_bytes());
+                reply.integer(value);
+            }
+        }
+        Ok(())
+    }
+
+    /// The text of `CLUSTER NODES`.
+    pub(super) fn nodes(&self) -> String {
+        (0..self.nodes.len()).map(|position| self.line(position) + "\n").collect()
+    }
+
+    /// `CLUSTER REPLICAS node-id`
+    pub(super) fn replicas(&self, id: &[u8], reply: &mut Reply) -> Result<(), Error> {
+        if self.position(id)? != 0 {
+            return Err(Error::text("ERR The specified node is not a master"));
+        }
+        reply.array(self.nodes.len() - 1);
+        (1..self.nodes.len()).for_each(|position| reply.bulk(self.line(position).as_bytes()));
+        Ok(())
+    }
+
+    /// The text of `CLUSTER INFO`.
+    pub(super) fn info(&self) -> String {
+        let (state, ok, failed) = if self.is_down { ("fail", 0, SLOTS) } else { ("ok", SLOTS, 0) };
+        let (known, epoch) = (self.nodes.len(), self.epoch);
+        format!(
+            "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{ok}\r\n\
+             cluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\ncluster_known_nodes:{known}\r\n\
+             cluster_size:1\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
+             cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n\
+             total_cluster_links_buffer_limit_exceeded:0\r\n"
+        )
+    }
+
+    /// The position of a node; the master's is 0.
+    pub(super) fn position(&self, id: &[u8]) -> Result<usize, Error> {
+        self.nodes.iter().position(|node| node.id.as_bytes() == id).ok_or_else(|| {
+            Error::text(format!("ERR Unknown node {}", String::from_utf8_lossy(&id[..id.len().min(128)])))
+        })
+    }
+
+    fn check_up(&self) -> Result<(), Error> {
+        if self.is_down { Err(Error::text(NO_MASTER)) } else { Ok(()) }
+    }
+
+    /// A line of `CLUSTER NODES`. There is no cluster bus, so its port is 0.
+    fn line(&self, position: usize) -> String {
+        let ShardNode { id, host, port, is_alive, accepts_clients, .. } = &self.nodes[position];
+        let myself = if *id == self.own_id { "myself," } else { "" };
+        let (role, master, slots, has_failed) = match position {
+            0 => ("master", "-", format!(" 0-{}", SLOTS - 1), self.is_down),
+            _ => ("slave", &*self.nodes[0].id, String::new(), !accepts_clients),
+        };
+        let fail = if has_failed { ",fail" } else { "" };
+        let link = if *is_alive { "connected" } else { "disconnected" };
+        format!("{id} {host}:{port}@0 {myself}{role}{fail} {master} 0 0 {} {link}{slots}", self.epoch)
+    }
+}
+
+fn write_slot_range(reply: &mut Reply) {
+    reply.integer(0);
+    reply.integer((SLOTS - 1).into());
+}

@@ -1,0 +1,130 @@
+//! The replies of `CLUSTER` for given facts. `tests/cluster/cluster_mode.rs` has real nodes.
+
+use quorate_resp::Protocol;
+
+use super::*;
+use crate::sentinel::view::tests::facts;
+
+/// Node 2 of three, whose leader is node 1.
+struct Fixture {
+    topology: Topology,
+    facts: NodeFacts,
+    readiness: Result<(), NotReady>,
+    local_port: u16,
+}
+
+impl Fixture {
+    fn new(roles: Roles) -> Fixture {
+        let topology = Topology {
+            roles,
+            tls: Some(TlsPort { bound: 6380, advertised: 7002 }),
+            peer_tls_ports: RwLock::default(),
+        };
+        Fixture { topology, facts: facts(), readiness: Ok(()), local_port: 6379 }
+    }
+
+    /// The reply, with `|` for line ends and `#N` for the id of node N.
+    fn ask(&self, request: &str) -> String {
+        let id = |node: u64| format!("{node:08x}{}", self.facts.cluster);
+        let request =
+            (0..=3).fold(request.to_owned(), |text, node| text.replace(&format!("#{node}"), &id(node)));
+        let args: Vec<_> = ["CLUSTER"].into_iter().chain(request.split(' ')).map(str::as_bytes).collect();
+        let query = Query {
+            facts: self.facts.clone(),
+            admission: Admission::Open,
+            readiness: self.readiness.clone(),
+            client: &ClientOrigin {
+                laddr: format!("10.0.0.2:{}", self.local_port),
+                ..ClientOrigin::default()
+            },
+        };
+        let mut reply = Reply::new(Protocol::Resp2);
+        if let Err(error) = self.topology.answer(&query, Args::new(&args), &mut reply) {
+            return error.to_string();
+        }
+        let text = String::from_utf8_lossy(reply.as_bytes()).replace("\r\n", "|");
+        (0..=3).fold(text, |text, node| text.replace(&id(node), &format!("#{node}")))
+    }
+
+    /// Checks `CLUSTER SLOTS` against nodes with their ports, the master first.
+    #[track_caller]
+    fn check_slots(&self, nodes: &[(u64, u16)]) {
+        let node = |(node, port): &(u64, u16)| format!("*4|$8|10.0.0.{node}|:{port}|$40|#{node}|*0|");
+        let listed: String = nodes.iter().map(node).collect();
+        assert_eq!(self.ask("SLOTS"), format!("*1|*{}|:0|:16383|{listed}", 2 + nodes.len()));
+    }
+}
+
+#[test]
+fn the_master_of_the_sentinel_view_owns_all_slots() {
+    Fixture::new(Roles::Any).check_slots(&[(2, 6379), (1, 6379), (3, 6379)]);
+    let mut node = Fixture::new(Roles::Leader);
+    node.check_slots(&[(1, 6379), (2, 6379), (3, 6379)]);
+    (node.facts.leader, node.facts.members[0].alive) = (Some(3), false);
+    node.check_slots(&[(3, 6379), (2, 6379)]);
+    let lines = "#3 10.0.0.3:6379@0 master - 0 0 7 connected 0-16383\n\
+                 #1 10.0.0.1:6379@0 slave,fail #3 0 0 7 disconnected\n\
+                 #2 10.0.0.2:6379@0 myself,slave #3 0 0 7 connected\n";
+    assert!(node.ask("nodes").contains(lines), "{}", node.ask("nodes"));
+    assert!(
+        node.ask("SHARDS")
+            .contains("#1|$2|ip|$8|10.0.0.1|$8|endpoint|$8|10.0.0.1|$4|role|$7|replica|$6|health|$4|fail|")
+    );
+    assert!(node.ask("INFO").contains("|cluster_state:ok|"));
+}
+
+#[test]
+fn a_node_without_a_quorum_gives_no_slot_map() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.readiness = Err(NotReady::NoQuorum { leader: 1 });
+    for request in ["SLOTS", "SHARDS"] {
+        assert_eq!(node.ask(request), "CLUSTERDOWN The cluster is down");
+    }
+    assert!(node.ask("INFO").contains("|cluster_state:fail|"));
+    assert!(node.ask("NODES").contains(" master,fail "));
+    (node.readiness, node.facts) = (Ok(()), NodeFacts::default());
+    assert_eq!(node.ask("SLOTS"), "CLUSTERDOWN The cluster is down");
+}
+
+#[test]
+fn a_tls_client_is_given_only_tls_ports() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.local_port = 6380;
+    node.topology.peer_tls_ports.write().extend([(1, 0), (3, 7003)]);
+    node.check_slots(&[(2, 7002), (3, 7003)]);
+    node.topology.peer_tls_ports.write().insert(1, 7001);
+    node.check_slots(&[(1, 7001), (2, 7002), (3, 7003)]);
+    assert!(node.ask("SHARDS").contains("$4|port|:6379|$8|tls-port|:7001|"));
+    node.local_port = 6379;
+    node.check_slots(&[(1, 6379), (2, 6379), (3, 6379)]);
+}
+
+#[test]
+fn nodes_behind_one_address_appear_as_one() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.facts.members.iter_mut().for_each(|member| member.resp = "10.0.0.1:6000".into());
+    node.check_slots(&[(1, 6000)]);
+}
+
+#[test]
+fn other_subcommands_reply_or_say_what_to_use() {
+    let node = Fixture::new(Roles::Leader);
+    for (request, start) in [
+        ("MYID", "$40|#2|"),
+        ("MYSHARDID", "$40|#0|"),
+        ("KEYSLOT {foo}bar", ":12182|"),
+        ("KEYSLOT", "ERR wrong number of arguments for 'cluster|keyslot' command"),
+        ("SLOTS 1", "ERR wrong number of arguments for 'cluster|slots' command"),
+        ("REPLICAS #1", "*2|"),
+        ("SLAVES #2", "ERR The specified node is not a master"),
+        ("REPLICAS x", "ERR Unknown node x"),
+        ("COUNT-FAILURE-REPORTS #3", ":0|"),
+        ("LINKS", "*0|"),
+        ("HELP", "*12|+CLUSTER "),
+        ("meet 10.0.0.9 6379", "ERR CLUSTER MEET is not supported"),
+        ("COUNTKEYSINSLOT 1", "ERR CLUSTER COUNTKEYSINSLOT is not supported"),
+        ("what", "ERR unknown subcommand 'what'. Try CLUSTER HELP."),
+    ] {
+        assert!(node.ask(request).starts_with(start), "{request}: {}", node.ask(request));
+    }
+}
