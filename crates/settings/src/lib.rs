@@ -2,19 +2,24 @@
 //!
 //! For: everybody who needs a default or a bound. Flags, environment, file, help and `docs/configuration.md` are made from
 //! this table, and the options of programs that embed a node begin with its defaults.
-//! Leaves to others: how addresses and lists are written (`quorate-server`, `quorate-cli`), what contradicts each other
+//! It also has the `HOST:PORT` parser, and the escaping of input for terminals.
+//! Leaves to others: how lists are written (`quorate-server`, `quorate-cli`), what contradicts each other
 //! (`quorate-server`), and the settings of the cluster, which `CONFIG SET` changes (`quorate-commands`).
 //!
 //! Invariant: a default or a bound of a setting stands here and nowhere else. Constants alone; nothing is read or kept.
 
+mod address;
 mod choices;
 mod number;
+mod printable;
 mod table;
 
+pub use self::address::{AddressError, HostPort};
 pub use self::choices::{
     Choice, DebugAccess, LogEngine, LogFormat, PeerTls, ReadMode, Roles, TlsAuthClients,
 };
 pub use self::number::{Allowed, Number, OutOfBounds, Unit};
+pub use self::printable::printable;
 pub use self::table::*;
 
 /// One setting. `D` is the type of its default, and `A` what is allowed beyond what the type says.
