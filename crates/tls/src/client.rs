@@ -5,13 +5,15 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, ConfigBuilder, StreamOwned, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::error::is_plain;
-use crate::{Error, Files, Stream, explain, files, provider};
+use crate::error::{explain_own, is_plain, pin_would_help};
+use crate::pin::PinVerifier;
+use crate::{Error, Files, Pin, Stream, explain, files, provider};
 
 /// Where systems keep the CAs that they trust.
 const SYSTEM_CAS: [&str; 3] =
@@ -30,7 +32,7 @@ pub struct ClientOptions {
 pub struct ClientMaterial {
     /// The certificates of the CAs.
     pub roots: Vec<Vec<u8>>,
-    /// The certificate with those between it and its CA, and the key's file as it is.
+    /// The certificate with those between it and its CA, and the key in PEM.
     pub certificate: Option<(Vec<Vec<u8>>, Vec<u8>)>,
 }
 
@@ -45,7 +47,15 @@ impl ClientOptions {
         };
         let certificate = match &self.certificate {
             None => None,
-            Some((cert, key)) => Some((der(cert)?, files::read(key)?)),
+            Some((cert, key)) => {
+                let files = Files { cert: cert.clone(), key: key.clone(), ca: None };
+                let certified = files.certified(files::certs(cert)?)?;
+                // Such clients load the pair through rustls, which parses the certificate to match it with the key.
+                certified
+                    .keys_match()
+                    .map_err(|error| Error::Contents { path: cert.clone(), what: explain_own(&error) })?;
+                Some((certified.cert.iter().map(|cert| cert.to_vec()).collect(), files::key_pem(key)?))
+            }
         };
         Ok(ClientMaterial { roots: der(&self.trusted()?)?, certificate })
     }
@@ -81,19 +91,28 @@ impl Client {
     /// # Errors
     /// They cannot be used.
     pub fn load(options: &ClientOptions) -> Result<Client, Error> {
-        let ca = options.trusted()?;
-        let builder = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Error::Together(error.to_string()))?
-            .with_root_certificates(files::roots(&ca)?);
+        let roots = files::roots(&options.trusted()?)?;
+        Client::finish(builder()?.with_root_certificates(roots), options)
+    }
+
+    /// Like [`Client::load`], but trusts only the server certificate that has this fingerprint, and no CA.
+    ///
+    /// # Errors
+    /// The client's own certificate or key cannot be used.
+    pub fn pinned(options: &ClientOptions, pin: Pin) -> Result<Client, Error> {
+        let verifier = Arc::new(PinVerifier::new(pin));
+        Client::finish(builder()?.dangerous().with_custom_certificate_verifier(verifier), options)
+    }
+
+    fn finish(
+        builder: ConfigBuilder<ClientConfig, WantsClientCert>,
+        options: &ClientOptions,
+    ) -> Result<Client, Error> {
         let config = match &options.certificate {
             None => builder.with_no_client_auth(),
             Some((cert, key)) => {
                 let files = Files { cert: cert.clone(), key: key.clone(), ca: None };
-                let material = files.load()?;
-                builder
-                    .with_client_auth_cert(material.certs, material.key)
-                    .map_err(|error| crate::server::pair_error(&files, &error))?
+                builder.with_client_cert_resolver(files.load()?.identity)
             }
         };
         Ok(Client { config: Arc::new(config) })
@@ -127,6 +146,12 @@ impl Client {
     }
 }
 
+fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
+    ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| Error::Together(error.to_string()))
+}
+
 fn system_cas() -> Result<PathBuf, Error> {
     let found = SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
     found.ok_or_else(|| {
@@ -146,7 +171,13 @@ pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
 }
 
 fn explained(error: &io::Error) -> io::Error {
-    let advice = if is_plain(error) { "; use the server's TLS port, or connect without TLS" } else { "" };
+    let advice = if is_plain(error) {
+        "; use the server's TLS port, or connect without TLS"
+    } else if pin_would_help(error) {
+        ". To import from this server as it is, pin its certificate with `quorate import --source-pin`"
+    } else {
+        ""
+    };
     io::Error::new(error.kind(), format!("TLS: {}{advice}", explain(error)))
 }
 

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 use rustls::{AlertDescription, CertificateError};
 
+use crate::advice::{Defect, NEW_KEY, REISSUE, SUPPORTED_KEYS, unsupported_key_type};
+use crate::pin::PinMismatch;
+
 /// Why files give no TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -59,11 +62,47 @@ pub(crate) fn is_plain(error: &io::Error) -> bool {
     }
 }
 
+/// Whether the server's certificate was rejected for a defect that pinning ignores.
+pub(crate) fn pin_would_help(error: &io::Error) -> bool {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(error)) => defect(error).is_some(),
+        _ => false,
+    }
+}
+
+/// Why rustls cannot load our own certificate.
+pub(crate) fn explain_own(error: &rustls::Error) -> String {
+    if let rustls::Error::InvalidCertificate(error) = error
+        && let Some(defect) = defect(error)
+    {
+        return format!("the certificate {}", defect.advice());
+    }
+    format!("the certificate is invalid ({error}); {REISSUE}")
+}
+
+fn defect(error: &CertificateError) -> Option<Defect> {
+    match error {
+        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            Some(Defect::NoNames)
+        }
+        // rustls does not export the type of these errors, only their variant's name. `tests/openssl.rs` checks both.
+        CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
+            "UnsupportedCertVersion" => Some(Defect::Version1),
+            "CaUsedAsEndEntity" => Some(Defect::Authority),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 pub(crate) fn explain_tls(error: &rustls::Error) -> String {
     use rustls::Error as E;
     match error {
         E::InvalidCertificate(error) => explain_certificate(error),
-        E::NoCertificatesPresented => "the peer sent no certificate, but one is required".to_owned(),
+        E::NoCertificatesPresented => format!(
+            "the peer sent no certificate, but one is required; a client withholds a certificate whose key is not \
+             {SUPPORTED_KEYS}"
+        ),
         E::InvalidMessage(_) => "the peer sent data that is not TLS".to_owned(),
         E::PeerIncompatible(_) => {
             "the peer supports none of the allowed TLS versions or cipher suites".to_owned()
@@ -75,6 +114,9 @@ pub(crate) fn explain_tls(error: &rustls::Error) -> String {
 
 fn explain_certificate(error: &CertificateError) -> String {
     use CertificateError as C;
+    if let Some(defect) = defect(error) {
+        return format!("the peer's certificate {}", defect.advice());
+    }
     match error {
         C::Expired => "the peer's certificate has expired".to_owned(),
         C::ExpiredContext { time, not_after } => {
@@ -89,14 +131,26 @@ fn explain_certificate(error: &CertificateError) -> String {
         }
         C::NotValidForName => "the peer's certificate is not valid for this host name".to_owned(),
         C::NotValidForNameContext { expected, presented } => {
-            let names = if presented.is_empty() { "no name".to_owned() } else { presented.join(", ") };
+            // The peer chose these names.
+            let names = presented.join(", ").replace(char::is_control, "?");
             format!("the peer's certificate is not valid for {}; it is valid for {names}", expected.to_str())
         }
         C::InvalidPurpose | C::InvalidPurposeContext { .. } => {
             "the extended key usage of the peer's certificate does not allow its role (client or server)"
                 .to_owned()
         }
-        other => format!("the peer's certificate is invalid: {other}"),
+        C::UnsupportedSignatureAlgorithmContext { .. } => format!(
+            "the peer's certificate is signed with an unsupported algorithm, such as SHA-1 or ECDSA with SHA-512; \
+             the CA's key must be {SUPPORTED_KEYS}; {REISSUE}"
+        ),
+        C::UnsupportedSignatureAlgorithmForPublicKeyContext { public_key_algorithm_id, .. } => format!(
+            "the key of the peer's certificate or of its CA is {}, expected {SUPPORTED_KEYS}; {NEW_KEY}",
+            unsupported_key_type(public_key_algorithm_id).unwrap_or("of an unsupported type")
+        ),
+        C::Other(other) if other.0.is::<PinMismatch>() => other.0.to_string(),
+        other => format!(
+            "the peer's certificate is invalid: {other}; inspect it with `openssl x509 -in CERT -noout -text`"
+        ),
     }
 }
 
@@ -109,9 +163,16 @@ fn explain_alert(alert: AlertDescription) -> String {
         AlertDescription::CertificateRequired => {
             "the peer requires a client certificate, but none was sent".to_owned()
         }
-        AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "the peer rejected our certificate as invalid".to_owned()
+        AlertDescription::BadCertificate => "the peer rejected our certificate as invalid".to_owned(),
+        AlertDescription::CertificateUnknown => {
+            "the peer rejected our certificate as invalid; check with `openssl x509 -in CERT -noout -text` that it is \
+             version 3 and not CA:TRUE, and see the peer's log"
+                .to_owned()
         }
+        AlertDescription::HandshakeFailure => format!(
+            "the peer aborted the TLS handshake: it requires a client certificate, shares no cipher suite with us, or \
+             has a key such as P-521 that is not {SUPPORTED_KEYS}; in the last case, {NEW_KEY}"
+        ),
         AlertDescription::ProtocolVersion => {
             "the peer accepts none of the TLS versions that we support".to_owned()
         }

@@ -15,14 +15,18 @@
 //!
 //! Called by: listeners and connectors, once per connection; [`watch()`] by one task of the process.
 
+mod advice;
 mod client;
 mod error;
 mod files;
 mod peers;
+mod pem;
+mod pin;
 mod refusals;
 mod server;
 mod validity;
 mod watch;
+mod x509;
 
 use std::sync::Arc;
 
@@ -32,6 +36,7 @@ pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
 pub use self::error::{Error, explain, is_refusal};
 pub use self::files::{Files, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, PeerMode, Peers, PeersOptions};
+pub use self::pin::Pin;
 pub use self::server::{ClientCertificates, Protocols, Server, ServerOptions};
 pub use self::validity::Validity;
 pub use self::watch::{POLL_INTERVAL, Reload, watch};

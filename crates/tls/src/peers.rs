@@ -15,10 +15,12 @@ use parking_lot::{Mutex, RwLock};
 use rustls::client::verify_server_name;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::advice::Defect;
 use crate::client::server_name;
 use crate::error::{explain_tls, is_plain};
 use crate::files::Mark;
@@ -183,6 +185,14 @@ impl Reload for Peers {
 
 fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
     let material = files.load()?;
+    if let Some(defect) = material.defect {
+        let what = format!("other nodes reject this certificate: it {}", defect.advice());
+        if defect == Defect::Version1 {
+            return Err(Error::Contents { path: files.cert.clone(), what });
+        }
+        // Not an error: a single node has always started with such a certificate.
+        tracing::warn!(file = %files.cert.display(), "{what}");
+    }
     let together = |error: rustls::Error| Error::Together(explain_tls(&error));
     let no_ca = || {
         Error::Together(
@@ -199,8 +209,7 @@ fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
         .with_protocol_versions(&versions)
         .map_err(together)?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(material.certs.clone(), material.key.clone_key())
-        .map_err(|error| crate::server::pair_error(files, &error))?;
+        .with_cert_resolver(Arc::<SingleCertAndKey>::clone(&material.identity));
     // A resumed session would show a certificate that may have expired since.
     server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
@@ -208,7 +217,6 @@ fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
         .with_protocol_versions(&versions)
         .map_err(together)?
         .with_root_certificates(roots)
-        .with_client_auth_cert(material.certs, material.key)
-        .map_err(|error| crate::server::pair_error(files, &error))?;
+        .with_client_cert_resolver(material.identity);
     Ok(Arc::new(Ends { server: Arc::new(server), client: Arc::new(client), validity: material.validity }))
 }

@@ -9,6 +9,7 @@ use rustls::server::WebPkiClientVerifier;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
+use crate::advice::Defect;
 use crate::files::Mark;
 use crate::refusals::Refusals;
 use crate::{Error, Files, Reload, Stream, Validity, provider};
@@ -183,19 +184,12 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
     // Where nobody is asked for a certificate, no CA is in use.
     let asks = options.clients != ClientCertificates::No;
     let validity = Validity { ca: material.validity.ca.filter(|_| asks), ..material.validity };
-    let config = builder
-        .with_single_cert(material.certs, material.key)
-        .map_err(|error| pair_error(&options.files, &error))?;
-    Ok((Arc::new(config), validity))
-}
-
-/// A certificate and a key that each could be read, and are not of use.
-pub(crate) fn pair_error(files: &Files, error: &rustls::Error) -> Error {
-    let (cert, key) = (files.cert.display(), files.key.display());
-    match error {
-        rustls::Error::InconsistentKeys(_) => {
-            Error::Together(format!("the private key in {key} does not match the certificate in {cert}"))
-        }
-        other => Error::Together(format!("{cert} and {key}: {other}")),
+    if let Some(defect @ Defect::Version1) = material.defect {
+        tracing::warn!(
+            file = %options.files.cert.display(),
+            "some clients, including the quorate CLI, reject the certificate: it {}",
+            defect.advice()
+        );
     }
+    Ok((Arc::new(builder.with_cert_resolver(material.identity)), validity))
 }

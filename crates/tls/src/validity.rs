@@ -1,19 +1,11 @@
 //! Until when certificates are valid.
 //!
-//! For: reading that one field of a certificate (RFC 5280, section 4.1). Leaves to others: everything else that is in
-//! it, which rustls checks. Invariant: no bytes make it panic; what cannot be read has no end.
-//!
-//! ```text
-//! Certificate ─ SEQUENCE
-//! └─ tbsCertificate ─ SEQUENCE
-//!    ├─ version [0], which may be left out    ├─ signature ─ SEQUENCE    ├─ validity ─ SEQUENCE
-//!    ├─ serialNumber ─ INTEGER                ├─ issuer ─ SEQUENCE       │  └─ notBefore, notAfter ─ a time each
-//! ```
+//! For: reading `notAfter` (RFC 5280, section 4.1.2.5). Invariant: no bytes make it panic; what cannot be read has no end.
 
 use rustls::pki_types::CertificateDer;
 
-const SEQUENCE: u8 = 0x30;
-const VERSION: u8 = 0xa0;
+use crate::x509::{Certificate, any};
+
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
@@ -32,40 +24,9 @@ pub(crate) fn first_end(certs: &[CertificateDer<'_>]) -> Option<i64> {
 }
 
 fn end(cert: &[u8]) -> Option<i64> {
-    let (certificate, _) = element(cert, SEQUENCE)?;
-    let (mut rest, _) = element(certificate, SEQUENCE)?;
-    if rest.first() == Some(&VERSION) {
-        rest = any(rest)?.2;
-    }
-    for _serial_signature_issuer in 0..3 {
-        rest = any(rest)?.2;
-    }
-    let (validity, _) = element(rest, SEQUENCE)?;
-    let (tag, text, _) = any(any(validity)?.2)?;
+    let (_, _not_before, rest) = any(Certificate::parse(cert)?.validity)?;
+    let (tag, text, _) = any(rest)?;
     time(tag, text)
-}
-
-/// An element's contents and what follows, if it is one of this kind.
-fn element(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (found, contents, rest) = any(bytes)?;
-    (found == tag).then_some((contents, rest))
-}
-
-/// An element's tag and contents, and what follows.
-fn any(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, first], rest) = bytes.split_first_chunk()?;
-    let (length, rest) = if first < 0x80 {
-        (usize::from(first), rest)
-    } else {
-        // The next bytes, few, are the length.
-        let (length, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-        if length.len() > 4 {
-            return None;
-        }
-        (length.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)), rest)
-    };
-    let (contents, rest) = rest.split_at_checked(length)?;
-    Some((tag, contents, rest))
 }
 
 /// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`.
@@ -104,6 +65,9 @@ fn days(year: i64, month: i64, day: i64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::x509::SEQUENCE;
+
+    const VERSION: u8 = 0xa0;
 
     #[test]
     fn times_are_read() {
@@ -127,7 +91,8 @@ mod tests {
     #[test]
     fn damaged_certificates_have_no_end() {
         let validity = [&[SEQUENCE, 30][..], b"\x17\x0d700101000000Z", b"\x17\x0d700102000000Z"].concat();
-        let tbs = [&[0x02, 1, 7, SEQUENCE, 0, SEQUENCE, 0][..], &validity].concat();
+        let tbs =
+            [&[0x02, 1, 7, SEQUENCE, 0, SEQUENCE, 0][..], &validity, &[SEQUENCE, 0, SEQUENCE, 0]].concat();
         let wrap = |inner: &[u8]| {
             let length = u8::try_from(inner.len()).expect("short");
             [&[SEQUENCE, 0x81, length][..], inner].concat()
