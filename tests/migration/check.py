@@ -390,13 +390,13 @@ def live(quorate, redis, port, chance, seconds):
     process.kill()
     process.wait()
     process = start()
-    line = next(line for line in process.stdout if "goes on at byte" in line or "new copy" in line)
-    assert "goes on at byte" in line, line
+    line = next(line for line in process.stdout if "partial resync accepted" in line or "full sync" in line)
+    assert "partial resync accepted" in line, line
     follows(process)
     # Its connection is broken, and it goes on.
     assert client("CLIENT", "KILL", "TYPE", "REPLICA") >= 1
-    line = next(line for line in process.stdout if "goes on at byte" in line or "new copy" in line)
-    assert "goes on at byte" in line, line
+    line = next(line for line in process.stdout if "partial resync accepted" in line or "full sync" in line)
+    assert "partial resync accepted" in line, line
     # More than a transaction of the target may have.
     client("SET", "large", b"large " * 7_000_000, "PX", 600_000_000)
     time.sleep(seconds)

@@ -192,7 +192,7 @@ def careful(quorate, source, port):
         client("RPUSH", "large", random.Random(i).randbytes(60_000))
     target("SET", "mine", 1), target("SET", "key:1", "old")
     refused = end(start(quorate, source.address("managed"), port), 3)
-    assert "has keys already" in refused["text"], refused
+    assert "target is not empty" in refused["text"], refused
     psync = [quorate, "import", "--json", "--from", source.address("managed"), "--to", f"127.0.0.1:{port}"]
     said = subprocess.run(
         [*psync, "--on-conflict", "replace", "--no-verify"], capture_output=True, text=True, check=False
@@ -240,11 +240,11 @@ def unknown(quorate, program, port, target_port, folder):
         process = begin("is loaded")
         # All of these in any other order, or twice, make something else.
         client("INCR", "count"), client("NEW.APPEND", "count", 0), client("INCR", "count"), client("SET", "last", 1)
-        next(line for line in process.stdout if "new.append, which is not known here" in line.lower())
+        next(line for line in process.stdout if "unsupported command new.append" in line.lower())
         until("the stream", lambda: target("GET", "last") == b"1")
         process.kill(), process.wait()
         client("INCR", "count"), client("RENAME", "count", "counted"), client("INCR", "counted")
-        process = begin("goes on at byte")
+        process = begin("partial resync accepted")
         if client("COMMAND", "INFO", "VADD")[0]:
             client("VADD", "vector", "VALUES", 2, 1, 1, "a")
             next(line for line in process.stdout if "vectorset, which cannot be imported" in line)

@@ -9,14 +9,14 @@
 //! Invariant: a last file that ends in the middle of a command or a transaction has lost its tail, as Redis loses it in a
 //! crash; what stands before is whole. One before it was whole when the next one began, so there it is damage.
 
-use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Component, Path, PathBuf};
 
 use crate::databases::Meaning;
 use crate::error::shown;
 use crate::newest::{Newest, newest};
-use crate::{Databases, Error, Event, Observer, Progress, Target};
+use crate::sink::Sink;
+use crate::{Databases, Error, Event, Observer, Progress};
 
 /// Longest argument, and most arguments of a command.
 const ARG_BYTES_MAX: u64 = 1 << 30;
@@ -25,13 +25,13 @@ const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// What a path stands for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Files {
+pub(crate) struct Files {
     /// In the order in which they are read.
-    pub parts: Vec<PathBuf>,
+    pub(crate) parts: Vec<PathBuf>,
     /// Whether a manifest names them.
-    pub in_manifest: bool,
+    pub(crate) in_manifest: bool,
     /// What people are to know of the choice.
-    pub note: Option<String>,
+    pub(crate) note: Option<String>,
 }
 
 impl Files {
@@ -39,18 +39,11 @@ impl Files {
         Files { parts: vec![path], in_manifest: false, note: None }
     }
 
-    /// Whether one of them is a log without a command, as Redis leaves it until the next write. A dump is never empty.
-    ///
-    /// # Errors
-    /// It is not there.
-    pub fn is_empty_log(&self, part: &Path) -> Result<bool, Error> {
-        let meta = std::fs::metadata(part).map_err(Error::io(part.display().to_string()))?;
-        Ok(self.is_log(part) && meta.is_file() && meta.len() == 0)
-    }
-
     /// Whether one of them is a log, as its name tells.
     pub(crate) fn is_log(&self, part: &Path) -> bool {
-        match part.extension() {
+        let is_gzip = part.extension().is_some_and(|ending| ending == "gz");
+        let name = if is_gzip { part.with_extension("") } else { part.to_owned() };
+        match name.extension() {
             Some(ending) if ending == "aof" => true,
             Some(ending) if ending == "rdb" => false,
             _ => self.in_manifest,
@@ -63,7 +56,7 @@ impl Files {
 ///
 /// # Errors
 /// There is nothing, the manifest is damaged, or nobody can tell whether the dump is newer.
-pub fn find(path: &Path) -> Result<Files, Error> {
+pub(crate) fn find(path: &Path) -> Result<Files, Error> {
     let is_manifest = |path: &Path| path.extension().is_some_and(|ending| ending == "manifest");
     if !path.is_dir() {
         return if is_manifest(path) { manifest(path) } else { Ok(Files::one(path.to_owned())) };
@@ -76,7 +69,13 @@ pub fn find(path: &Path) -> Result<Files, Error> {
         match found.as_slice() {
             [] => {}
             [one] => return choose(path, if folder == path { one } else { &folder }, manifest(one)?),
-            _ => return Err(Error::Usage(format!("{} has several manifests; name one", folder.display()))),
+            _ => {
+                return Err(Error::Usage(format!(
+                    "{} contains several AOF manifests; pass the path of the one to \
+                                                  import",
+                    folder.display()
+                )));
+            }
         }
     }
     let [log, dump] = ["appendonly.aof", "dump.rdb"].map(|name| path.join(name));
@@ -85,7 +84,10 @@ pub fn find(path: &Path) -> Result<Files, Error> {
     } else if dump.is_file() {
         Ok(Files::one(dump))
     } else {
-        Err(Error::Usage(format!("{} has no manifest, appendonly.aof or dump.rdb", path.display())))
+        Err(Error::Usage(format!(
+            "no Redis data found in {}: expected an AOF manifest, appendonly.aof or dump.rdb",
+            path.display()
+        )))
     }
 }
 
@@ -100,13 +102,14 @@ fn choose(folder: &Path, name: &Path, log: Files) -> Result<Files, Error> {
         Newest::Log => Ok(log),
         Newest::Dump => {
             let note = format!(
-                "{shown} is newer than {name} and is read instead; `quorate import {name}` reads the other"
+                "importing {shown} because it is newer than {name}; to import the AOF instead, run `quorate import \
+                 {name}`"
             );
             Ok(Files { note: Some(note), ..Files::one(dump) })
         }
         Newest::Unclear => Err(Error::Usage(format!(
-            "the times of {shown} and {name} do not tell which has the newest data: name one, `quorate import {shown}` or \
-             `quorate import {name}`"
+            "cannot tell from the file timestamps whether {shown} or {name} is newer; choose one: `quorate import \
+             {shown}` or `quorate import {name}`"
         ))),
     }
 }
@@ -121,9 +124,15 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
     let mut parts = Vec::new();
     let mut offset = 0;
     for line in text.split_inclusive('\n') {
-        let damaged =
-            || Error::Damaged { offset, what: format!("{}: a line is not understood", path.display()) };
-        let trimmed = line.trim();
+        let damaged = || Error::Damaged {
+            offset,
+            what: format!(
+                "invalid line in AOF manifest {}: expected `file NAME seq \
+                                                       NUMBER type b|h|i`",
+                path.display()
+            ),
+        };
+        let trimmed = line.trim_start_matches('\u{feff}').trim();
         if !trimmed.is_empty() && !trimmed.starts_with('#') {
             let rest = trimmed.strip_prefix("file ").ok_or_else(damaged)?;
             let (name, rest) = match rest.strip_prefix('"') {
@@ -148,62 +157,8 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
     Ok(Files { parts, in_manifest: true, note: None })
 }
 
-/// Whether a file begins as an RDB file does.
-///
-/// # Errors
-/// It cannot be read.
-pub fn begins_with_rdb(path: &Path) -> Result<bool, Error> {
-    Ok(Head::open(path)?.0.is_rdb())
-}
-
-/// Makes sure that a file which begins with no dump can be a log of commands.
-///
-/// # Errors
-/// It begins with neither a command nor a comment, is empty, or cannot be read.
-pub fn check_begins_with_command(path: &Path) -> Result<(), Error> {
-    Head::open(path)?.0.check_is_command(path)
-}
-
-/// The first bytes of a file, which tell what it is.
-pub(crate) struct Head(Vec<u8>);
-
-impl Head {
-    /// Opens a file and reads them.
-    pub(crate) fn open(path: &Path) -> Result<(Head, File), Error> {
-        let mut head = Vec::new();
-        let file = File::open(path).and_then(|file| (&file).take(8).read_to_end(&mut head).map(|_| file));
-        Ok((Head(head), file.map_err(Error::io(path.display().to_string()))?))
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn is_rdb(&self) -> bool {
-        self.0.starts_with(b"REDIS") || self.0.starts_with(b"VALKEY")
-    }
-
-    pub(crate) fn check_is_command(&self, path: &Path) -> Result<(), Error> {
-        let found = match self.0.as_slice() {
-            [] => {
-                return Err(Error::Damaged {
-                    offset: 0,
-                    what: "the file ends in the middle of something".into(),
-                });
-            }
-            [b'*' | b'#', ..] => return Ok(()),
-            b"QRSNAPSH" => ": it is a backup of Quorate, which `quorate restore` reads",
-            _ => "",
-        };
-        Err(Error::Foreign(format!(
-            "{} is neither a dump nor an append-only file of a Redis{found}",
-            path.display()
-        )))
-    }
-}
-
 /// Commands of a file, from an offset on.
-pub struct Commands<R> {
+pub(crate) struct Commands<R> {
     input: BufReader<R>,
     offset: u64,
 }
@@ -218,7 +173,7 @@ enum Next {
 
 impl<R: Read> Commands<R> {
     /// Reads on from an offset.
-    pub fn new(source: R, offset: u64) -> Commands<R> {
+    pub(crate) fn new(source: R, offset: u64) -> Commands<R> {
         Commands { input: BufReader::with_capacity(64 * 1024, source), offset }
     }
 
@@ -233,7 +188,11 @@ impl<R: Read> Commands<R> {
         read.map_err(Error::io(format!("reading byte {}", self.offset)))?;
         if line.last() != Some(&b'\n') {
             let is_long = line.len() as u64 == LINE_BYTES_MAX;
-            return if is_long { Err(self.damaged("a line does not end")) } else { Ok(None) };
+            return if is_long {
+                Err(self.damaged("corrupt AOF: a line is longer than 64 KiB"))
+            } else {
+                Ok(None)
+            };
         }
         self.offset += line.len() as u64;
         line.pop();
@@ -248,7 +207,7 @@ impl<R: Read> Commands<R> {
         let number = digits.and_then(|digits| digits.parse().ok()).filter(|number| *number <= max);
         number.ok_or_else(|| {
             self.damaged(format!(
-                "{} stands where a number behind '{}' is expected",
+                "corrupt AOF: found {}, expected '{}' followed by a length",
                 shown(line),
                 char::from(mark)
             ))
@@ -279,12 +238,16 @@ impl<R: Read> Commands<R> {
             }
             self.offset += read;
             if !arg.ends_with(b"\r\n") {
-                return Err(self.damaged("an argument is longer than it says"));
+                return Err(self.damaged("corrupt AOF: an argument is longer than its declared length"));
             }
             arg.truncate(arg.len() - 2);
             args.push(arg);
         }
-        if args.is_empty() { Err(self.damaged("a command has no name")) } else { Ok(Next::Command(args)) }
+        if args.is_empty() {
+            Err(self.damaged("corrupt AOF: empty command"))
+        } else {
+            Ok(Next::Command(args))
+        }
     }
 }
 
@@ -295,10 +258,10 @@ type Queued = (u32, Vec<Vec<u8>>);
 ///
 /// # Errors
 /// The file is damaged before its end, or has lost its tail though it is not the last; or the target refuses a command.
-pub fn replay(
+pub(crate) fn replay(
     commands: &mut Commands<impl Read>,
     is_last: bool,
-    mut target: Option<&mut Target>,
+    target: &mut dyn Sink,
     databases: &Databases,
     progress: &mut Progress,
     observer: &mut dyn Observer,
@@ -309,6 +272,11 @@ pub fn replay(
     // A transaction is sent once it is whole.
     let mut transaction: Option<Vec<Queued>> = None;
     let is_cut = loop {
+        let offset = commands.offset;
+        let located = |error| match error {
+            Error::Unsupported { what, .. } => Error::Unsupported { offset, what },
+            other => other,
+        };
         let args = match commands.next()? {
             Next::Command(args) => args,
             Next::End => break transaction.is_some(),
@@ -318,15 +286,15 @@ pub fn replay(
         let is = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
         if is("SELECT") {
             let number = args.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
-            db = number.ok_or_else(|| commands.damaged("a SELECT without a database"))?;
+            db = number
+                .ok_or_else(|| commands.damaged("corrupt AOF: SELECT without a valid database number"))?;
         } else if is("MULTI") {
             transaction = Some(Vec::new());
         } else if is("EXEC") {
-            let parts = transaction.take().ok_or_else(|| commands.damaged("an EXEC without a MULTI"))?;
+            let parts =
+                transaction.take().ok_or_else(|| commands.damaged("corrupt AOF: EXEC without MULTI"))?;
             count += parts.len() as u64;
-            if let Some(target) = &mut target {
-                send_transaction(target, &parts)?;
-            }
+            target.replay(&parts).map_err(located)?;
         } else {
             let meant = meant(args, db, databases);
             let meant = meant.map_err(|what| Error::Unsupported { offset: commands.offset, what })?;
@@ -334,9 +302,7 @@ pub fn replay(
                 parts.extend(meant);
             } else {
                 count += meant.len() as u64;
-                if let Some(target) = &mut target {
-                    send(target, &meant)?;
-                }
+                target.replay(&meant).map_err(located)?;
             }
         }
         progress.commands = count;
@@ -345,20 +311,19 @@ pub fn replay(
         }
     };
     if is_cut && !is_last {
-        let what = "it ends in the middle of a command or a transaction, and more files follow";
+        let what = "truncated AOF: the file ends inside a command or transaction, but is not the last file in the \
+                    manifest";
         return Err(commands.damaged(what));
     }
     if is_cut {
         let what = format!(
-            "byte {}: the file ends in the middle of a command or a transaction, as after a crash; what stands before is \
-             imported",
+            "byte {}: the AOF ends inside a command or transaction, as it can after a crash; the incomplete tail is \
+             ignored",
             commands.offset
         );
         observer.event(Event::Warning(what));
     }
-    if let Some(target) = target {
-        target.finish()?;
-    }
+    target.finish()?;
     Ok(count)
 }
 
@@ -371,28 +336,15 @@ fn meant(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queue
     })
 }
 
-fn send_transaction(target: &mut Target, parts: &[Queued]) -> Result<(), Error> {
-    let Some((first, _)) = parts.first() else { return Ok(()) };
-    target.select(*first)?;
-    target.command(&[b"MULTI"])?;
-    send(target, parts)?;
-    target.command(&[b"EXEC"])
-}
-
-fn send(target: &mut Target, parts: &[Queued]) -> Result<(), Error> {
-    parts.iter().try_for_each(|(db, args)| {
-        target.select(*db)?;
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        target.command(&args)
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
     use std::time::{Duration, SystemTime};
 
     use super::*;
-    use crate::files::{FileOptions, import_files};
+    use crate::OnConflict;
+    use crate::files::{FileOptions, check_files};
+    use crate::sink::Discard;
 
     struct Quiet(Vec<Event>);
 
@@ -408,7 +360,8 @@ mod tests {
     fn read(bytes: &[u8]) -> (Result<u64, Error>, usize) {
         let mut quiet = Quiet(Vec::new());
         let (mut commands, mut progress) = (Commands::new(bytes, 0), Progress::default());
-        let count = replay(&mut commands, true, None, &Databases::default(), &mut progress, &mut quiet);
+        let count =
+            replay(&mut commands, true, &mut Discard, &Databases::default(), &mut progress, &mut quiet);
         (count, quiet.0.len())
     }
 
@@ -436,7 +389,7 @@ mod tests {
             write("a.1", first);
             write("a.2", second);
             let mut quiet = Quiet(Vec::new());
-            let read = import_files(dir.path(), None, &FileOptions::default(), &mut quiet);
+            let read = check_files(dir.path(), None, OnConflict::Error, &FileOptions::default(), &mut quiet);
             match read {
                 Ok(report) => assert!(is_read && report.commands == 1 && quiet.0.len() == 1),
                 Err(error) => assert!(!is_read && error.to_string().contains("a.1"), "{error}"),

@@ -11,12 +11,10 @@ use bytes::{Buf, BytesMut};
 use quorate_resp::{Value, ValueDecoder, ValueLimits, encode_request};
 use quorate_tls::{Client, ClientOptions};
 
-use crate::Error;
 use crate::error::shown;
 use crate::stream::Stream;
+use crate::{Address, Error};
 
-/// The port of a Redis.
-const PORT: u16 = 6379;
 /// How long connecting may take.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long an answer may take: longer than any election and any large value.
@@ -25,99 +23,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 const SEND_BYTES: usize = 64 * 1024;
 /// How much is read at once.
 const READ_BYTES: usize = 64 * 1024;
-
-/// Where a server is, and as whom to speak to it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Address {
-    /// Its host's name or address.
-    pub host: String,
-    /// Its port.
-    pub port: u16,
-    /// The user, where it is not the default one.
-    pub user: Option<String>,
-    /// The password.
-    pub password: Option<String>,
-    /// Whether TLS is spoken.
-    pub tls: bool,
-    /// What it is spoken with; `None`: the CAs of the system are trusted, and no certificate is shown.
-    pub tls_client: Option<Client>,
-}
-
-impl Address {
-    /// Reads `host:port`, `redis://[[user]:password@]host[:port]` or the same with `rediss://`, which is TLS. A port without a
-    /// host is one of this machine.
-    ///
-    /// # Errors
-    /// It is neither.
-    pub fn parse(text: &str) -> Result<Address, Error> {
-        let usage =
-            |what: &str| Error::Usage(format!("{what}: give host:port or redis://[user:password@]host:port"));
-        let (tls, rest) = match text.strip_prefix("rediss://") {
-            Some(rest) => (true, rest),
-            None => (false, text.strip_prefix("redis://").unwrap_or(text)),
-        };
-        let (credentials, rest) = match rest.rsplit_once('@') {
-            Some((credentials, rest)) => (Some(credentials), rest),
-            None => (None, rest),
-        };
-        let rest = rest.strip_suffix('/').unwrap_or(rest);
-        if rest.is_empty() || rest.contains('/') {
-            return Err(usage("the address is not understood"));
-        }
-        let port = |port: &str| port.parse().map_err(|_| usage("the port is not understood"));
-        let (host, port) = match rest.rsplit_once(':') {
-            Some((host, text)) if !host.contains(':') || host.ends_with(']') => (host, port(text)?),
-            // The system would take the number for the address of a host.
-            _ if rest.bytes().all(|byte| byte.is_ascii_digit()) => ("", port(rest)?),
-            _ => (rest, PORT),
-        };
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let host = if host.is_empty() { "127.0.0.1" } else { host }.to_owned();
-        let (user, password) = match credentials {
-            None => (None, None),
-            Some(credentials) => {
-                let (user, password) = credentials.split_once(':').unwrap_or(("", credentials));
-                let decoded =
-                    |text: &str| percent_decoded(text).ok_or_else(|| usage("a % stands for nothing"));
-                (Some(decoded(user)?).filter(|user| !user.is_empty()), Some(decoded(password)?))
-            }
-        };
-        Ok(Address { host, port, user, password, tls, tls_client: None })
-    }
-
-    /// As people know it, without the password.
-    pub fn name(&self) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{}", self.host, self.port)
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
-    }
-}
-
-impl std::fmt::Debug for Address {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.name())
-    }
-}
-
-fn percent_decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let (digits, behind) = rest.split_at_checked(2)?;
-        // A sign would do for the standard library.
-        digits.iter().all(u8::is_ascii_hexdigit).then_some(())?;
-        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-        rest = behind;
-    }
-    String::from_utf8(bytes).ok()
-}
 
 /// A connection.
 #[derive(Debug)]
@@ -165,6 +70,18 @@ impl Connection {
         };
         connection.greet(address).map_err(at_another_port)?;
         Ok(connection)
+    }
+
+    /// Connects to the first of several nodes that replies.
+    pub(crate) fn open_any(addresses: &[Address]) -> Result<Connection, Error> {
+        let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
+        for address in addresses {
+            match Connection::open(address) {
+                Ok(connection) => return Ok(connection),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
     }
 
     fn greet(&mut self, address: &Address) -> Result<(), Error> {
@@ -321,7 +238,7 @@ impl Connection {
                 return Ok(line.to_vec());
             }
             if self.received.len() > LINE_BYTES_MAX {
-                let what = format!("a line begins with {}", shown(&self.received));
+                let what = format!("a line longer than 64 KiB, starting with {}", shown(&self.received));
                 return Err(Error::Protocol { who: self.name.clone(), what });
             }
             self.read_more()?;
@@ -337,13 +254,14 @@ impl Connection {
 
 /// Of a server that has not answered the first request as a Redis does.
 fn at_another_port(error: Error) -> Error {
-    const ADVICE: &str = "give its port for Redis clients";
+    const ADVICE: &str =
+        "check that this is the port for Redis clients, and whether it needs TLS (rediss://)";
     match error {
         Error::Protocol { who, .. } => Error::Protocol { who, what: ADVICE.to_owned() },
         Error::Lost { what, source }
             if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) =>
         {
-            let why = format!("it has closed the connection without an answer; {ADVICE}");
+            let why = format!("the server closed the connection without a reply; {ADVICE}");
             Error::Lost { what, source: std::io::Error::new(source.kind(), why) }
         }
         other => other,
@@ -362,39 +280,12 @@ fn secured(address: &Address, socket: TcpStream) -> Result<Stream, Error> {
 
 /// A request as errors name it: the command, and the key where it has one.
 pub(crate) fn request_name(args: &[&[u8]]) -> String {
-    let name = String::from_utf8_lossy(args.first().copied().unwrap_or_default()).into_owned();
+    let name =
+        args.first().copied().unwrap_or_default().escape_ascii().take(80).map(char::from).collect::<String>();
     match args.get(1) {
         // What follows may be a secret.
         Some(_) if name.eq_ignore_ascii_case("AUTH") => name,
         Some(key) => format!("{name} {}", shown(key)),
         None => name,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses() {
-        let parse = |text: &str| Address::parse(text).ok().map(|a| (a.name(), a.user, a.password));
-        let plain = |name: &str| Some((name.to_owned(), None, None));
-        assert_eq!(parse("a:1"), plain("a:1"));
-        assert_eq!(parse("redis://a"), plain("a:6379"));
-        assert_eq!(parse("rediss://a"), plain("a:6379"));
-        let tls = |text: &str| Address::parse(text).map(|address| address.tls).ok();
-        assert_eq!((tls("rediss://a"), tls("redis://a"), tls("a")), (Some(true), Some(false), Some(false)));
-        assert_eq!(parse("[::1]:7"), plain("[::1]:7"));
-        assert_eq!(parse("::1"), plain("[::1]:6379"));
-        for here in ["7001", ":7001", "redis://7001", "redis://:7001"] {
-            assert_eq!(parse(here), plain("127.0.0.1:7001"), "{here}");
-        }
-        let with =
-            |user: Option<&str>| Some(("a:1".to_owned(), user.map(str::to_owned), Some("p@:".to_owned())));
-        assert_eq!(parse("redis://:p%40%3a@a:1/"), with(None));
-        assert_eq!(parse("redis://u:p%40%3A@a:1"), with(Some("u")));
-        for wrong in ["", "a:x", "70000", "redis://a/b/c", "redis://:%4@a", "redis://:%+4@a"] {
-            assert_eq!(parse(wrong), None, "{wrong}");
-        }
     }
 }

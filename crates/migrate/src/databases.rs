@@ -86,8 +86,8 @@ impl Databases {
                 }
             }
             b"EVAL" | b"EVALSHA" => Err(
-                "a script that the source sends as it is, not what it has done (so does a Redis before 5.0), may choose \
-                 any database: import all databases, or a dump"
+                "a script that is replicated verbatim (as by Redis before 5.0) and can write to any database, in \
+                 combination with --db,"
                     .into(),
             ),
             _ => Ok(here.map_or(NOTHING, Meaning::Same)),
@@ -105,7 +105,7 @@ fn with(db: u32, args: &[&[u8]], places: &[(usize, u32)]) -> Meaning {
 }
 
 fn not_here(name: &str) -> String {
-    format!("{name} between a database that is moved and one that is not: its keys are not here")
+    format!("{name} between a database that --db selects and one that it excludes")
 }
 
 #[cfg(test)]

@@ -27,8 +27,11 @@ pub enum Error {
         what: String,
     },
     /// Keys of types that do not exist here, which the text names.
-    #[error("{0}. There is no counterpart of that here; --skip-unsupported imports the rest")]
+    #[error("{0}. Quorate does not support this data type; use --skip-unsupported to import the other keys")]
     NoCounterpart(String),
+    /// The data does not fit the target or the options; the text says why and what to do.
+    #[error("{0}")]
+    Unimportable(String),
     /// A file failed.
     #[error("{what}: {source}")]
     Io {
@@ -46,7 +49,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A server answered something that nobody understands.
-    #[error("{who} does not speak as a Redis does: {what}")]
+    #[error("unexpected reply from {who}: {what}")]
     Protocol {
         /// Which server.
         who: String,
@@ -54,7 +57,7 @@ pub enum Error {
         what: String,
     },
     /// A server refused.
-    #[error("{who} refused {request}: {text}")]
+    #[error("{who} rejected {request}: {text}")]
     Refused {
         /// Which server.
         who: String,
@@ -65,8 +68,7 @@ pub enum Error {
     },
     /// A server refuses to feed a replica.
     #[error(
-        "{who} refuses PSYNC ({text}): it feeds no replica, as many managed servers do not; --by-scan copies it all the \
-         same"
+        "{who} rejected PSYNC ({text}). Many managed servers do not allow replication; use --by-scan instead"
     )]
     NoReplicas {
         /// Which server.
@@ -75,7 +77,10 @@ pub enum Error {
         text: String,
     },
     /// A key is there already, and is not to be replaced.
-    #[error("{0} is there already; --on-conflict replace overwrites what is there, skip leaves it")]
+    #[error(
+        "{0} already exists in the target; use --on-conflict replace to overwrite it, or --on-conflict skip to \
+             keep it"
+    )]
     Conflict(String),
     /// The target holds data, and the source cannot be laid over it.
     #[error("{0}")]
@@ -84,7 +89,7 @@ pub enum Error {
     #[error("{0}")]
     Differs(String),
     /// The observer of the work has ended it.
-    #[error("ended before it was done; nothing was cut over")]
+    #[error("interrupted by a signal before the import was complete")]
     Ended,
     /// An address, or a wish that cannot be met.
     #[error("{0}")]
@@ -109,7 +114,7 @@ impl Error {
 
     /// Whether the same may go well a little later: a connection broke, or a server is not ready.
     pub fn is_passing(&self) -> bool {
-        self.is_broken_connection() || self.refusal() == Some(Refusal::NotReady)
+        self.is_broken_connection() || matches!(self.refusal(), Some(Refusal::NotReady | Refusal::Busy))
     }
 
     /// What a server has refused for, if one has.

@@ -31,19 +31,27 @@ pub struct Exported {
 /// The server is not reached or refuses, the copy is damaged, or the file cannot be written.
 pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
     let shown = path.display();
-    let name = path.file_name().ok_or_else(|| Error::Usage(format!("{shown} is not the name of a file")))?;
+    let name = path.file_name().ok_or_else(|| {
+        Error::Usage(format!(
+            "invalid output path {shown}: expected a file \
+                                                                    name, such as dump.rdb"
+        ))
+    })?;
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         // A new file in the place of a device or a pipe would take it from everybody who uses it.
-        return Err(Error::Usage(format!("{shown} is no regular file, and is not replaced by one")));
+        return Err(Error::Usage(format!(
+            "cannot write {shown}: it exists and is not a regular file; choose another \
+                                         path"
+        )));
     }
     let mut partial = name.to_owned();
     partial.push(".partial");
     let partial = path.with_file_name(partial);
     let result = take(source, &partial, observer).and_then(|exported| {
-        fs::rename(&partial, path).map_err(Error::io(format!("naming {shown}")))?;
+        fs::rename(&partial, path).map_err(Error::io(format!("renaming the finished export to {shown}")))?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let synced = File::open(folder).and_then(|folder| folder.sync_all());
-        synced.map_err(Error::io(format!("syncing the folder of {shown}")))?;
+        synced.map_err(Error::io(format!("fsync of the directory of {shown}")))?;
         Ok(exported)
     });
     if result.is_err() {
@@ -85,7 +93,7 @@ fn check(path: &Path, bytes: u64, observer: &mut dyn Observer) -> Result<Exporte
         observer.progress(&progress)?;
     }
     if !reader.is_at_end()? {
-        let what = "bytes stand behind the end of the copy".into();
+        let what = "unexpected data after the end of the RDB file".into();
         return Err(Error::Damaged { offset: reader.offset(), what });
     }
     Ok(exported)

@@ -1,17 +1,18 @@
-//! An import from files: RDB, AOF, or both, and the comparison afterwards.
+//! An import from files: check everything, write it, restore deferred expiries, verify.
 //!
-//! For: the order of things. Leaves to others: reading, writing and comparing.
+//! The check and the import are the same pass ([`Input::read`]) with a different [`Sink`].
 
-use std::fs::File;
-use std::io::{Cursor, Read, Seek};
+use std::io::{Cursor, Read};
 use std::path::Path;
 
-use crate::aof::Head;
-use crate::load::{Loaded, load};
+use crate::check::Check;
+use crate::deferral::{self, ADVICE, Deferral};
+use crate::input_file::{Format, InputFile, starts_with_command};
+use crate::load::{Loaded, OnUnsupported, load};
 use crate::rdb::Reader;
+use crate::sink::Sink;
 use crate::{
-    Comparison, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target, Unsupported, aof,
-    compare_file, unsupported,
+    Comparison, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target, aof, compare_file,
 };
 
 /// What is to be done.
@@ -38,142 +39,196 @@ pub struct Report {
     pub comparison: Option<Comparison>,
 }
 
-/// Reads the files of a path, writes what is in them to a target if there is one, and compares then if that is wanted.
-/// Before anything is written, dumps are read once without their values.
+/// Checks the files of a path without writing anything. It fails where [`import_files`] would fail before its first write.
 ///
 /// # Errors
-/// A file is damaged or has what has no counterpart here, the target refuses something, or holds something else in the end.
-pub fn import_files(
+/// A file is corrupt or holds something that the target, or a default cluster, would reject.
+pub fn check_files(
     path: &Path,
     mut target: Option<Target>,
+    on_conflict: OnConflict,
     options: &FileOptions,
     observer: &mut dyn Observer,
 ) -> Result<Report, Error> {
-    let files = aof::find(path)?;
-    if let Some(note) = &files.note {
-        observer.event(Event::Note(note.clone()));
+    let input = Input::open(path, options, observer)?;
+    let is_empty = target.as_mut().map_or(Ok(true), is_empty)?;
+    let connection = target.as_mut().map(Target::connection).transpose()?;
+    input.read(&mut Check::new(connection, is_empty, on_conflict), Stage::Look, observer)
+}
+
+/// Checks the files of a path, writes them to the target, and verifies the result if that is wanted.
+///
+/// # Errors
+/// The check fails, the target rejects something, or the verification finds a difference.
+pub fn import_files(
+    path: &Path,
+    mut target: Target,
+    options: &FileOptions,
+    observer: &mut dyn Observer,
+) -> Result<Report, Error> {
+    let input = Input::open(path, options, observer)?;
+    let (was_empty, on_conflict) = (is_empty(&mut target)?, target.on_conflict());
+    let mut check = Check::new(Some(target.connection()?), was_empty, on_conflict);
+    let has_commands = input.read(&mut check, Stage::Look, &mut ProgressOnly(observer))?.commands > 0;
+    drop(check);
+
+    if has_commands {
+        target.defer_expiries()?;
+    } else if !was_empty && Deferral::load(target.connection()?)?.is_active() {
+        observer
+            .event(Event::Warning(format!("another import into this target is incomplete: its {ADVICE}")));
     }
-    let parts = files.parts.iter().map(|path| Part::open(path)).collect::<Result<Vec<_>, _>>()?;
-    let FileOptions { databases, verify, skip_unsupported } = options;
-    if target.is_some() || !skip_unsupported {
-        look(&parts, options, observer)?;
+    if was_empty {
+        // The commands find the same data as in Redis, so they fail there too.
+        target.tolerate_failures();
     }
-    let mut report = Report::default();
-    let mut progress = Progress { bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
-    let was_empty = match &mut target {
-        Some(target) => target.connection()?.databases()?.is_empty(),
-        None => true,
-    };
-    for (i, part) in parts.iter().enumerate() {
-        let (path, is_last) = (part.path, i + 1 == parts.len());
-        if files.is_log(path) && part.head.is_empty() {
-            continue;
-        }
-        let mut read = || -> Result<(), Error> {
-            let file = part.rewound()?;
-            let before = progress.bytes;
-            if part.head.is_rdb() {
-                let mut reader = Reader::new(file)?;
-                let loaded = load(
-                    &mut reader,
-                    target.as_mut(),
-                    databases,
-                    *skip_unsupported,
-                    &mut progress,
-                    observer,
-                )?;
-                add(&mut report.loaded, loaded);
-                if reader.is_at_end()? {
-                    return Ok(());
-                }
-                let offset = reader.offset();
-                let (file, ahead) = reader.into_parts();
-                may_replay(target.as_ref(), was_empty)?;
-                let mut commands = aof::Commands::new(Cursor::new(ahead).chain(file), offset);
-                report.commands +=
-                    aof::replay(&mut commands, is_last, target.as_mut(), databases, &mut progress, observer)?;
-            } else {
-                part.head.check_is_command(path)?;
-                may_replay(target.as_ref(), was_empty)?;
-                let mut commands = aof::Commands::new(file, 0);
-                report.commands +=
-                    aof::replay(&mut commands, is_last, target.as_mut(), databases, &mut progress, observer)?;
-            }
-            progress.bytes = progress.bytes.max(before);
-            Ok(())
-        };
-        read().map_err(|error| named(error, path))?;
+    let written = input.read(&mut target, Stage::Load, observer);
+    if written.is_err() {
+        // Writes that are still in flight must not arrive after the expiries were restored.
+        target.drain();
     }
-    if let Some(target) = &mut target {
-        target.finish()?;
-        report.skipped = target.skipped();
-        if *verify {
-            report.comparison = compare(&parts, target, databases, &report, observer)?;
-        }
+    let restored = restore_expiries(&mut target, &options.databases, observer);
+    let mut report = written?;
+    restored?;
+
+    let failures = target.take_failures();
+    if let Some(first) = failures.first {
+        observer.event(Event::Warning(format!(
+            "{} commands of the AOF failed and were skipped, as Redis skips them when it loads the file; the first: {first}",
+            failures.count
+        )));
+    }
+    report.skipped = target.skipped();
+    if options.verify {
+        report.comparison = compare(&input.parts, &mut target, &options.databases, &report, observer)?;
     }
     Ok(report)
 }
 
-/// Looks whether dumps are whole, and have nothing that cannot be imported.
-fn look(parts: &[Part<'_>], options: &FileOptions, observer: &mut dyn Observer) -> Result<(), Error> {
-    let mut progress =
-        Progress { stage: Stage::Look, bytes_total: Some(total_bytes(parts.iter())?), ..Progress::default() };
-    let mut found = Unsupported::default();
-    for part in parts.iter().filter(|part| part.head.is_rdb()) {
-        let mut read =
-            || unsupported::look(Reader::new(part.rewound()?)?, &options.databases, &mut progress, observer);
-        found.extend(read().map_err(|error| named(error, part.path))?);
-    }
-    if options.skip_unsupported { Ok(()) } else { found.refuse() }
+fn is_empty(target: &mut Target) -> Result<bool, Error> {
+    Ok(target.connection()?.databases()?.is_empty())
 }
 
-/// A log of commands means what it says only on top of what it was written on.
-fn may_replay(target: Option<&Target>, was_empty: bool) -> Result<(), Error> {
-    match target.map(Target::on_conflict) {
-        Some(OnConflict::Error) if !was_empty => Err(Error::NotEmpty(
-            "the target has keys already, and an append-only file is a log of commands, not of keys; --on-conflict \
-             replace lets them run on top of what is there"
-                .into(),
-        )),
-        Some(OnConflict::Skip) => Err(Error::Usage(
-            "an append-only file is a log of commands: there is no key of it that could be skipped".into(),
-        )),
-        _ => Ok(()),
+/// Runs after a failed or interrupted import too, so that no key is left without its expiry.
+fn restore_expiries(
+    target: &mut Target,
+    databases: &Databases,
+    observer: &mut dyn Observer,
+) -> Result<(), Error> {
+    let deferral = target.take_deferral();
+    let mut progress = Progress { stage: Stage::Restore, ..Progress::default() };
+    let restored = deferral::restore(target.addresses(), &deferral, databases, &mut |_, keys| {
+        progress.keys += keys.len() as u64;
+        let _interrupted = observer.progress(&progress);
+        Ok(())
+    });
+    restored.map(drop).inspect_err(|_| {
+        observer.event(Event::Warning(format!("the import is incomplete: {ADVICE}")));
+    })
+}
+
+/// Drops the notes and warnings of the check, which the import repeats.
+struct ProgressOnly<'a>(&'a mut dyn Observer);
+
+impl Observer for ProgressOnly<'_> {
+    fn progress(&mut self, progress: &Progress) -> Result<(), Error> {
+        self.0.progress(progress)
+    }
+
+    fn event(&mut self, _: Event) {}
+}
+
+/// The open files of a path.
+struct Input<'a> {
+    files: aof::Files,
+    parts: Vec<InputFile>,
+    options: &'a FileOptions,
+}
+
+impl<'a> Input<'a> {
+    fn open(path: &Path, options: &'a FileOptions, observer: &mut dyn Observer) -> Result<Self, Error> {
+        let files = aof::find(path)?;
+        if let Some(note) = &files.note {
+            observer.event(Event::Note(note.clone()));
+        }
+        let parts = files.parts.iter().map(|path| InputFile::open(path)).collect::<Result<_, _>>()?;
+        Ok(Input { files, parts, options })
+    }
+
+    /// One pass over all files.
+    fn read(&self, sink: &mut dyn Sink, stage: Stage, observer: &mut dyn Observer) -> Result<Report, Error> {
+        let FileOptions { databases, skip_unsupported, .. } = self.options;
+        let on_unsupported = if *skip_unsupported { OnUnsupported::Skip } else { OnUnsupported::Count };
+        let mut report = Report::default();
+        let mut progress =
+            Progress { stage, bytes_total: total_bytes(self.parts.iter()), ..Progress::default() };
+        for (i, part) in self.parts.iter().enumerate() {
+            let (is_log, is_last) = (self.files.is_log(&part.path), i + 1 == self.parts.len());
+            let mut read = || -> Result<(), Error> {
+                let (mut rest, mut offset) = (content(part)?, 0);
+                // An RDB file is never empty, so its reader reports that.
+                if part.format == Format::Rdb || part.format == Format::Empty && !is_log {
+                    let mut reader = Reader::new(rest)?;
+                    add(
+                        &mut report.loaded,
+                        load(&mut reader, sink, databases, on_unsupported, &mut progress, observer)?,
+                    );
+                    if reader.is_at_end()? {
+                        return Ok(());
+                    }
+                    offset = reader.offset();
+                    let (file, ahead) = reader.into_parts();
+                    if !is_log && !starts_with_command(&ahead) {
+                        observer.event(Event::Warning(format!(
+                            "{}: ignoring the data after the end of the RDB file at byte {offset}, as Redis does",
+                            part.path.display()
+                        )));
+                        return Ok(());
+                    }
+                    rest = Box::new(Cursor::new(ahead).chain(file));
+                }
+                let mut commands = aof::Commands::new(rest, offset);
+                report.commands +=
+                    aof::replay(&mut commands, is_last, sink, databases, &mut progress, observer)?;
+                Ok(())
+            };
+            read().map_err(|error| named(error, &part.path))?;
+        }
+        Ok(report)
     }
 }
 
 fn compare(
-    parts: &[Part<'_>],
+    parts: &[InputFile],
     target: &mut Target,
     databases: &Databases,
     report: &Report,
     observer: &mut dyn Observer,
 ) -> Result<Option<Comparison>, Error> {
     if report.commands > 0 {
-        let what =
-            "every command was acknowledged; what they have made of the keys is in no file to compare with";
+        let what = "verification skipped: an AOF holds commands, not final values; the reply to every command was checked";
         observer.event(Event::Note(what.into()));
         return Ok(None);
     }
     // A log without a command has changed nothing of what the dump before it holds.
-    let dumps = parts.iter().filter(|part| part.head.is_rdb());
-    let mut progress = Progress {
-        stage: Stage::Compare,
-        bytes_total: Some(total_bytes(dumps.clone())?),
-        ..Progress::default()
-    };
+    let dumps = parts.iter().filter(|part| part.format == Format::Rdb);
+    let mut progress =
+        Progress { stage: Stage::Compare, bytes_total: total_bytes(dumps.clone()), ..Progress::default() };
     let mut all = Comparison::default();
     for part in dumps {
         let mut compare = || {
-            let mut reader = Reader::new(part.rewound()?)?;
+            let mut reader = Reader::new(content(part)?)?;
             compare_file(&mut reader, target.connection()?, databases, &mut progress, observer)
         };
-        let found = compare().map_err(|error| named(error, part.path))?;
+        let found = compare().map_err(|error| named(error, &part.path))?;
         all.add(found);
     }
     if all.different > report.skipped {
         let first = all.named.first().map(|named| format!(", such as {named}")).unwrap_or_default();
-        let what = format!("{} of {} keys differ from the file{first}", all.different, all.keys);
+        let what = format!(
+            "verification failed: {} of {} keys differ from the file{first}",
+            all.different, all.keys
+        );
         return Err(Error::Differs(what));
     }
     Ok(Some(all))
@@ -191,30 +246,12 @@ fn add(sum: &mut Loaded, more: Loaded) {
     sum.checked |= more.checked;
 }
 
-/// A file that is read up to three times. It stays open: a Redis that runs may replace or remove it.
-struct Part<'a> {
-    path: &'a Path,
-    head: Head,
-    file: File,
+fn content(part: &InputFile) -> Result<Box<dyn Read>, Error> {
+    part.content().map_err(Error::io("seeking to the start"))
 }
 
-impl<'a> Part<'a> {
-    fn open(path: &'a Path) -> Result<Self, Error> {
-        let (head, file) = Head::open(path)?;
-        Ok(Self { path, head, file })
-    }
-
-    fn rewound(&self) -> Result<File, Error> {
-        let file = self.file.try_clone().and_then(|mut file| file.rewind().map(|()| file));
-        file.map_err(Error::io("reading it from its start"))
-    }
-}
-
-fn total_bytes<'a>(mut parts: impl Iterator<Item = &'a Part<'a>>) -> Result<u64, Error> {
-    parts.try_fold(0, |sum, part| {
-        let meta = part.file.metadata().map_err(Error::io(part.path.display().to_string()))?;
-        Ok(sum + meta.len())
-    })
+fn total_bytes<'a>(parts: impl Iterator<Item = &'a InputFile>) -> Option<u64> {
+    parts.map(InputFile::content_bytes).sum()
 }
 
 /// An error of reading says in which file it was.
@@ -248,7 +285,7 @@ mod tests {
         let target = Target::open(&[server.address], TargetOptions { on_conflict }).expect("a target");
         let mut told = Told(Vec::new());
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        (import_files(path, Some(target), &options, &mut told), told.0)
+        (import_files(path, target, &options, &mut told), told.0)
     }
 
     #[test]
@@ -267,8 +304,7 @@ mod tests {
         });
         let target = Target::open(&[server.address], TargetOptions::default()).expect("a target");
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report =
-            import_files(&path, Some(target), &options, &mut Told(Vec::new())).expect("it is imported");
+        let report = import_files(&path, target, &options, &mut Told(Vec::new())).expect("it is imported");
         assert_ne!(std::fs::read(&path).expect("a file"), DUMP);
         assert_eq!(
             (report.loaded.keys.values().sum::<u64>(), report.comparison.expect("it is compared").keys),
@@ -296,7 +332,7 @@ mod tests {
         });
         let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report = import_files(&folder, Some(target.expect("a target")), &options, &mut Told(Vec::new()));
+        let report = import_files(&folder, target.expect("a target"), &options, &mut Told(Vec::new()));
         assert!(!folder.exists());
         assert_eq!(report.expect("it is imported").commands, 1);
         assert!(server.changes().contains(&"INCR n".to_owned()), "{:?}", server.changes());
@@ -317,7 +353,7 @@ mod tests {
             let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
             let options = FileOptions { skip_unsupported, ..FileOptions::default() };
             let mut told = Told(Vec::new());
-            (import_files(&path, Some(target.expect("a target")), &options, &mut told), told.0)
+            (import_files(&path, target.expect("a target"), &options, &mut told), told.0)
         };
         let (refused, _) = import(false);
         let error = refused.expect_err("an array has no counterpart").to_string();
@@ -326,7 +362,7 @@ mod tests {
         let (report, told) = import(true);
         let loaded = report.expect("the rest is imported").loaded;
         assert_eq!((loaded.keys_total(), loaded.unsupported.total()), (1, 1));
-        assert_eq!(told, ["key 'a' in database 0 is left out: an array"]);
+        assert_eq!(told, ["skipped key 'a' in database 0: an array"]);
         assert!(server.changes().iter().any(|request| request.starts_with("RESTORE s")));
     }
 
@@ -357,7 +393,7 @@ mod tests {
         for path in [dir.path().to_owned(), dir.path().join("other.rdb"), dir.path().join("copy")] {
             let (result, _) = import(&path, OnConflict::Replace);
             let error = result.expect_err("a file is cut").to_string();
-            assert!(error.starts_with("byte 0: the file ends in the middle"), "{error}");
+            assert!(error.starts_with("byte 0: unexpected end of file"), "{error}");
         }
     }
 }

@@ -8,7 +8,9 @@ use quorate_keyspace::Seed;
 
 use crate::{
     Address, Databases, Error, Event, Observer, Progress, aof,
+    deferral::Deferral,
     rdb::{Item, Reader},
+    sink::Discard,
 };
 
 /// Gives a few bytes at a time, so that whatever is read is split somewhere.
@@ -48,7 +50,9 @@ pub fn rdb(file: &[u8]) -> bool {
     let shape = values::Shape { seed: Seed([7; 16]), settings: &settings };
     for item in &whole.0 {
         if let Item::Whole(_, payload) = item {
-            let _ = values::restore(payload, shape);
+            let deferred = Deferral::default().defer_payload(payload);
+            let is_valid = values::restore(payload, shape).is_ok();
+            assert!(deferred.is_none_or(|deferred| is_valid && values::restore(&deferred, shape).is_ok()));
         }
     }
     whole.1.is_none()
@@ -70,7 +74,7 @@ pub fn log(file: &[u8]) -> bool {
     let databases = Databases::default();
     let replay = |is_last| {
         let mut commands = aof::Commands::new(Drops(file), 0);
-        aof::replay(&mut commands, is_last, None, &databases, &mut Progress::default(), &mut Nobody)
+        aof::replay(&mut commands, is_last, &mut Discard, &databases, &mut Progress::default(), &mut Nobody)
     };
     let (last, followed) = (replay(true), replay(false));
     assert!(followed.is_err() || followed.ok() == last.ok(), "what is whole is whole as the last file too");

@@ -1,13 +1,14 @@
-//! From an RDB file to a target, or nowhere to see what is in the file.
+//! One pass over an RDB file, into the target or into the check that precedes it.
 //!
-//! For: one pass over the items. Leaves to others: reading ([`rdb`]), writing ([`Target`]).
+//! For: one pass over the items. Leaves to others: reading ([`rdb`]), writing (`sink`).
 
 use std::collections::BTreeMap;
 use std::io::Read;
 
 use crate::error::shown;
 use crate::rdb::{self, Item, Key, Type};
-use crate::{Databases, Error, Event, Observer, Progress, Target, Unsupported};
+use crate::sink::Sink;
+use crate::{Databases, Error, Event, Observer, Progress, Unsupported};
 
 /// Items between two looks at how far it is.
 const ITEMS_PER_LOOK: u64 = 64;
@@ -38,15 +39,26 @@ impl Loaded {
     }
 }
 
+/// What to do about a key of an unsupported type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnUnsupported {
+    /// Fail at once.
+    Stop,
+    /// Fail at the end of the file, so that the error can say how many there are.
+    Count,
+    /// Skip it with a warning.
+    Skip,
+}
+
 /// Reads a file to its end, and writes what is in it.
 ///
 /// # Errors
 /// The file is damaged, or the target refuses.
-pub fn load(
+pub(crate) fn load(
     reader: &mut rdb::Reader<impl Read>,
-    mut target: Option<&mut Target>,
+    target: &mut dyn Sink,
     databases: &Databases,
-    skip_unsupported: bool,
+    on_unsupported: OnUnsupported,
     progress: &mut Progress,
     observer: &mut dyn Observer,
 ) -> Result<Loaded, Error> {
@@ -65,18 +77,16 @@ pub fn load(
         match item {
             Item::Note { .. } => {}
             Item::Module(name) => {
-                let what = format!("what the module type {name} kept beside its values is left out");
+                let what = format!("skipped auxiliary data of module {name}: modules are not supported");
                 observer.event(Event::Warning(what));
             }
             Item::Function(code) => {
                 loaded.functions += 1;
-                if let Some(target) = &mut target {
-                    target.function(&code)?;
-                }
+                target.function(&code)?;
             }
             Item::Empty(key) => {
                 let what = format!(
-                    "key {} has no elements, as faults of old versions left it: it is left out",
+                    "skipped key {}: its value has no elements (Redis also drops such keys when it loads the file)",
                     shown(&key.name)
                 );
                 observer.event(Event::Warning(what));
@@ -84,23 +94,20 @@ pub fn load(
             Item::Unsupported(key, what) => {
                 if databases.to(key.db).is_none() {
                     loaded.left_out += 1;
-                } else if skip_unsupported {
+                } else if on_unsupported == OnUnsupported::Count {
+                    loaded.unsupported.add(&key, &what);
+                } else if on_unsupported == OnUnsupported::Skip {
                     loaded.unsupported.leave_out(&key, &what, observer);
                 } else {
                     // What is on its way would arrive after the error, and after what is done about it.
-                    if let Some(target) = &mut target {
-                        target.finish()?;
-                    }
+                    target.finish()?;
                     loaded.unsupported.add(&key, &what);
                     return loaded.unsupported.refuse().map(|()| loaded);
                 }
             }
-            Item::Passed(_) => {}
             Item::Whole(key, payload) => {
                 let Some(key) = wanted(key, databases, &mut loaded, progress) else { continue };
-                if let Some(target) = &mut target {
-                    target.restore(&key, &payload)?;
-                }
+                target.restore(&key, &payload)?;
             }
             Item::Begin(key, kind) => {
                 let Some(key) = wanted(key, databases, &mut loaded, progress) else {
@@ -109,18 +116,16 @@ pub fn load(
                 };
                 is_wanted = true;
                 loaded.in_parts += 1;
-                if let Some(target) = &mut target {
-                    begin(target, &key, kind)?;
-                }
+                begin(target, &key, kind)?;
             }
             Item::Part(part) => {
-                if let Some(target) = target.as_mut().filter(|_| is_wanted) {
+                if is_wanted {
                     target.part(&part)?;
                 }
                 observer.progress(progress)?;
             }
             Item::Complete => {
-                if let Some(target) = target.as_mut().filter(|_| is_wanted) {
+                if is_wanted {
                     target.complete()?;
                 }
             }
@@ -130,14 +135,15 @@ pub fn load(
             }
         }
     }
-    if let Some(target) = target {
-        target.finish()?;
+    if on_unsupported == OnUnsupported::Count {
+        loaded.unsupported.refuse()?;
     }
+    target.finish()?;
     observer.progress(progress)?;
     Ok(loaded)
 }
 
-fn begin(target: &mut Target, key: &Key, kind: Type) -> Result<(), Error> {
+fn begin(target: &mut dyn Sink, key: &Key, kind: Type) -> Result<(), Error> {
     target.begin(key, kind).map_err(|error| match error {
         Error::Refused { who, request, text } => {
             Error::Refused { who, request: format!("{request} for {}", shown(&key.name)), text }

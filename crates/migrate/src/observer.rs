@@ -17,6 +17,8 @@ pub enum Stage {
     Follow,
     /// Both sides are compared.
     Compare,
+    /// Deferred expiries are restored.
+    Restore,
 }
 
 impl Stage {
@@ -27,6 +29,7 @@ impl Stage {
             Stage::Load => "load",
             Stage::Follow => "follow",
             Stage::Compare => "compare",
+            Stage::Restore => "restore",
         }
     }
 }

@@ -3,6 +3,7 @@
 //! For: knowing at the start of an import what is there already. Leaves to others: what follows from it.
 
 use crate::compare::{only_in_target, page};
+use crate::deferral::MARKER_KEY;
 use crate::error::shown;
 use crate::{Connection, Databases, Error};
 
@@ -37,7 +38,8 @@ pub(crate) fn others(
         target.call(&[b"SELECT", to.to_string().as_bytes()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            let (next, keys) = page(&target.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_TURN])?);
+            let (next, mut keys) = page(&target.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_TURN])?);
+            keys.retain(|key| key != MARKER_KEY);
             others.extend(only_in_target(source, keys)?.into_iter().map(|key| (to, key)));
             if others.len() > max {
                 return Ok(others);

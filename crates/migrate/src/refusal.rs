@@ -31,6 +31,8 @@ pub(crate) enum Refusal {
     LibraryExists,
     /// A Quorate takes no transaction of this size.
     TooLarge,
+    /// The command does not fit the current value of its key, as `INCR` on text.
+    WrongValue,
     /// Whatever else.
     Other,
 }
@@ -46,10 +48,17 @@ impl Refusal {
             "busykey" => Refusal::KeyExists,
             "wrongtype" => Refusal::WrongType,
             "nogroup" => Refusal::NoGroup,
+            "busygroup" => Refusal::WrongValue,
             "noperm" if words.contains("access") => Refusal::KeyForbidden,
             "err" => Refusal::by_words(words),
             _ => Refusal::Other,
         }
+    }
+
+    /// Whether the error follows from the data alone. Redis ignores such errors while it loads an AOF.
+    pub(crate) fn depends_on_data(self) -> bool {
+        use Refusal::{KeyExists, NoGroup, NoKey, WrongType, WrongValue};
+        matches!(self, NoKey | KeyExists | WrongType | NoGroup | WrongValue)
     }
 
     fn by_words(words: &str) -> Refusal {
@@ -60,7 +69,17 @@ impl Refusal {
             ("library not found", Refusal::NoLibrary),
             ("already exists", Refusal::LibraryExists),
             ("too large together", Refusal::TooLarge),
+            ("requires the key to exist", Refusal::NoKey),
+            ("key does not exist", Refusal::NoKey),
+            ("value is not a", Refusal::WrongValue),
+            ("would overflow", Refusal::WrongValue),
+            ("would produce nan", Refusal::WrongValue),
+            ("resulting score is not a number", Refusal::WrongValue),
+            ("smaller than the target stream", Refusal::WrongValue),
         ];
+        if words == "index out of range" {
+            return Refusal::WrongValue;
+        }
         known.into_iter().find(|(known, _)| words.contains(known)).map_or(Refusal::Other, |(_, what)| what)
     }
 }
@@ -89,6 +108,13 @@ mod tests {
             ("ERR Library 'a' already exists", Refusal::LibraryExists),
             ("WRONGTYPE Operation against a key holding the wrong kind of value", Refusal::WrongType),
             ("NOGROUP No such key 'a' or consumer group 'b'", Refusal::NoGroup),
+            (
+                "ERR The transaction's commands and watched keys are too large together: one entry of the log allows 9 bytes",
+                Refusal::TooLarge,
+            ),
+            ("ERR value is not an integer or out of range", Refusal::WrongValue),
+            ("ERR index out of range", Refusal::WrongValue),
+            ("ERR DB index is out of range", Refusal::Other),
             ("ERR syntax error", Refusal::Other),
             ("", Refusal::Other),
         ] {

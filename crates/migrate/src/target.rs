@@ -9,15 +9,21 @@ use std::collections::VecDeque;
 use quorate_resp::Value;
 
 use crate::connection::request_name;
+use crate::deferral::{Deferral, Scope};
 use crate::error::shown;
 use crate::rdb::{Key, Part, Type};
 use crate::refusal::Refusal;
+use crate::sink::Sink;
 use crate::{Address, Connection, Error};
 
 /// Bytes that may be under way.
 const WINDOW_BYTES: usize = 4 << 20;
 /// Requests that may be under way.
 const WINDOW_REQUESTS: usize = 2048;
+/// A larger transaction of an AOF is sent as single commands, because it could exceed the target's limit of 1 MiB or more.
+const TRANSACTION_BYTES_MAX: usize = 512 << 10;
+/// An upper bound on what the target counts for an argument besides its bytes.
+const ARG_OVERHEAD_BYTES: usize = 96;
 /// What stands before a key's name while its value is built.
 const BUILDING: &[u8] = b"quorate:import:";
 
@@ -31,6 +37,16 @@ pub enum OnConflict {
     Replace,
     /// The old one stays.
     Skip,
+}
+
+impl OnConflict {
+    /// The command that loads a function library.
+    pub(crate) fn function_load(self, code: &[u8]) -> Vec<&[u8]> {
+        match self {
+            OnConflict::Replace => vec![b"FUNCTION", b"LOAD", b"REPLACE", code],
+            _ => vec![b"FUNCTION", b"LOAD", code],
+        }
+    }
 }
 
 /// How to write.
@@ -48,6 +64,8 @@ enum Expected {
     Renamed(Vec<u8>),
     /// Anything but an error.
     Done(String),
+    /// The reply to a command of an AOF.
+    Replayed(String),
     /// The replies of a transaction's commands, of which some may be errors that the source had too.
     Transaction,
 }
@@ -62,6 +80,18 @@ pub struct Target {
     skipped: u64,
     /// The key whose value is built, unless it is skipped.
     building: Option<(Key, Type)>,
+    addresses: Vec<Address>,
+    /// Present while expiries are deferred.
+    deferral: Option<Deferral>,
+    /// Present if commands of an AOF may fail on the data that they find.
+    failures: Option<Failures>,
+}
+
+/// Commands of an AOF that failed in a way that Redis ignores.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    pub(crate) count: u64,
+    pub(crate) first: Option<Error>,
 }
 
 impl Target {
@@ -70,26 +100,51 @@ impl Target {
     /// # Errors
     /// None answers, or one refuses.
     pub fn open(addresses: &[Address], options: TargetOptions) -> Result<Target, Error> {
-        let mut last = Error::Usage("no target is given".into());
-        for address in addresses {
-            match Connection::open(address) {
-                Ok(connection) => return Ok(Target::new(connection, options)),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
-    }
-
-    fn new(connection: Connection, options: TargetOptions) -> Target {
-        Target {
-            connection,
+        Ok(Target {
+            connection: Connection::open_any(addresses)?,
             options,
             db: 0,
             open: VecDeque::new(),
             open_bytes: 0,
             skipped: 0,
             building: None,
+            addresses: addresses.to_vec(),
+            deferral: None,
+            failures: None,
+        })
+    }
+
+    /// The nodes of the cluster.
+    pub(crate) fn addresses(&self) -> &[Address] {
+        &self.addresses
+    }
+
+    /// Defers all expiries that are written from now on.
+    pub(crate) fn defer_expiries(&mut self) -> Result<(), Error> {
+        self.deferral = Some(Deferral::load(self.connection()?)?);
+        Ok(())
+    }
+
+    /// Stops deferring expiries, and returns what is needed to restore them.
+    pub(crate) fn take_deferral(&mut self) -> Deferral {
+        self.deferral.take().unwrap_or_default()
+    }
+
+    /// Counts commands of an AOF that fail on the data, instead of stopping at the first.
+    pub(crate) fn tolerate_failures(&mut self) {
+        self.failures = Some(Failures::default());
+    }
+
+    /// Waits for all outstanding replies and ignores them.
+    pub(crate) fn drain(&mut self) {
+        while self.finish().is_err_and(|error| !matches!(error, Error::Lost { .. } | Error::Protocol { .. }))
+        {
         }
+    }
+
+    /// The failures that were counted.
+    pub(crate) fn take_failures(&mut self) -> Failures {
+        self.failures.take().unwrap_or_default()
     }
 
     /// Keys that were left as they were.
@@ -118,18 +173,114 @@ impl Target {
         self.connection
     }
 
-    /// Writes a whole value.
-    ///
-    /// # Errors
-    /// The connection broke, or the server refused this or something before.
-    pub fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
+    /// The expiry to write for one of the source.
+    fn expiry(&mut self, scope: Scope, at: i64) -> i64 {
+        // `RESTORE` takes 0 for no expiry.
+        let at = at.max(1);
+        self.deferral.as_mut().map_or(at, |deferral| deferral.defer(scope, at))
+    }
+
+    /// Updates the marker of deferred expiries, and returns to the current database.
+    fn save_marker(&mut self) -> Result<(), Error> {
+        let Some(update) = self.deferral.as_mut().and_then(Deferral::take_marker_update) else {
+            return Ok(());
+        };
+        let db = self.db;
+        self.select(0)?;
+        self.command(&update.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+        self.select(db)
+    }
+
+    fn command(&mut self, args: &[&[u8]]) -> Result<(), Error> {
+        self.send(args, Expected::Done(request_name(args)))
+    }
+
+    fn select(&mut self, db: u32) -> Result<(), Error> {
+        if self.db == db {
+            return Ok(());
+        }
+        self.db = db;
+        self.command(&[b"SELECT", db.to_string().as_bytes()])
+    }
+
+    fn send(&mut self, args: &[&[u8]], expected: Expected) -> Result<(), Error> {
+        let bytes: usize = args.iter().map(|arg| arg.len() + 16).sum();
+        while !self.open.is_empty()
+            && (self.open.len() >= WINDOW_REQUESTS || self.open_bytes + bytes > WINDOW_BYTES)
+        {
+            self.connection.flush()?;
+            self.settle()?;
+        }
+        self.connection.queue(args)?;
+        self.open.push_back((expected, bytes));
+        self.open_bytes += bytes;
+        Ok(())
+    }
+
+    /// Looks at the next reply.
+    fn settle(&mut self) -> Result<(), Error> {
+        let Some((expected, bytes)) = self.open.pop_front() else { return Ok(()) };
+        self.open_bytes -= bytes;
+        let reply = self.connection.receive()?;
+        let refusal = reply.as_error().map(Refusal::of);
+        match expected {
+            Expected::Restored(key) if refusal == Some(Refusal::KeyExists) => self.conflict(&key),
+            Expected::Restored(key) => {
+                self.connection.checked(reply, || format!("RESTORE {}", shown(&key))).map(drop)
+            }
+            Expected::Renamed(key) if reply.as_integer() == Some(0) => self.conflict(&key),
+            // It has expired meanwhile.
+            Expected::Renamed(_) if refusal == Some(Refusal::NoKey) => Ok(()),
+            Expected::Renamed(key) => {
+                self.connection.checked(reply, || format!("RENAMENX {}", shown(&key))).map(drop)
+            }
+            Expected::Done(request) => self.connection.checked(reply, || request).map(drop),
+            Expected::Replayed(request) => self.replayed(reply, &request),
+            Expected::Transaction => match reply {
+                Value::Array(replies) => replies
+                    .into_iter()
+                    .try_for_each(|reply| self.replayed(reply, "a command in a transaction")),
+                reply => self.connection.checked(reply, || "EXEC".into()).map(drop),
+            },
+        }
+    }
+
+    fn replayed(&mut self, reply: Value, request: &str) -> Result<(), Error> {
+        let Err(error) = self.connection.checked(reply, || request.to_owned()) else { return Ok(()) };
+        match &mut self.failures {
+            Some(failures) if error.refusal().is_some_and(Refusal::depends_on_data) => {
+                failures.count += 1;
+                failures.first.get_or_insert(error);
+                Ok(())
+            }
+            _ => Err(error),
+        }
+    }
+
+    fn conflict(&mut self, key: &[u8]) -> Result<(), Error> {
+        if self.options.on_conflict == OnConflict::Error {
+            return Err(Error::Conflict(format!("key {}", shown(key))));
+        }
+        self.skipped += 1;
+        Ok(())
+    }
+}
+
+impl Sink for Target {
+    fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
         self.select(key.db)?;
-        let expires = key.expires.map(expiry).unwrap_or_default().to_string();
+        let expires = key.expires.map_or(0, |at| self.expiry(Scope::Key, at)).to_string();
+        let deferred = self.deferral.as_mut().and_then(|deferral| deferral.defer_payload(payload));
+        let payload = deferred.as_deref().unwrap_or(payload);
+        self.save_marker()?;
         let mut args: Vec<&[u8]> = vec![b"RESTORE", &key.name, expires.as_bytes(), payload, b"ABSTTL"];
         if self.options.on_conflict == OnConflict::Replace {
             args.push(b"REPLACE");
         }
-        let number = key.idle_seconds.or(key.frequency.map(u64::from)).map(|number| number.to_string());
+        let number = key
+            .idle_seconds
+            .or(key.frequency.map(u64::from))
+            .map(|number| number.min(u32::MAX.into()).to_string());
         if let Some(number) = &number {
             args.push(if key.idle_seconds.is_some() { b"IDLETIME" } else { b"FREQ" });
             args.push(number.as_bytes());
@@ -137,17 +288,13 @@ impl Target {
         self.send(&args, Expected::Restored(key.name.clone()))
     }
 
-    /// Begins a value that is written in parts.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn begin(&mut self, key: &Key, kind: Type) -> Result<(), Error> {
+    fn begin(&mut self, key: &Key, kind: Type) -> Result<(), Error> {
         self.select(key.db)?;
         self.finish()?;
         let exists = self.connection.call(&[b"EXISTS", &key.name])?.as_integer() == Some(1);
         self.building = None;
         match self.options.on_conflict {
-            OnConflict::Error if exists => return Err(Error::Conflict(shown(&key.name))),
+            OnConflict::Error if exists => return Err(Error::Conflict(format!("key {}", shown(&key.name)))),
             OnConflict::Skip if exists => {
                 self.skipped += 1;
                 return Ok(());
@@ -159,11 +306,7 @@ impl Target {
         self.command(&[b"DEL", &building(&key.name)])
     }
 
-    /// Writes a part.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn part(&mut self, part: &Part) -> Result<(), Error> {
+    fn part(&mut self, part: &Part) -> Result<(), Error> {
         let Some((key, kind)) = &self.building else { return Ok(()) };
         let name = building(&key.name);
         let mut texts = Vec::new();
@@ -187,8 +330,11 @@ impl Target {
                 args.extend(pairs.iter().flat_map(|(field, value)| [field.as_slice(), value.as_slice()]));
             }
             Part::Expiries(expiries) => {
-                let mut expiries: Vec<(i64, &[u8])> =
-                    expiries.iter().map(|(field, at)| (*at, field.as_slice())).collect();
+                let mut expiries: Vec<(i64, &[u8])> = expiries
+                    .iter()
+                    .map(|(field, at)| (self.expiry(Scope::Field, *at), field.as_slice()))
+                    .collect();
+                self.save_marker()?;
                 expiries.sort_unstable();
                 for together in expiries.chunk_by(|(a, _), (b, _)| a == b) {
                     let (at, count) = (together[0].0.to_string(), together.len().to_string());
@@ -208,15 +354,12 @@ impl Target {
         self.command(&args)
     }
 
-    /// Gives the value that was written in parts its name.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn complete(&mut self) -> Result<(), Error> {
+    fn complete(&mut self) -> Result<(), Error> {
         let Some((key, _)) = self.building.take() else { return Ok(()) };
         let name = building(&key.name);
         if let Some(expires) = key.expires {
-            let expires = expiry(expires).to_string();
+            let expires = self.expiry(Scope::Key, expires).to_string();
+            self.save_marker()?;
             self.command(&[b"PEXPIREAT", &name, expires.as_bytes()])?;
         }
         if self.options.on_conflict == OnConflict::Replace {
@@ -226,17 +369,9 @@ impl Target {
         self.send(&[b"RENAMENX", &name, &key.name], Expected::Renamed(key.name.clone()))
     }
 
-    /// Loads a library of functions.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn function(&mut self, code: &[u8]) -> Result<(), Error> {
+    fn function(&mut self, code: &[u8]) -> Result<(), Error> {
         self.finish()?;
-        let args: &[&[u8]] = match self.options.on_conflict {
-            OnConflict::Replace => &[b"FUNCTION", b"LOAD", b"REPLACE", code],
-            _ => &[b"FUNCTION", b"LOAD", code],
-        };
-        match self.connection.call(args) {
+        match self.connection.call(&self.options.on_conflict.function_load(code)) {
             Err(error)
                 if self.options.on_conflict == OnConflict::Skip
                     && error.refusal() == Some(Refusal::LibraryExists) =>
@@ -248,47 +383,7 @@ impl Target {
         }
     }
 
-    /// Sends any command of a source's log.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn command(&mut self, args: &[&[u8]]) -> Result<(), Error> {
-        let is_exec = args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"EXEC"));
-        let expected = if is_exec { Expected::Transaction } else { Expected::Done(request_name(args)) };
-        self.send(args, expected)
-    }
-
-    /// Goes to a database.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn select(&mut self, db: u32) -> Result<(), Error> {
-        if self.db == db {
-            return Ok(());
-        }
-        self.db = db;
-        self.command(&[b"SELECT", db.to_string().as_bytes()])
-    }
-
-    fn send(&mut self, args: &[&[u8]], expected: Expected) -> Result<(), Error> {
-        let bytes: usize = args.iter().map(|arg| arg.len() + 16).sum();
-        while !self.open.is_empty()
-            && (self.open.len() >= WINDOW_REQUESTS || self.open_bytes + bytes > WINDOW_BYTES)
-        {
-            self.connection.flush()?;
-            self.settle()?;
-        }
-        self.connection.queue(args)?;
-        self.open.push_back((expected, bytes));
-        self.open_bytes += bytes;
-        Ok(())
-    }
-
-    /// Waits until everything that was sent is answered.
-    ///
-    /// # Errors
-    /// As of [`Target::restore`].
-    pub fn finish(&mut self) -> Result<(), Error> {
+    fn finish(&mut self) -> Result<(), Error> {
         self.connection.flush()?;
         while !self.open.is_empty() {
             self.settle()?;
@@ -296,46 +391,28 @@ impl Target {
         Ok(())
     }
 
-    /// Looks at the next reply.
-    fn settle(&mut self) -> Result<(), Error> {
-        let Some((expected, bytes)) = self.open.pop_front() else { return Ok(()) };
-        self.open_bytes -= bytes;
-        let reply = self.connection.receive()?;
-        let refusal = reply.as_error().map(Refusal::of);
-        match expected {
-            Expected::Restored(key) if refusal == Some(Refusal::KeyExists) => self.conflict(&key),
-            Expected::Restored(key) => {
-                self.connection.checked(reply, || format!("RESTORE {}", shown(&key))).map(drop)
-            }
-            Expected::Renamed(key) if reply.as_integer() == Some(0) => self.conflict(&key),
-            // It has expired meanwhile.
-            Expected::Renamed(_) if refusal == Some(Refusal::NoKey) => Ok(()),
-            Expected::Renamed(key) => {
-                self.connection.checked(reply, || format!("RENAMENX {}", shown(&key))).map(drop)
-            }
-            Expected::Done(request) => self.connection.checked(reply, || request).map(drop),
-            Expected::Transaction => {
-                let failed = match &reply {
-                    Value::Array(replies) => replies.iter().find(|reply| reply.as_error().is_some()).cloned(),
-                    _ => None,
-                };
-                self.connection.checked(failed.unwrap_or(reply), || "EXEC".into()).map(drop)
-            }
+    fn replay(&mut self, commands: &[(u32, Vec<Vec<u8>>)]) -> Result<(), Error> {
+        let bytes: usize =
+            commands.iter().flat_map(|(_, args)| args).map(|arg| arg.len() + ARG_OVERHEAD_BYTES).sum();
+        let is_transaction = commands.len() > 1 && bytes <= TRANSACTION_BYTES_MAX;
+        if is_transaction {
+            self.select(commands[0].0)?;
+            self.command(&[b"MULTI"])?;
         }
-    }
-
-    fn conflict(&mut self, key: &[u8]) -> Result<(), Error> {
-        if self.options.on_conflict == OnConflict::Error {
-            return Err(Error::Conflict(shown(key)));
+        for (db, args) in commands {
+            self.select(*db)?;
+            let mut args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            let rewritten = self.deferral.as_mut().and_then(|deferral| deferral.rewrite(&args));
+            if let Some(rewritten) = &rewritten {
+                args = rewritten.iter().map(Vec::as_slice).collect();
+            }
+            self.send(&args, Expected::Replayed(request_name(&args)))?;
         }
-        self.skipped += 1;
-        Ok(())
+        if is_transaction {
+            self.send(&[b"EXEC"], Expected::Transaction)?;
+        }
+        self.save_marker()
     }
-}
-
-/// An expiry as `RESTORE` takes it: nought says never, so what was due in 1970 or before was due a moment after.
-fn expiry(millis: i64) -> i64 {
-    millis.max(1)
 }
 
 /// The name under which a large value is built.

@@ -1,21 +1,18 @@
 //! Keys whose values have no counterpart here: of modules, and of types that only some servers have.
 //!
-//! For: finding them before anything is written, counting and naming them. Leaves to others: telling what they are
+//! For: counting and naming them. Leaves to others: telling what they are
 //! ([`crate::rdb`]).
 
 use std::collections::BTreeMap;
-use std::io::Read;
 
 use crate::error::shown;
-use crate::rdb::{Item, Key, Reader};
-use crate::{Databases, Error, Event, Observer, Progress};
+use crate::rdb::Key;
+use crate::{Error, Event, Observer};
 
 /// Keys that are named one by one.
 const NAMED_MAX: u64 = 1000;
 /// Keys that an error names.
 const IN_ERROR_MAX: usize = 5;
-/// Items between two looks at how far it is.
-const ITEMS_PER_LOOK: u64 = 4096;
 
 /// Keys that have no counterpart here.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,9 +41,11 @@ impl Unsupported {
         self.add(key, what);
         let text = match self.total() {
             ..=NAMED_MAX => {
-                format!("key {} in database {} is left out: {what}", shown(&key.name), key.db)
+                format!("skipped key {} in database {}: {what}", shown(&key.name), key.db)
             }
-            total if total == NAMED_MAX + 1 => "more keys are left out, and only counted".into(),
+            total if total == NAMED_MAX + 1 => {
+                "more keys are being skipped; they are counted but not listed".into()
+            }
             _ => return,
         };
         observer.event(Event::Warning(text));
@@ -70,33 +69,4 @@ impl Unsupported {
         }
         if text.is_empty() { Ok(()) } else { Err(Error::NoCounterpart(text)) }
     }
-}
-
-/// Reads a file to its end without its values: it is whole, and what it has that cannot be imported.
-///
-/// # Errors
-/// It is damaged, or has something that is newer than this program.
-pub(crate) fn look(
-    reader: Reader<impl Read>,
-    databases: &Databases,
-    progress: &mut Progress,
-    observer: &mut dyn Observer,
-) -> Result<Unsupported, Error> {
-    let (mut reader, mut found) = (reader.looking(), Unsupported::default());
-    let (before, mut items) = (progress.bytes, 0u64);
-    loop {
-        match reader.next_item()? {
-            Item::Unsupported(key, what) if databases.to(key.db).is_some() => found.add(&key, &what),
-            Item::Passed(_) => progress.keys += 1,
-            Item::End { .. } => break,
-            _ => {}
-        }
-        items += 1;
-        if items.is_multiple_of(ITEMS_PER_LOOK) {
-            progress.bytes = before + reader.offset();
-            observer.progress(progress)?;
-        }
-    }
-    progress.bytes = before + reader.offset();
-    Ok(found)
 }

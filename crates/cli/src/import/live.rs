@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
 use quorate_migrate::Databases;
 use quorate_migrate::live::{LiveOptions, import_live};
 use serde_json::json;
 
 use super::screen::Screen;
-use super::{ImportArgs, addresses, failure, source};
+use super::{ImportArgs, failure, source, targets};
 use crate::exit::Failure;
 
 pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
     let options = LiveOptions {
         source: source(args)?,
-        targets: addresses(&args.to, &args.password, &args.tls)?,
+        targets: targets(args)?,
         on_conflict: args.on_conflict.into(),
         databases,
         cut_over_below_bytes: args.cut_over_when_lag_below,
@@ -22,7 +21,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         fence: !args.no_fence,
         skip_unsupported: args.skip_unsupported,
     };
-    screen.listen().context("cannot listen for signals")?;
+    screen.listen()?;
     let report = import_live(&options, screen).map_err(failure)?;
     let cut = &report.cut_over;
     let what = json!({
@@ -41,8 +40,8 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         })),
     });
     let mut text = format!(
-        "cut over: {} keys by copy, {} commands by stream; writes stood still for {} ms, of which {} ms until everything \
-         was applied",
+        "cutover complete: {} keys from the snapshot, {} replicated commands; writes were paused for {} ms, of which \
+         {} ms to catch up",
         report.loaded.keys_total(),
         report.commands,
         cut.pause.as_millis(),
@@ -51,22 +50,22 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     text += &super::left_out(&report.loaded.unsupported);
     if let Some(found) = &cut.comparison {
         text += &format!(
-            "\ncompared {} keys: {} are the same, {} have expired, {} differ",
+            "\nverified {} keys: {} identical, {} expired, {} different",
             found.keys, found.same, found.expired, found.different
         );
     }
     text += match (cut.fenced, cut.paused_on.is_some(), options.fence) {
         (true, ..) => {
-            "\nthe source refuses writes now; CONFIG SET min-replicas-to-write 0 would let it take them again"
+            "\nthe source now rejects writes; to undo this, run CONFIG SET min-replicas-to-write 0 on it"
         }
         (false, true, _) => {
-            "\nthe source holds writes back for a day, as it cannot refuse all of them: stop its clients until then"
+            "\nthe source cannot be fenced, so its writes stay paused for 24 hours: stop its clients before then"
         }
         (false, false, true) => {
-            "\nthe source can neither hold back nor refuse all writes, and they do not reach the cluster: keep its \
+            "\nthe source can be neither fenced nor paused, and new writes are not copied to the cluster: keep its \
              clients stopped"
         }
-        (false, false, false) => "\nthe source takes writes again, and they do not reach the cluster",
+        (false, false, false) => "\nthe source accepts writes again; they are not copied to the cluster",
     };
     screen.done(&text, &what);
     Ok(())

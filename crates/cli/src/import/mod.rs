@@ -11,7 +11,9 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use quorate_migrate::files::{self, FileOptions};
-use quorate_migrate::{Address, Databases, Error, OnConflict, Target, TargetOptions, Unsupported};
+use quorate_migrate::{
+    Address, Databases, Error, Event, Observer, OnConflict, Target, TargetOptions, Unsupported,
+};
 use serde_json::json;
 
 pub(crate) use self::screen::Screen;
@@ -23,62 +25,65 @@ use crate::usage;
 /// What to import, and to where.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// A dump.rdb, an append-only file, its manifest, or the data folder of a Redis.
-    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    /// An RDB file, an append-only file (AOF), an AOF manifest, or a Redis data directory. Files may be gzip-compressed.
+    #[arg(required_unless_present_any = ["from", "restore_expiries"], conflicts_with = "from")]
     file: Option<PathBuf>,
-    /// A running Redis, which is followed as its replica until it is cut over: at the end of a line on standard input, or
-    /// as --cut-over-when-lag-below says. HOST:PORT, or redis://USER:PASSWORD@HOST:PORT; with rediss:// over TLS.
+    /// Replicate from this running Redis until the cutover, which starts when you press Enter or at
+    /// --cut-over-when-lag-below. HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "dry_run")]
     from: Option<String>,
-    /// A file with the source's password.
+    /// Read the source's password from the first line of this file.
     #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "file")]
     source_password_file: Option<PathBuf>,
-    /// The source's password, where its address holds none.
+    /// The source's password, if its address has none.
     #[arg(long, value_name = "PASSWORD", requires = "from", conflicts_with = "file")]
     source_password: Option<String>,
-    /// Cut over as soon as fewer bytes of the source's stream than this are not yet applied.
+    /// Cut over as soon as the replication lag is below this number of bytes.
     #[arg(long, value_name = "BYTES", requires = "from", conflicts_with = "file")]
     cut_over_when_lag_below: Option<u64>,
-    /// Copy the source key by key, with SCAN, as it feeds no replica: many managed ones refuse PSYNC. What changes meanwhile
-    /// is copied again, until it is cut over.
+    /// Copy the source key by key with SCAN, for managed servers that reject PSYNC. Changed keys are copied again until the
+    /// cutover.
     #[arg(long, requires = "from", conflicts_with_all = ["file", "cut_over_when_lag_below", "skip_unsupported"])]
     by_scan: bool,
-    /// With --by-scan: cut over as soon as fewer keys than this have changed, since the last look at all of them or, where the
-    /// source tells of its changes, within a second.
+    /// With --by-scan: cut over as soon as fewer keys than this change per pass, or per second if the source sends keyspace
+    /// notifications.
     #[arg(long, value_name = "KEYS", requires = "by_scan")]
     cut_over_when_changes_below: Option<u64>,
-    /// With --by-scan: how many connections to either side are used at once.
+    /// With --by-scan: the number of parallel connections to each side [default: 4].
     #[arg(long, value_name = "COUNT", requires = "by_scan", value_parser = clap::value_parser!(u8).range(1..))]
     connections: Option<u8>,
-    /// Let the source take writes again after the cut-over. They do not reach the cluster.
+    /// Let the source accept writes after the cutover. They are not copied to the cluster.
     #[arg(long, requires = "from", conflicts_with = "file")]
     no_fence: bool,
-    /// The target: where a node serves Redis clients; of several, the first that answers. HOST:PORT, or
-    /// redis://USER:PASSWORD@HOST:PORT; with rediss:// over TLS.
+    /// The Redis addresses of target nodes, separated by commas; the first that replies is used. HOST:PORT,
+    /// redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required_unless_present = "dry_run")]
     to: Vec<String>,
-    /// The target's.
+    /// The target's password.
     #[command(flatten)]
     password: PasswordArgs,
     #[command(flatten)]
     tls: TlsArgs,
-    /// What to do about a key that is there already: stop with an error, replace it, or skip the new one (not with --from).
+    /// What to do if a key already exists in the target: fail, replace it, or keep it (skip works with RDB files only).
     #[arg(long, value_name = "WHAT", value_enum, default_value = "error")]
     on_conflict: Conflict,
-    /// Import this database only, into another one if that is given; may be repeated.
-    #[arg(long, value_name = "DB[=TO]", value_parser = database)]
+    /// Import only this database, optionally into database TO. Can be repeated.
+    #[arg(long, value_name = "DB[=TO]", value_delimiter = ',', value_parser = database)]
     db: Vec<(u32, u32)>,
-    /// Leave out keys of types that do not exist here, such as those of modules, and list them. Without this, nothing is
-    /// imported where there are any.
+    /// Skip and list keys of unsupported types, such as module types. Without this flag, such a key fails the import.
     #[arg(long)]
     skip_unsupported: bool,
-    /// Read everything, write nothing.
+    /// Run the checks of a file import and write nothing. With --to, also check that target's keys and limits.
     #[arg(long)]
     dry_run: bool,
-    /// Do not compare every key with the source in the end.
+    /// Skip the final comparison of every key with the source.
     #[arg(long)]
     no_verify: bool,
-    /// Print one JSON object for each event.
+    /// Abandon an interrupted AOF or live import and keep its data: give the imported keys their real expiries, which are
+    /// deferred while an import runs.
+    #[arg(long, conflicts_with_all = ["file", "from", "dry_run"])]
+    restore_expiries: bool,
+    /// Print one JSON object per event.
     #[arg(long)]
     json: bool,
 }
@@ -101,7 +106,14 @@ impl From<Conflict> for OnConflict {
 }
 
 fn database(text: &str) -> Result<(u32, u32), String> {
-    let number = |text: &str| text.parse().map_err(|_| format!("'{text}' is not the number of a database"));
+    let number = |text: &str| {
+        text.trim().parse().map_err(|_| {
+            format!(
+                "invalid database {text:?}: expected a number, as in 0 \
+                                                                or 0=3"
+            )
+        })
+    };
     let (from, to) = text.split_once('=').unwrap_or((text, text));
     Ok((number(from)?, number(to)?))
 }
@@ -117,18 +129,30 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     let databases = Databases::new(args.db.clone());
     let file = match &args.file {
         Some(file) => file,
+        None if args.restore_expiries => return restore_expiries(args, &databases, screen),
         None if args.by_scan => return scan::run(args, databases, screen),
         None => return live::run(args, databases, screen),
     };
-    let target = if args.dry_run {
-        None
-    } else {
-        let addresses = addresses(&args.to, &args.password, &args.tls)?;
-        let options = TargetOptions { on_conflict: args.on_conflict.into() };
-        Some(Target::open(&addresses, options).map_err(failure)?)
-    };
+    let on_conflict = args.on_conflict.into();
+    let open = |addresses: &[Address]| Target::open(addresses, TargetOptions { on_conflict });
     let options = FileOptions { databases, verify: !args.no_verify, skip_unsupported: args.skip_unsupported };
-    let report = files::import_files(file, target, &options, screen).map_err(failure)?;
+    let report = if args.dry_run {
+        let addresses = targets(args)?;
+        let target = match (!addresses.is_empty()).then(|| open(&addresses)).transpose() {
+            // The files can be checked before the cluster exists.
+            Err(error) if error.is_passing() => {
+                screen.event(Event::Warning(format!("{error}; checking the files without the target")));
+                None
+            }
+            target => target.map_err(failure)?,
+        };
+        files::check_files(file, target, on_conflict, &options, screen)
+    } else {
+        let target = open(&targets(args)?).map_err(failure)?;
+        screen.handle_signals()?;
+        files::import_files(file, target, &options, screen)
+    };
+    let report = report.map_err(failure)?;
     let (loaded, took) = (&report.loaded, screen.elapsed());
     let what = json!({
         "event": if args.dry_run { "read" } else { "imported" },
@@ -148,7 +172,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         })),
     });
     let mut text = format!(
-        "{} {} keys in {} databases ({} with an expiry), {} libraries, {} commands, in {:.1} s",
+        "{} {} keys in {} databases ({} with an expiry), {} function libraries and {} commands in {:.1} s",
         if args.dry_run { "read" } else { "imported" },
         loaded.keys_total(),
         loaded.keys.len(),
@@ -158,16 +182,23 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         took.as_secs_f64(),
     );
     if report.skipped > 0 {
-        text += &format!("; {} were there already and stay as they were", report.skipped);
+        text += &format!("; skipped {} that already existed", report.skipped);
     }
     text += &left_out(&loaded.unsupported);
     if let Some(found) = &report.comparison {
         text += &format!(
-            "\ncompared {} keys: {} are the same, {} have expired, {} differ",
+            "\nverified {} keys: {} identical, {} expired, {} different",
             found.keys, found.same, found.expired, found.different
         );
     }
     screen.done(&text, &what);
+    Ok(())
+}
+
+fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Screen) -> Result<(), Failure> {
+    let count = quorate_migrate::restore_expiries(&targets(args)?, databases, screen).map_err(failure)?;
+    let text = format!("restored {count} expiries of keys and hash fields");
+    screen.done(&text, &json!({ "event": "restored", "expiries": count }));
     Ok(())
 }
 
@@ -176,14 +207,25 @@ fn left_out(unsupported: &Unsupported) -> String {
     let counts = unsupported.counts.iter().map(|(what, count)| format!("{what} ({count})"));
     match unsupported.total() {
         0 => String::new(),
-        total => format!("\nleft out {total} keys: {}", counts.collect::<Vec<_>>().join(", ")),
+        total => {
+            format!("\nskipped {total} keys of unsupported types: {}", counts.collect::<Vec<_>>().join(", "))
+        }
     }
 }
 
 /// The running Redis that is imported.
 fn source(args: &ImportArgs) -> Result<Address, Failure> {
-    let source = addresses(args.from.as_slice(), &PasswordArgs::default(), &args.tls)?.pop();
-    let mut source = source.ok_or_else(|| usage("neither a file nor a source is given"))?;
+    let text =
+        args.from.as_ref().ok_or_else(|| usage("nothing to import: give a file, or --from ADDRESS"))?;
+    let (source, db) = Address::parse_with_database(text).map_err(failure)?;
+    // The cutover fences the whole source, so a URL alone must not exclude its other databases.
+    if db != 0 && !args.db.iter().any(|(from, _)| *from == db) {
+        return Err(usage(format!(
+            "the --from address selects database {db}; add --db {db} to import only that database, or remove the number to \
+             import all databases"
+        )));
+    }
+    let mut source = with_flags(source, &PasswordArgs::default(), &args.tls)?;
     source.password = match &args.source_password_file {
         Some(file) => Some(first_line("source-password-file", file)?),
         None => source.password.take().or_else(|| args.source_password.clone()),
@@ -191,24 +233,33 @@ fn source(args: &ImportArgs) -> Result<Address, Failure> {
     Ok(source)
 }
 
-/// The addresses with the password of the file, and what TLS is spoken with where it is.
-pub(crate) fn addresses(
-    texts: &[String],
+/// The nodes of `--to`.
+fn targets(args: &ImportArgs) -> Result<Vec<Address>, Failure> {
+    let target = |text: &String| {
+        let (address, db) = Address::parse_with_database(text).map_err(failure)?;
+        if db != 0 && (args.db.is_empty() || args.db.iter().any(|(_, to)| *to != db)) {
+            return Err(usage(format!(
+                "the --to address selects database {db}; add --db 0={db} to import database 0 into it, or remove the number \
+                 to keep every key in its own database"
+            )));
+        }
+        with_flags(address, &args.password, &args.tls)
+    };
+    args.to.iter().filter(|text| !text.trim().is_empty()).map(target).collect()
+}
+
+/// Applies the password and TLS flags to an address.
+pub(crate) fn with_flags(
+    mut address: Address,
     password: &PasswordArgs,
     tls: &TlsArgs,
-) -> Result<Vec<Address>, Failure> {
-    texts
-        .iter()
-        .map(|text| {
-            let mut address = Address::parse(text).map_err(failure)?;
-            address.password = password.read(address.password)?;
-            address.tls |= tls.tls;
-            if address.tls {
-                address.tls_client = Some(tls.client()?);
-            }
-            Ok(address)
-        })
-        .collect()
+) -> Result<Address, Failure> {
+    address.password = password.read(address.password)?;
+    address.tls |= tls.tls;
+    if address.tls {
+        address.tls_client = Some(tls.client()?);
+    }
+    Ok(address)
 }
 
 /// An error with the exit status that belongs to it.

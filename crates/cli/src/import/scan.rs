@@ -1,19 +1,18 @@
 //! `quorate import --from … --by-scan`: a running Redis that feeds no replica.
 
-use anyhow::Context;
 use quorate_migrate::Databases;
 use quorate_migrate::scan::{CONNECTIONS, ScanOptions, import_by_scan};
 use serde_json::json;
 
 use super::live::millis;
 use super::screen::Screen;
-use super::{ImportArgs, addresses, failure, source};
+use super::{ImportArgs, failure, source, targets};
 use crate::exit::Failure;
 
 pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) -> Result<(), Failure> {
     let options = ScanOptions {
         source: source(args)?,
-        targets: addresses(&args.to, &args.password, &args.tls)?,
+        targets: targets(args)?,
         on_conflict: args.on_conflict.into(),
         databases,
         connections: args.connections.map_or(CONNECTIONS, usize::from),
@@ -21,7 +20,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         verify: !args.no_verify,
         fence: !args.no_fence,
     };
-    screen.listen().context("cannot listen for signals")?;
+    screen.listen()?;
     let report = import_by_scan(&options, screen).map_err(failure)?;
     let what = json!({
         "event": "cut-over",
@@ -41,7 +40,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         "unseen": report.unseen,
     });
     let mut text = format!(
-        "cut over: {} keys in the first pass, {} that changed later, {} passes over all keys; the cut-over took {} ms",
+        "cutover complete: {} keys in the first pass, {} later changes, {} passes; the cutover took {} ms",
         report.keys,
         report.changed,
         report.passes,
@@ -49,18 +48,17 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     );
     if let Some(found) = &report.comparison {
         text += &format!(
-            "\ncompared {} keys: {} are the same, {} have expired, {} differ",
+            "\nverified {} keys: {} identical, {} expired, {} different",
             found.keys, found.same, found.expired, found.different
         );
     }
     if report.fenced {
-        text += "\nthe source refuses writes now; CONFIG SET min-replicas-to-write 0 would let it take them again";
+        text += "\nthe source now rejects writes; to undo this, run CONFIG SET min-replicas-to-write 0 on it";
     } else if report.paused_on.is_some() {
-        text +=
-            "\nthe source holds writes back for a day, as it cannot refuse them: stop its clients until then";
+        text += "\nthe source cannot be fenced, so its writes stay paused for 24 hours: stop its clients before then";
     }
     for unseen in &report.unseen {
-        text += &format!("\nnot to be seen from here: {unseen}");
+        text += &format!("\nwarning: {unseen}");
     }
     screen.done(&text, &what);
     Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use quorate_migrate::{Error, Event, Observer, Progress, Stage};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
@@ -56,14 +57,23 @@ impl Screen {
         }
     }
 
-    /// Takes the end of a line on standard input for the wish to cut over, and a signal for the wish to end.
-    pub(crate) fn listen(&mut self) -> io::Result<()> {
-        let signals = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        signals.block_on(async { stop_on_signals(self.ended.clone()) })?;
+    /// Makes SIGINT and SIGTERM end the work at the next progress report.
+    pub(crate) fn handle_signals(&mut self) -> anyhow::Result<()> {
+        const FAILED: &str = "cannot install signal handlers";
+        let signals = Builder::new_multi_thread().worker_threads(1).enable_all().build().context(FAILED)?;
+        signals.block_on(async { stop_on_signals(self.ended.clone()) }).context(FAILED)?;
         self.signals = Some(signals);
+        Ok(())
+    }
+
+    /// Handles signals, and takes a newline on standard input as the request to cut over.
+    pub(crate) fn listen(&mut self) -> anyhow::Result<()> {
+        self.handle_signals()?;
         let told = Arc::clone(&self.was_told);
         if self.terminal {
-            output::note("Enter cuts over, Ctrl-C ends; the same command goes on where it was\n");
+            output::note(
+                "Press Enter to cut over, or Ctrl-C to stop. Run the same command again to resume.\n",
+            );
         }
         std::thread::spawn(move || {
             let mut line = String::new();
@@ -140,12 +150,13 @@ impl Screen {
                 bytes_text(bytes)
             ),
             Stage::Follow => format!(
-                "following: {} changes ({commands}/s){}",
+                "replicating: {} changes ({commands}/s){}",
                 progress.commands,
                 progress.lag_bytes.map_or(String::new(), |lag| format!(", lag {}", bytes_text(lag)))
             ),
-            Stage::Look => format!("looking: {} keys ({keys} keys/s)", progress.keys),
-            Stage::Compare => format!("comparing: {} keys ({keys} keys/s)", progress.keys),
+            Stage::Look => format!("checking: {} keys ({keys} keys/s)", progress.keys),
+            Stage::Restore => format!("restoring expiries: {} keys ({keys} keys/s)", progress.keys),
+            Stage::Compare => format!("verifying: {} keys ({keys} keys/s)", progress.keys),
         };
         if self.terminal {
             output::note(&format!("\r\x1b[K{line}"));

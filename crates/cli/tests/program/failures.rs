@@ -77,14 +77,14 @@ fn a_wrong_port_or_scheme_is_named() {
     }
     let import = format!("import {} --to", at("dump.rdb"));
     cases.extend::<[(String, i32, &[&str]); 11]>([
-        (format!("{import} {web}"), 1, &["does not speak as a Redis does"]),
+        (format!("{import} {web}"), 1, &["unexpected reply from 127.0.0.1:"]),
         (format!("{import} {closed}"), 4, &["connecting to 127.0.0.1:", "refused"]),
-        (format!("export {} --from {web}", at("out.rdb")), 1, &["does not speak as a Redis does"]),
+        (format!("export {} --from {web}", at("out.rdb")), 1, &["unexpected reply from 127.0.0.1:"]),
         (format!("{import} {}", web.port()), 1, &["127.0.0.1:", "port for Redis clients"]),
         (
             format!("export {} --from {silent}", at("out.rdb")),
             4,
-            &["without an answer", "port for Redis clients"],
+            &["without a reply", "port for Redis clients"],
         ),
         (
             format!("export {} --from rediss://{redis} --cacert {ca}", at("out.rdb")),
@@ -159,11 +159,15 @@ fn a_wrong_path_or_file_is_named() {
         ),
         (format!("verify {}", at("empty")), 1, &["is not a Quorate backup", "it is empty"]),
         (format!("backup {socket} --force"), 2, &["socket: not a regular file"]),
-        (format!("export {socket} --from 127.0.0.1:1"), 2, &["socket is no regular file"]),
+        (format!("export {socket} --from 127.0.0.1:1"), 2, &["socket: it exists and is not a regular file"]),
         (restore(&missing), 1, gone),
         (restore(&rdb), 1, &["dump.rdb is not a Quorate backup", "`quorate import`"]),
         (format!("import {missing} --dry-run"), 1, gone),
-        (format!("import {} --dry-run", at("toml")), 1, &["toml is neither a dump nor an append-only file"]),
+        (
+            format!("import {} --dry-run", at("toml")),
+            1,
+            &["toml is neither an RDB file nor an append-only file"],
+        ),
         (format!("cluster status --token-file {missing}"), 2, gone),
         (format!("bench --password-file {missing}"), 2, gone),
         (format!("health --tls --cacert {missing}"), 2, gone),

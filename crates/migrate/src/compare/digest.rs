@@ -9,7 +9,7 @@ use quorate_commands::Settings;
 use quorate_commands::rdb::{self, Shape, crc64_after};
 use quorate_keyspace::{Group, Seed, StreamId, StreamValue, Value};
 
-use crate::rdb::{Part, Type};
+use crate::rdb::{Part, Type, repair_stream};
 
 /// What a value holds.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +36,11 @@ impl Held {
     /// Whether a field has expired, so that another side may have it no longer.
     pub(crate) fn has_changed(&self, now: i64) -> bool {
         self.first_expiry.is_some_and(|at| at <= now)
+    }
+
+    /// Whether this is a hash of which every field was left out.
+    pub(crate) fn is_empty_hash(&self) -> bool {
+        *self == Digest::new(Type::Hash).finish()
     }
 
     /// Whether no field is left.
@@ -128,12 +133,22 @@ fn hashed(what: impl Hash) -> u64 {
 /// # Errors
 /// It holds no value.
 pub(crate) fn of_payload(payload: &[u8]) -> Result<Held, rdb::Error> {
-    let settings = Settings::default();
-    let value = rdb::restore(payload, Shape { seed: Seed([0; 16]), settings: &settings })?;
-    Ok(of_value(&value))
+    of_payload_with(payload, &Some)
 }
 
-fn of_value(value: &Value) -> Held {
+/// As [`of_payload`], with each field expiry mapped. A field whose expiry maps to `None` is left out.
+pub(crate) fn of_payload_with(
+    payload: &[u8],
+    field_expiry: &dyn Fn(i64) -> Option<i64>,
+) -> Result<Held, rdb::Error> {
+    let repaired = repair_stream(payload);
+    let payload = repaired.as_deref().unwrap_or(payload);
+    let settings = Settings::default();
+    let value = rdb::restore(payload, Shape { seed: Seed([0; 16]), settings: &settings })?;
+    Ok(of_value(&value, field_expiry))
+}
+
+fn of_value(value: &Value, field_expiry: &dyn Fn(i64) -> Option<i64>) -> Held {
     let mut text = Vec::new();
     let mut digest = Digest::new(match value {
         Value::String(_) => Type::String,
@@ -155,8 +170,11 @@ fn of_value(value: &Value) -> Held {
             digest.element(&text);
         }),
         Value::Hash(hash) => hash.iter_with_expiries().for_each(|(field, value, expires)| {
-            digest.pair(field, value);
-            expires.into_iter().for_each(|at| digest.expiry(field, at.0));
+            let expires = expires.map(|at| field_expiry(at.0));
+            if expires != Some(None) {
+                digest.pair(field, value);
+                expires.flatten().into_iter().for_each(|at| digest.expiry(field, at));
+            }
         }),
         Value::SortedSet(set) => set.iter().for_each(|(member, score)| digest.score(member, score)),
         Value::Stream(stream) => {

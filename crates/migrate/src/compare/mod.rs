@@ -13,8 +13,9 @@ use std::io::Read;
 use quorate_resp::Value;
 
 use self::digest::Digest;
-pub(crate) use self::digest::{Held, of_payload};
+pub(crate) use self::digest::{Held, of_payload_with};
 pub(crate) use self::servers::{compare_servers, only_in_target, page};
+use crate::deferral::{Deferral, Scope};
 use crate::error::shown;
 use crate::rdb::{Item, Key, Reader};
 use crate::{Connection, Databases, Error, Observer, Progress};
@@ -73,16 +74,20 @@ impl Comparison {
             (None, _) if is_due(&right) => self.expired += 1,
             (_, None) if is_due(&left) => self.expired += 1,
             (Some(_), Some(_)) if is_due(&left) && is_due(&right) => self.expired += 1,
-            (_, None) => self.differs(db, key, "it is missing in the target"),
-            (None, _) => self.differs(db, key, "the target has it, the source has not"),
+            (_, None) => self.differs(db, key, "missing in the target"),
+            (None, _) => self.differs(db, key, "present in the target but not in the source"),
             // One side has a field no longer.
             (Some((a, _)), Some((b, _))) if a != b && (a.has_changed(now) || b.has_changed(now)) => {
                 self.expired += 1;
             }
-            (Some((a, _)), Some((b, _))) if a != b => self.differs(db, key, "its value differs"),
+            (Some((a, _)), Some((b, _))) if a != b => self.differs(db, key, "the values differ"),
             (Some((_, a)), Some((_, b))) => {
-                let shown = |at: &Option<i64>| at.map_or("never".to_owned(), |at| at.to_string());
-                self.differs(db, key, &format!("it expires at {} there and at {} here", shown(a), shown(b)));
+                let shown = |at: &Option<i64>| at.map_or("none".to_owned(), |at| at.to_string());
+                self.differs(
+                    db,
+                    key,
+                    &format!("the expiry is {} in the source and {} in the target", shown(a), shown(b)),
+                );
             }
         }
     }
@@ -127,7 +132,7 @@ pub fn compare_file(
                 return Ok(comparison);
             }
             Item::Note { .. } | Item::Function(_) | Item::Module(_) | Item::Empty(_) => {}
-            Item::Unsupported(..) | Item::Passed(_) => {}
+            Item::Unsupported(..) => {}
         }
         if turn.len() >= KEYS_PER_TURN {
             progress.keys += turn.len() as u64;
@@ -164,7 +169,7 @@ fn settle(
             server.checked(reply, || "SELECT".into())?;
             selected = Some(db);
         }
-        sides.push(answer(server, &key.name, false)?);
+        sides.push(answer(server, &key.name, false, None)?);
     }
     let now = time(server)?;
     for ((key, digest), side) in turn.drain(..).zip(sides) {
@@ -182,21 +187,29 @@ fn ask(server: &mut Connection, key: &[u8], is_old: bool) -> Result<(), Error> {
 }
 
 /// What the server says to [`ask`]. An old one says how long a key has to live, which stands in the expiry's place.
-fn answer(server: &mut Connection, key: &[u8], is_old: bool) -> Result<Side, Error> {
+/// With a `deferral`, expiries are reported as they will be once they are restored.
+fn answer(
+    server: &mut Connection,
+    key: &[u8],
+    is_old: bool,
+    deferral: Option<&Deferral>,
+) -> Result<Side, Error> {
+    let original = |scope, at| deferral.map_or(at, |deferral| deferral.original(scope, at));
     let request = || format!("{} {}", if is_old { "PTTL" } else { "PEXPIRETIME" }, shown(key));
     let expires = server.receive()?;
     let expires = server.checked(expires, request)?.as_integer().filter(|at| *at >= 0);
     let payload = server.receive()?;
     let payload = server.checked(payload, || format!("DUMP {}", shown(key)))?;
     let Value::Bulk(payload) = payload else { return Ok(None) };
-    let digest = digest::of_payload(&payload).map_err(|error| match error {
+    let digest = of_payload_with(&payload, &|at| Some(original(Scope::Field, at)));
+    let digest = digest.map_err(|error| match error {
         quorate_commands::rdb::Error::Type(_) => Error::NoCounterpart(shown(key)),
         error => Error::Protocol {
             who: server.name().to_owned(),
-            what: format!("the value of {}: {error}", shown(key)),
+            what: format!("invalid DUMP payload of key {}: {error}", shown(key)),
         },
     })?;
-    Ok(Some((digest, expires)))
+    Ok(Some((digest, expires.map(|at| original(Scope::Key, at)))))
 }
 
 /// The time on a server, in milliseconds; asked before.

@@ -6,13 +6,15 @@
 use quorate_resp::Value;
 
 use super::{Comparison, KEYS_PER_TURN, Side, answer, ask, time};
+use crate::deferral::{Deferral, Scope};
+use crate::live::PROGRESS_KEY;
 use crate::{Connection, Databases, Error, Observer, Progress};
 
 /// How far apart expiries may be of which one is a time to live, asked a little before or after, in milliseconds.
 const OLD_SLACK_MILLIS: u64 = 2000;
 
-/// Compares all keys of the source's databases with the target's, and the target's with the source's; those whose names
-/// begin with `ignored` are left out.
+/// Compares all keys of the source's databases with the target's, and the target's with the source's. The import's own
+/// keys are left out, and the target's expiries are compared as they will be once they are restored.
 ///
 /// # Errors
 /// A server refuses, or a connection broke.
@@ -20,7 +22,7 @@ pub(crate) fn compare_servers(
     source: &mut Connection,
     target: &mut Connection,
     databases: &Databases,
-    ignored: &[u8],
+    deferral: &Deferral,
     progress: &mut Progress,
     observer: &mut dyn Observer,
     mut each_turn: impl FnMut(&mut Connection) -> Result<(), Error>,
@@ -44,13 +46,13 @@ pub(crate) fn compare_servers(
                 let count = KEYS_PER_TURN.to_string();
                 let reply = walked.call(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
                 let (next, mut keys) = page(&reply);
-                keys.retain(|key| !key.starts_with(ignored));
+                keys.retain(|key| !key.starts_with(PROGRESS_KEY));
                 if is_back {
                     // The others have been looked at.
                     keys = only_in_target(source, keys)?;
                 }
                 for keys in keys.chunks(KEYS_PER_TURN) {
-                    turn(source, target, from, keys, is_old, &mut comparison)?;
+                    turn(source, target, from, keys, is_old, deferral, &mut comparison)?;
                     progress.keys += keys.len() as u64;
                     observer.progress(progress)?;
                 }
@@ -94,6 +96,7 @@ fn turn(
     db: u32,
     keys: &[Vec<u8>],
     is_old: bool,
+    deferral: &Deferral,
     comparison: &mut Comparison,
 ) -> Result<(), Error> {
     source.queue(&[b"TIME"])?;
@@ -108,7 +111,8 @@ fn turn(
     let mut late = Vec::new();
     let mut sides = Vec::with_capacity(keys.len());
     for key in keys {
-        let (left, mut right) = (answer(source, key, is_old), answer(target, key, false)?);
+        let (left, mut right) =
+            (answer(source, key, is_old, None), answer(target, key, false, Some(deferral))?);
         // It was left out.
         if matches!(left, Err(Error::NoCounterpart(_))) {
             sides.push(None);
@@ -126,7 +130,7 @@ fn turn(
     // The earlier of two clocks would take a key that is due for one that is lost.
     let now = time(source)?.max(time(target)?);
     for (key, expires) in late {
-        target.call(&[b"PEXPIREAT", key, expires.to_string().as_bytes()])?;
+        target.call(&[b"PEXPIREAT", key, Scope::Key.deferred(expires).to_string().as_bytes()])?;
     }
     for (key, sides) in keys.iter().zip(sides) {
         let Some((left, right)) = sides else { continue };

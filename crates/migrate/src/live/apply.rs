@@ -19,11 +19,12 @@ use super::large::{Large, is_built};
 use super::link::Place;
 use crate::connection::request_name;
 use crate::databases::Meaning;
+use crate::deferral::{Deferral, MARKER_KEY};
 use crate::refusal::Refusal;
 use crate::{Address, Connection, Databases, Error, Event, Observer};
 
 /// Where the target remembers how far it is.
-pub(super) const PROGRESS_KEY: &[u8] = b"quorate:import:progress";
+pub(crate) const PROGRESS_KEY: &[u8] = b"quorate:import:progress";
 /// A batch is sent from this on.
 const BATCH_BYTES: usize = 512 * 1024;
 const BATCH_COMMANDS: usize = 1000;
@@ -97,6 +98,8 @@ pub(super) struct Applier {
     missed: u64,
     /// Keys that are copied at the cut-over.
     pub(super) aside: Aside,
+    /// Keeps keys from expiring before the source deletes them.
+    pub(super) deferral: Deferral,
 }
 
 impl Applier {
@@ -105,8 +108,9 @@ impl Applier {
         connection: Connection,
         applied: Place,
         aside: Aside,
+        deferral: Deferral,
     ) -> Applier {
-        Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, aside }
+        Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, aside, deferral }
     }
 
     /// Notes a place behind commands that change nothing.
@@ -129,7 +133,7 @@ impl Applier {
         place: &Place,
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
-        let count = batch.commands.len() as u64;
+        let count = batch.commands.iter().filter(|(_, request)| request.arg(1) != MARKER_KEY).count() as u64;
         self.build_large(batch, observer)?;
         let mut tries = 0;
         while let Err(error) = self.send(batch, place, observer) {
@@ -202,7 +206,7 @@ impl Applier {
         let watched = connection.receive()?;
         // What was not queued ends the whole transaction, so nothing of it has taken effect.
         if let Some(text) = refused {
-            let request = "a command of the source's stream".into();
+            let request = "a replicated command".into();
             return Err(Error::Refused { who: connection.name().to_owned(), request, text });
         }
         let replies = connection.checked(replies, || "EXEC".into())?;
@@ -231,14 +235,16 @@ impl Applier {
             let text = String::from_utf8_lossy(text);
             if is_built(request) || refusal != Refusal::NoKey {
                 return Err(Error::Differs(format!(
-                    "what the source has done fails in the target, so they are not the same: {name}: {text}"
+                    "the target has diverged from the source: {name} failed with {text}. Empty the target and start \
+                     the import again"
                 )));
             }
-            // A key that expires at this moment may have done so here, and not yet there.
+            // The key may have been skipped as unsupported, or have got its expiry from a verbatim script.
             self.missed += 1;
             if self.missed == 1 {
                 observer.event(Event::Warning(format!(
-                    "{name}: {text}: it may have expired here a moment before; the comparison tells whether it matters"
+                    "{name} failed in the target ({text}); the verification at the cutover will show whether any key \
+                     differs"
                 )));
             }
         }
@@ -276,15 +282,16 @@ impl Applier {
 fn may_try_again(error: Error, tries: usize, observer: &mut dyn Observer) -> Result<(), Error> {
     match error {
         error if error.is_passing() && tries < TRIES_MAX => {
-            observer.event(Event::Warning(format!("{error}; looking for the target")));
+            observer.event(Event::Warning(format!("{error}; reconnecting to the target")));
             Ok(())
         }
         error if error.is_passing() => {
-            Err(Error::Differs(format!("the target fails at the same commands every time: {error}")))
+            Err(Error::Differs(format!("the same batch of commands failed {TRIES_MAX} times: {error}")))
         }
         Error::Refused { text, .. } if Refusal::of(text.as_bytes()) == Refusal::TooLarge => {
             Err(Error::Differs(format!(
-                "a command or a transaction of the source is larger than what the target takes at once: {text}"
+                "a command or transaction of the source exceeds the target's size limit ({text}); raise \
+                 client-query-buffer-limit, or use --by-scan"
             )))
         }
         error => Err(error),
@@ -313,7 +320,11 @@ pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Place>, 
 }
 
 fn somebody_else() -> Error {
-    Error::Differs("somebody else has changed how far the import is: is there another one?".into())
+    Error::Differs(
+        "another client changed the key quorate:import:progress; check that only one import is running \
+                    against this target"
+            .into(),
+    )
 }
 
 /// Notes how far it is. The connection is ready for the next batch.
@@ -325,10 +336,10 @@ pub(super) fn write_progress(target: &mut Connection, place: &Place) -> Result<(
 }
 
 /// Forgets it, wherever a `SWAPDB` of the source may have carried it.
-pub(super) fn forget_progress(target: &mut Connection) -> Result<(), Error> {
+pub(crate) fn forget_progress(target: &mut Connection) -> Result<(), Error> {
     for (db, _) in target.databases()? {
         target.call(&[b"SELECT", db.to_string().as_bytes()])?;
-        target.call(&[b"DEL", PROGRESS_KEY, ASIDE_KEY])?;
+        target.call(&[b"DEL", PROGRESS_KEY, ASIDE_KEY, MARKER_KEY])?;
     }
     Ok(())
 }
@@ -340,6 +351,7 @@ pub(super) fn route(
     databases: &Databases,
     batch: &mut Batch,
     aside: &mut Aside,
+    deferral: &mut Deferral,
     observer: &mut dyn Observer,
 ) -> Result<bool, Error> {
     let is = |name: &str| request.arg(0).eq_ignore_ascii_case(name.as_bytes());
@@ -358,11 +370,18 @@ pub(super) fn route(
         };
         let args: Vec<&[u8]> = request.args().collect();
         let meaning = databases.meaning(place.db, &args);
+        let mut push = |db: u32, request: Request| {
+            let rewritten = deferral.rewrite(&request.args().collect::<Vec<_>>());
+            batch.push(db, rewritten.map_or(request, Request::from_args));
+        };
         match meaning.map_err(|what| Error::Unsupported { offset: place.offset, what })? {
-            Meaning::Same(db) => batch.push(db, request),
+            Meaning::Same(db) => push(db, request),
             Meaning::Others(others) => {
-                others.into_iter().for_each(|(db, args)| batch.push(db, Request::from_args(args)));
+                others.into_iter().for_each(|(db, args)| push(db, Request::from_args(args)))
             }
+        }
+        if let Some(update) = deferral.take_marker_update() {
+            batch.push(0, Request::from_args(update));
         }
         aside.tell(batch);
     }
@@ -396,7 +415,8 @@ mod tests {
     fn apply_to(target: &Fake, commands: &[&[&str]]) -> (Result<(), Error>, usize) {
         let connection = Connection::open(&target.address).expect("a connection");
         let aside = Aside::new(&target.address);
-        let mut applier = Applier::new(vec![target.address.clone()], connection, place(10), aside);
+        let mut applier =
+            Applier::new(vec![target.address.clone()], connection, place(10), aside, Deferral::default());
         let mut batch = Batch::default();
         for args in commands {
             batch.push(0, Request::from_args(args.iter().copied()));

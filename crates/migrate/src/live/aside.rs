@@ -118,7 +118,7 @@ impl Aside {
         }
         if self.keys.len() > KEYS_MAX {
             return Err(Error::Differs(format!(
-                "commands that are not known here have touched more than {KEYS_MAX} keys: import the source with --by-scan"
+                "unsupported commands have modified more than {KEYS_MAX} keys; use --by-scan instead"
             )));
         }
         Ok(None)
@@ -171,8 +171,8 @@ impl Aside {
             Err(error) if error.refusal() == Some(Refusal::TouchesNoKey) => Vec::new(),
             Err(Error::Refused { text, .. }) => {
                 return Err(Error::Differs(format!(
-                    "the source has run {}, which is not known here, and does not say which keys it touches ({text}): \
-                     import the source with --by-scan",
+                    "the source ran the unsupported command {}, and COMMAND GETKEYS failed for it ({text}); use \
+                     --by-scan instead",
                     request_name(args)
                 )));
             }
@@ -180,19 +180,18 @@ impl Aside {
         };
         if self.named.insert(name.clone()) {
             let then = match found.is_empty() {
-                true => "it names no key, and what it does is left out",
-                false => "the keys that it touches are copied at the cut-over",
+                true => "it has no keys and is skipped",
+                false => "its keys will be copied at the cutover",
             };
-            observer
-                .event(Event::Warning(format!("the source runs {name}, which is not known here: {then}")));
+            observer.event(Event::Warning(format!("the source ran the unsupported command {name}: {then}")));
         }
         for (_, key) in &found {
             if let Some(kind) = self.foreign_type(db, key)?
                 && self.named.insert(kind.clone())
             {
                 let what = format!(
-                    "key {} has become a value of the type {kind}, which cannot be imported: with --skip-unsupported such \
-                     keys are left out, else there is no cut-over as long as the source has them",
+                    "key {} now has the type {kind}, which cannot be imported; the cutover fails while such keys \
+                     exist, unless --skip-unsupported is given",
                     shown(key)
                 );
                 observer.event(Event::Warning(what));
@@ -356,7 +355,7 @@ mod tests {
         let (sent, told) = applied(&["0: NEW", "0: NEW v", "0: NEW v"]);
         assert_eq!(sent, ["SADD quorate:import:progress:aside 0 v"]);
         assert!(
-            told.len() == 2 && told[0].contains("names no key") && told[1].contains("vectorset"),
+            told.len() == 2 && told[0].contains("has no keys") && told[1].contains("vectorset"),
             "{told:?}"
         );
     }

@@ -28,7 +28,10 @@ pub(crate) struct Copy {
 /// It is not reached, or refuses.
 pub(crate) fn copy_of(source: &Address) -> Result<Copy, Error> {
     let Answer::Full { connection, bound, .. } = ask_bare(source, None)? else {
-        return Err(Error::Protocol { who: source.name(), what: "it goes on where nobody was".into() });
+        return Err(Error::Protocol {
+            who: source.name(),
+            what: "+CONTINUE in reply to a request for a full sync".into(),
+        });
     };
     let name = connection.name().to_owned();
     let (stream, ahead) = connection.into_parts();

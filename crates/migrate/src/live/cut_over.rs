@@ -7,12 +7,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::apply::{Applier, PROGRESS_KEY};
+use super::apply::Applier;
 use super::fence::{Fence, pause, release};
 use super::link::Link;
 use super::sentinels::Sentinels;
 use super::{LiveOptions, drain, source_offset};
-use crate::compare::compare_servers;
+use crate::compare::{compare_servers, time};
+use crate::deferral::{KeyExpiries, restore};
+use crate::others::pairs;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
 /// For how long writes are paused at once; the pause is renewed while there is work.
@@ -25,6 +27,9 @@ const QUIET: Duration = Duration::from_secs(3);
 const DRAIN_MAX: Duration = Duration::from_secs(120);
 /// The first Redis that refuses the writes of scripts too for want of replicas.
 const MAJOR_FENCED: u32 = 7;
+
+/// The first Redis that replicates every expiry as an absolute time.
+const MAJOR_ABSOLUTE_TIMES: u32 = 7;
 
 /// How the cut-over went.
 #[derive(Debug, Clone)]
@@ -54,7 +59,7 @@ pub(super) fn cut_over(
     let mut sentinels = Sentinels::of(&options.source, control)?;
     if let Some(sentinels) = &sentinels {
         let what = format!(
-            "{} Sentinels watch the source, and find it alive while it is cut over",
+            "{} Sentinels monitor the source; the import keeps them from starting a failover during the cutover",
             sentinels.count()
         );
         observer.event(Event::Note(what));
@@ -63,7 +68,8 @@ pub(super) fn cut_over(
     let start = Instant::now();
     let paused = pause(control, PAUSE)?;
     if !paused {
-        let what = "the source cannot pause writes (that is of Redis 6.2): waiting until it is quiet; stop its clients";
+        let what = "cannot pause writes on the source (CLIENT PAUSE WRITE needs Redis 6.2 and permission); stop its \
+                    clients now. Waiting for writes to stop";
         observer.event(Event::Warning(what.into()));
     }
     let mut held = Held {
@@ -82,7 +88,11 @@ pub(super) fn cut_over(
     let Held { control, observer, fence, .. } = held;
     let done = done.and_then(|done| {
         if paused && done.paused_on.is_none() && control.call(&[b"CLIENT", b"UNPAUSE"]).is_err() {
-            observer.event(Event::Warning("the source's pause is left to end by itself".into()));
+            observer.event(Event::Warning(
+                "CLIENT UNPAUSE failed on the source; the pause ends by itself within a \
+                                           minute"
+                    .into(),
+            ));
         }
         let pause = start.elapsed();
         sentinels.as_mut().map_or(Ok(()), Sentinels::still_agree)?;
@@ -116,13 +126,14 @@ impl Held<'_> {
         self.catch_up()?;
         let caught_up = start.elapsed();
         self.observer.event(Event::Note(format!(
-            "writes stand still; the target has all of them, up to byte {} of the source's stream, after {} ms",
+            "writes have stopped; the target caught up to replication offset {} in {} ms",
             self.applier.applied.offset,
             caught_up.as_millis()
         )));
         self.copy_aside()?;
         let writes = self.applier.writes;
-        let comparison = if self.options.verify { Some(self.compare()?) } else { None };
+        let verify = self.options.verify || self.applier.deferral.was_restoring();
+        let comparison = if verify { Some(self.compare()?) } else { None };
         let fenced = self.options.fence && self.fence()?;
         if self.options.fence && !fenced && self.is_watched {
             return Err(unfenced());
@@ -131,13 +142,34 @@ impl Held<'_> {
         // Nothing has been written meanwhile, or it is not yet the end.
         self.catch_up()?;
         let written = self.applier.writes - writes;
-        if written > 0 && self.options.verify {
+        if written > 0 && verify {
             return Err(Error::Differs(format!(
-                "the source has taken {written} writes while it was compared"
+                "the source accepted {written} writes during the verification; cutover aborted. Stop its clients and \
+                 run the import again"
             )));
         }
+        self.restore_expiries(self.paused && !stays_paused)?;
         let paused_on = stays_paused.then_some(PAUSE_LAST);
         Ok(CutOver { paused: self.paused, caught_up, pause: caught_up, fenced, paused_on, comparison })
+    }
+
+    /// The last step: from here on, keys expire in the target.
+    fn restore_expiries(&mut self, renews_pause: bool) -> Result<(), Error> {
+        let Held { options, link, applier, control, progress, observer, renewed, .. } = self;
+        **progress = Progress { stage: Stage::Restore, ..Progress::default() };
+        let sends_relative_times = control.major_version()?.is_some_and(|major| major < MAJOR_ABSOLUTE_TIMES);
+        let restored = restore(&options.targets, &applier.deferral, &options.databases, &mut |db, keys| {
+            let mut sources = pairs(&options.databases, [db]).into_iter().filter(|(_, to)| *to == db);
+            // If the source is lost now, the target still has all of its data.
+            if let (true, Some((from, _)), None) = (sends_relative_times, sources.next(), sources.next()) {
+                let _corrected = correct_expiries(control, from, keys);
+            }
+            let _renewed = renew(control, renews_pause, renewed);
+            let _acknowledged = link.keep_up(link.place.offset);
+            progress.keys += keys.len() as u64;
+            observer.progress(progress)
+        });
+        restored.map(drop)
     }
 
     /// Copies the keys that were taken out of the stream.
@@ -148,7 +180,7 @@ impl Held<'_> {
             link.keep_up(link.place.offset)
         })?;
         if copied > 0 {
-            let what = format!("{copied} keys are copied that commands touched which are not known here");
+            let what = format!("copied {copied} keys that were modified by unsupported commands");
             self.observer.event(Event::Note(what));
         }
         Ok(())
@@ -161,7 +193,7 @@ impl Held<'_> {
             Ok(()) => refuses_all(self.control, self.is_watched),
             Err(Error::Refused { text, .. }) => {
                 self.observer
-                    .event(Event::Warning(format!("the source cannot be made to refuse writes ({text})")));
+                    .event(Event::Warning(format!("cannot fence the source: CONFIG failed with {text}")));
                 Ok(false)
             }
             Err(error) => Err(error),
@@ -175,7 +207,7 @@ impl Held<'_> {
             self.control,
             &mut self.applier.connection,
             &self.options.databases,
-            PROGRESS_KEY,
+            &self.applier.deferral,
             self.progress,
             self.observer,
             |source| {
@@ -186,8 +218,10 @@ impl Held<'_> {
         )?;
         if found.different > 0 {
             let first = found.named.first().map(|named| format!(", such as {named}")).unwrap_or_default();
-            let what =
-                format!("{} of {} keys differ{first}; nothing was cut over", found.different, found.keys);
+            let what = format!(
+                "verification failed: {} of {} keys differ{first}; cutover aborted",
+                found.different, found.keys
+            );
             return Err(Error::Differs(what));
         }
         Ok(found)
@@ -209,7 +243,8 @@ impl Held<'_> {
             }
             if Instant::now() >= deadline {
                 return Err(Error::Differs(
-                    "the source did not become quiet in time; nothing was cut over".into(),
+                    "timed out waiting for writes on the source to stop; cutover aborted. Stop its clients and run \
+                     the import again".into(),
                 ));
             }
             self.observer.progress(self.progress)?;
@@ -220,6 +255,29 @@ impl Held<'_> {
             }
         }
     }
+}
+
+/// Corrects expiries that arrived as relative times, and are therefore late by the replication lag.
+fn correct_expiries(source: &mut Connection, db: u32, keys: &mut KeyExpiries) -> Result<(), Error> {
+    source.call(&[b"SELECT", db.to_string().as_bytes()])?;
+    source.queue(&[b"TIME"])?;
+    keys.iter().try_for_each(|(key, _)| source.queue(&[b"PTTL", key]))?;
+    source.queue(&[b"TIME"])?;
+    source.flush()?;
+    let before = time(source);
+    let replies = keys.iter().map(|_| source.receive()).collect::<Result<Vec<_>, _>>()?;
+    let (after, before) = (time(source)?, before?);
+    for ((_, at), reply) in keys.iter_mut().zip(replies) {
+        match reply.as_integer() {
+            Some(ttl @ 0..) => {
+                *at = (*at).min(after.saturating_add(ttl).saturating_add(1)).max(before.saturating_add(ttl))
+            }
+            // It has expired, and a paused source does not send the `DEL`.
+            Some(-2) => *at = 0,
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Whether a fence refuses all writes. Those of scripts it does not in a Redis before 7.0: a pause has to hold them back, or
@@ -245,9 +303,9 @@ pub(crate) fn check_fence(source: &Address, control: &mut Connection) -> Result<
 }
 
 pub(crate) fn unfenced() -> Error {
-    let what = "the source cannot be made to refuse all writes (it lets nobody set min-replicas-to-write, or runs scripts and \
-                is older than Redis 7.0), and Sentinels replace one that stays paused: what was written after the cut-over \
-                would be lost. Stop its clients before the cut-over and give --no-fence";
+    let what = "cannot fence the source: it does not allow setting min-replicas-to-write, or it runs scripts and is \
+                older than Redis 7.0. It cannot stay paused either, because Sentinel would fail it over. Stop its \
+                clients before the cutover and use --no-fence";
     Error::Usage(what.into())
 }
 

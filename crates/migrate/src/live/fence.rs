@@ -83,7 +83,8 @@ pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dy
     };
     if let Err(error) = patiently(release) {
         let what = format!(
-            "{error}: the source may refuse writes; CONFIG SET {REPLICAS} {} has it take them again",
+            "cannot remove the fence from the source ({error}); if it rejects writes, run CONFIG SET {REPLICAS} {} on \
+             it",
             fence.replicas
         );
         observer.event(Event::Warning(what));

@@ -138,8 +138,14 @@ pub(super) fn ask_bare(source: &Address, from: Option<&Place>) -> Result<Answer,
     connection.flush()?;
     let line = text_line(&mut connection)?;
     let mut words = line.split(' ');
-    let strange =
-        |line: &str| Error::Protocol { who: name.clone(), what: format!("to PSYNC it says {line}") };
+    let strange = |line: &str| Error::Protocol {
+        who: name.clone(),
+        what: format!(
+            "expected +FULLRESYNC or +CONTINUE in reply \
+                                                                         to PSYNC, got {}",
+            shown(line.as_bytes())
+        ),
+    };
     match (words.next(), words.next(), words.next()) {
         (Some("+FULLRESYNC"), Some(id), Some(offset)) => {
             let offset = offset.parse().map_err(|_| strange(&line))?;
@@ -180,7 +186,7 @@ fn bound_of(connection: &mut Connection) -> Result<Bound, Error> {
     };
     bound.ok_or_else(|| Error::Protocol {
         who: connection.name().to_owned(),
-        what: format!("{} stands where a copy begins", shown(line.as_bytes())),
+        what: format!("expected the header of an RDB transfer, got {}", shown(line.as_bytes())),
     })
 }
 
@@ -201,7 +207,7 @@ impl Dump {
         let strange = |what: String| Error::Protocol { who: name.clone(), what };
         match bound {
             Bound::Len(len) if len != read => {
-                return Err(strange(format!("its copy was to have {len} bytes, and has {read}")));
+                return Err(strange(format!("the RDB transfer has {read} bytes, expected {len}")));
             }
             Bound::Len(_) => {}
             Bound::Mark(mark) => {
@@ -212,7 +218,7 @@ impl Dump {
                     ahead.extend_from_slice(&buffer[..count]);
                 }
                 if ahead.drain(..MARK_BYTES).as_slice() != mark {
-                    return Err(strange("its copy does not end with its mark".into()));
+                    return Err(strange("the RDB transfer does not end with its EOF marker".into()));
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! A running Redis becomes a cluster: its data first, then its stream of commands, until it is cut over.
 //!
 //! ```text
-//!  ask ──► copy ──► load ──► follow ──(cut over)──► pause writes ──► drain ──► compare ──► fence ──► done
+//!  ask ──► copy ──► load ──► follow ──(cut over)──► pause writes ──► drain ──► compare ──► fence ──► restore expiries
 //!   ▲                          │
 //!   └──── broken: go on ───────┘
 //! ```
@@ -25,12 +25,15 @@ mod types;
 
 use std::time::{Duration, Instant};
 
-use self::apply::{Applier, Batch, forget_progress, route, settle_progress, write_progress};
+use self::apply::{Applier, Batch, route, settle_progress, write_progress};
+pub(crate) use self::apply::{PROGRESS_KEY, forget_progress};
 use self::aside::Aside;
 pub(crate) use self::copy::{Copy, copy_of};
 pub use self::cut_over::CutOver;
 use self::link::{Fed, Link, Place, ask};
-use crate::load::{Loaded, load};
+use crate::deferral::{ADVICE, Deferral};
+use crate::load::{Loaded, OnUnsupported, load};
+use crate::sink::Sink;
 use crate::{
     Address, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target,
     TargetOptions,
@@ -83,13 +86,14 @@ pub struct LiveReport {
 /// before.
 pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result<LiveReport, Error> {
     if options.on_conflict == OnConflict::Skip {
-        let what = "what a source does after its copy is a stream of commands, which change keys that were to stay as they \
-                    are: there is no skip with a running Redis; import its file instead";
+        let what = "--on-conflict skip cannot be used with --from, because replicated commands would modify the \
+                    skipped keys; import an RDB file instead";
         return Err(Error::Usage(what.into()));
     }
     let mut control = Connection::open(&options.source)?;
     if control.info("server")?.iter().any(|(name, _)| name == "quorate_version") {
-        let what = "the source is a node of Quorate, whose stream has no place to go on at: export it, and import the file";
+        let what = "the source is a Quorate node, which --from does not support; run `quorate export` and import the \
+                    file";
         return Err(Error::Usage(what.into()));
     }
     source_offset(&mut control)?;
@@ -97,7 +101,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
         cut_over::check_fence(&options.source, &mut control)?;
     }
     let target_options = TargetOptions { on_conflict: options.on_conflict };
-    let mut target = Target::open(&options.targets, target_options.clone())?;
+    let mut target = Target::open(&options.targets, target_options)?;
     let earlier = settle_progress(target.connection()?)?;
     let was_empty = earlier.is_none() && target.connection()?.databases()?.is_empty();
     preflight::look_at_commands(&mut control, observer)?;
@@ -105,8 +109,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
         preflight::look_at_target(options, &mut control, target.connection()?, observer)?;
     }
     if let Some(place) = &earlier {
-        let what =
-            format!("an earlier import into this target was at byte {} of the source's stream", place.offset);
+        let what = format!("resuming an earlier import at replication offset {}", place.offset);
         observer.event(Event::Note(what));
     }
     if earlier.is_none() && !options.skip_unsupported {
@@ -119,43 +122,11 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
         has_loaded: earlier.is_some(),
         progress: Progress::default(),
     };
-    let mut place = earlier;
-    let mut commands = 0;
-    loop {
-        let (mut link, mut applier) = import.begin(target, place.as_ref(), observer)?;
-        applier.commands = commands;
-        match import.follow(&mut link, &mut applier, &mut control, observer) {
-            Ok(()) => {
-                let cut_over = cut_over::cut_over(
-                    options,
-                    &mut link,
-                    &mut applier,
-                    &mut control,
-                    &mut import.progress,
-                    observer,
-                )?;
-                // It is done, whatever becomes of this.
-                if let Err(error) = forget_progress(&mut applier.connection) {
-                    let what = format!(
-                        "{error}: the target keeps a key that may be deleted, quorate:import:progress"
-                    );
-                    observer.event(Event::Warning(what));
-                }
-                return Ok(LiveReport { loaded: import.loaded, commands: applier.commands, cut_over });
-            }
-            Err(error) if error.is_broken_connection() => {
-                observer.event(Event::Warning(format!("{error}; asking the source again")));
-                commands = applier.commands;
-                control = patiently(|| Connection::open(&options.source))?;
-                (target, place) = patiently(|| {
-                    let mut target = Target::open(&options.targets, target_options.clone())?;
-                    let place = applier.settle(target.connection()?)?;
-                    Ok((target, place))
-                })?;
-            }
-            Err(error) => return Err(error),
+    import.run(target, earlier, control, observer).inspect_err(|_| {
+        if import.has_loaded {
+            observer.event(Event::Warning(format!("the import is incomplete: {ADVICE}")));
         }
-    }
+    })
 }
 
 /// A source that does not feed us can be copied all the same.
@@ -167,7 +138,7 @@ fn refusal(error: Error) -> Error {
 }
 
 /// Tries again for a while what fails for want of a connection, or because the source is not ready.
-fn patiently<T>(mut work: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+pub(crate) fn patiently<T>(mut work: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
     let deadline = Instant::now() + AWAY_MAX;
     loop {
         match work() {
@@ -188,6 +159,60 @@ struct Import<'o> {
 }
 
 impl Import<'_> {
+    /// Follows the source until the cutover, reconnecting as needed.
+    fn run(
+        &mut self,
+        mut target: Target,
+        mut place: Option<Place>,
+        mut control: Connection,
+        observer: &mut dyn Observer,
+    ) -> Result<LiveReport, Error> {
+        let options = self.options;
+        let mut commands = 0;
+        loop {
+            let (mut link, mut applier) = self.begin(target, place.as_ref(), observer)?;
+            applier.commands = commands;
+            match self.follow(&mut link, &mut applier, &mut control, observer) {
+                Ok(()) => {
+                    let cut_over = cut_over::cut_over(
+                        options,
+                        &mut link,
+                        &mut applier,
+                        &mut control,
+                        &mut self.progress,
+                        observer,
+                    )?;
+                    // It is done, whatever becomes of this.
+                    if let Err(error) = forget_progress(&mut applier.connection) {
+                        let what = format!(
+                            "cannot delete the keys quorate:import:progress* from the target ({error}); delete them manually"
+                        );
+                        observer.event(Event::Warning(what));
+                    }
+                    return Ok(LiveReport {
+                        loaded: std::mem::take(&mut self.loaded),
+                        commands: applier.commands,
+                        cut_over,
+                    });
+                }
+                Err(error) if error.is_broken_connection() => {
+                    observer.event(Event::Warning(format!("{error}; reconnecting to the source")));
+                    commands = applier.commands;
+                    control = patiently(|| Connection::open(&options.source))?;
+                    (target, place) = patiently(|| {
+                        let mut target = Target::open(
+                            &options.targets,
+                            TargetOptions { on_conflict: options.on_conflict },
+                        )?;
+                        let place = applier.settle(target.connection()?)?;
+                        Ok((target, place))
+                    })?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     /// Goes on at a place, or takes a copy.
     fn begin(
         &mut self,
@@ -201,26 +226,33 @@ impl Import<'_> {
         loop {
             let mut dump = match patiently(|| ask(&options.source, from)).map_err(refusal)? {
                 Fed::Continue(link) => {
-                    let what = format!("the source goes on at byte {} of its stream", link.place.offset);
+                    let what = format!("partial resync accepted at offset {}", link.place.offset);
                     observer.event(Event::Note(what));
                     let mut connection = into_connection(target)?;
                     let mut aside = Aside::new(&options.source);
                     aside.remember(&mut connection)?;
+                    let deferral = Deferral::load(&mut connection)?;
+                    if deferral.was_restoring() {
+                        let what = "expiries were restored during an earlier run, so keys may have expired too early; the \
+                                    cutover verifies every key, even with --no-verify";
+                        observer.event(Event::Warning(what.into()));
+                    }
                     let place = link.place.clone();
-                    let applier = Applier::new(options.targets.clone(), connection, place, aside);
+                    let applier = Applier::new(options.targets.clone(), connection, place, aside, deferral);
                     return Ok((link, applier));
                 }
                 Fed::Full(dump) => dump,
             };
             self.make_room(&mut target, observer)?;
+            target.defer_expiries()?;
             self.has_loaded = true;
             self.progress =
                 Progress { stage: Stage::Load, bytes_total: dump.bytes_total(), ..Progress::default() };
             let loaded = load(
                 &mut dump.reader,
-                Some(&mut target),
+                &mut target,
                 &options.databases,
-                options.skip_unsupported,
+                if options.skip_unsupported { OnUnsupported::Skip } else { OnUnsupported::Stop },
                 &mut self.progress,
                 observer,
             );
@@ -237,20 +269,26 @@ impl Import<'_> {
                 Ok(link) => {
                     let keys = self.loaded.keys_total();
                     observer.event(Event::Note(format!(
-                        "the copy of {keys} keys is loaded; following the source"
+                        "the snapshot of {keys} keys is loaded; following the replication stream"
                     )));
+                    let deferral = target.take_deferral();
                     let mut connection = into_connection(target)?;
                     write_progress(&mut connection, &link.place)?;
                     let aside = Aside::new(&options.source);
-                    let applier =
-                        Applier::new(options.targets.clone(), connection, link.place.clone(), aside);
+                    let applier = Applier::new(
+                        options.targets.clone(),
+                        connection,
+                        link.place.clone(),
+                        aside,
+                        deferral,
+                    );
                     return Ok((link, applier));
                 }
                 Err(error) if error.is_broken_connection() && copies < COPIES_MAX => {
                     copies += 1;
                     observer.event(Event::Warning(format!(
-                        "{error}; taking a new copy. A source gives a replica up for which it has to keep more than its \
-                         client-output-buffer-limit says"
+                        "{error}; starting another full sync. If this repeats, raise `client-output-buffer-limit \
+                         replica` on the source"
                     )));
                     let on_conflict = options.on_conflict;
                     target = patiently(|| Target::open(&options.targets, TargetOptions { on_conflict }))?;
@@ -268,12 +306,13 @@ impl Import<'_> {
         }
         if !self.was_empty {
             return Err(Error::NotEmpty(
-                "the source cannot go on where the import was, and the target held keys before the import, which a new \
-                 copy could not be told from: empty the target, or the part that was imported, and start again"
+                "the source rejected a partial resync, and a full sync needs an empty target: delete the imported \
+                 keys and quorate:import:progress, then start again. A larger repl-backlog-size on the source \
+                 prevents this"
                     .into(),
             ));
         }
-        let what = "the source cannot go on where the import was: everything in the target is removed for a new copy";
+        let what = "the source rejected a partial resync; flushing the target for a full sync";
         observer.event(Event::Warning(what.into()));
         let connection = target.connection()?;
         connection.call(&[b"FLUSHALL"])?;
@@ -328,8 +367,15 @@ fn drain(
         let next = link.next()?;
         let has_more = next.is_some();
         if let Some(request) = next {
-            wants_acknowledgement |=
-                route(request, &mut link.place, databases, &mut batch, &mut applier.aside, observer)?;
+            wants_acknowledgement |= route(
+                request,
+                &mut link.place,
+                databases,
+                &mut batch,
+                &mut applier.aside,
+                &mut applier.deferral,
+                observer,
+            )?;
             applier.writes += applier.aside.take_left_out();
         } else if !batch.is_whole() {
             // The rest of a transaction is on its way.
@@ -359,7 +405,8 @@ fn source_offset(control: &mut Connection) -> Result<u64, Error> {
     let field = |name: &str| pairs.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value);
     if field("role") == "slave" {
         return Err(Error::Usage(format!(
-            "{} is a replica of {}:{}, which would go on taking writes: import from that one",
+            "{} is a replica of {}:{}, which would keep accepting writes after the cutover; import from that master \
+             instead",
             control.name(),
             field("master_host"),
             field("master_port")

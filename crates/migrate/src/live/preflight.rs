@@ -13,8 +13,8 @@ pub(super) fn look_at_commands(source: &mut Connection, observer: &mut dyn Obser
     let unknown = CommandStats::default().unknown(source)?;
     if !unknown.is_empty() {
         let what = format!(
-            "the source has run commands that are not known here: {}. Keys that they touch are copied at the cut-over, if \
-             their values can be",
+            "the source has run commands that Quorate does not support: {}. Their keys will be copied at the cutover \
+             if their data types are supported",
             unknown.join(", ")
         );
         observer.event(Event::Warning(what));
@@ -46,18 +46,21 @@ pub(super) fn look_at_target(
             let Some(first) = others.first() else { return Ok(()) };
             format!("the target has keys that the source does not have, such as {}", named(first))
         }
-        _ => format!("the target has keys already: {}", held.join(", ")),
+        _ => format!("the target is not empty: {}", held.join(", ")),
     };
     if options.verify {
         return Err(Error::NotEmpty(format!(
-            "{what}. The comparison at the cut-over would refuse them: empty the target, choose another database for what \
-             comes (--db FROM=TO), or do without the comparison (--no-verify)"
+            "{what}. The verification at the cutover would fail on these keys: empty the target, import into another \
+             database (--db FROM=TO), or use --no-verify"
         )));
     }
-    let what = format!("{what}. They stay, unless the source empties a database; a key that both have ");
+    let what = format!(
+        "{what}. These keys are kept unless the source flushes their database; a key that exists on \
+                        both sides "
+    );
     let then = match options.on_conflict {
         OnConflict::Replace => "is overwritten",
-        _ => "ends the import",
+        _ => "stops the import",
     };
     observer.event(Event::Warning(what + then));
     Ok(())

@@ -107,8 +107,8 @@ impl Sentinels {
         for (key @ (_, name), view) in &views {
             if self.views.get(key).is_some_and(|before| before != view) {
                 return Err(Error::Differs(format!(
-                    "Sentinels have made {} the master {name} during the cut-over, and it may have taken writes that are not \
-                     here: import from it",
+                    "Sentinel promoted {} to master of {name} during the cutover, so the target may be missing \
+                     writes; import from the new master",
                     view.address
                 )));
             }
@@ -124,8 +124,8 @@ impl Sentinels {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(Error::Differs(format!(
-                    "{} of {} Sentinels that watch the source say nothing, so they may have another master: see to them \
-                     first",
+                    "{} of {} Sentinels that monitor the source are unresponsive and may have promoted another \
+                     master; check them and run the import again",
                     silent.len(),
                     self.marks.len()
                 )));
@@ -217,8 +217,8 @@ fn listeners(control: &mut Connection) -> Result<i64, Error> {
 
 fn nameless(source: &str) -> Error {
     Error::Usage(format!(
-        "Sentinels watch {source} whose connections have no names, so they cannot be kept from replacing it while writes \
-         stand still: let their user run CLIENT SETNAME, or end them, before the cut-over"
+        "cannot identify the connections of the Sentinels that monitor {source}, so they could start a failover \
+         during the cutover; allow their user to run CLIENT SETNAME, or stop them first"
     ))
 }
 

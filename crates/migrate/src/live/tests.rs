@@ -36,7 +36,7 @@ fn refusal(options: &LiveOptions) -> String {
 fn keys_that_are_to_stay_are_not_given_to_a_stream_of_commands() {
     let nobody = Address::parse("127.0.0.1:1").expect("an address");
     let what = refusal(&LiveOptions { on_conflict: OnConflict::Skip, ..options(&nobody) });
-    assert!(what.contains("no skip"), "{what}");
+    assert!(what.contains("--on-conflict skip cannot be used"), "{what}");
 }
 
 #[test]

@@ -32,8 +32,8 @@ pub(super) fn look(
     match walk(source, databases, observer) {
         Err(Error::Refused { text, .. }) => {
             let what = format!(
-                "the source does not let its keys be looked at ({text}): one that has no counterpart here ends the import \
-                 when its turn comes"
+                "cannot check the key types on the source ({text}); a key of an unsupported type will stop the import \
+                 when it is reached"
             );
             observer.event(Event::Warning(what));
             Ok(())
@@ -137,16 +137,12 @@ mod tests {
             ("redis_version:8.2.0\r\n", VECTORS, true),
         ] {
             let (text, asked) = look_at(server, modules, KEYS, "vectorset");
-            assert_eq!(
-                text.starts_with("key 'b' in database 0: a set of vectors. "),
-                asks,
-                "{server}: {text}"
-            );
+            assert_eq!(text.starts_with("key 'b' in database 0: a vector set. "), asks, "{server}: {text}");
             assert_eq!(asked > 0, asks, "{server}");
         }
         assert_eq!(look_at("redis_version:8.2.0\r\n", VECTORS, KEYS, "hash").0, "");
         // A source that does not let us look is named, with what that means.
         let (text, _) = look_at("redis_version:8.2.0\r\n", "", "-NOPERM no\r\n", "hash");
-        assert!(text.starts_with("the source does not let its keys be looked at (NOPERM no)"), "{text}");
+        assert!(text.starts_with("cannot check the key types on the source (NOPERM no)"), "{text}");
     }
 }

@@ -91,7 +91,7 @@ impl<R: Read> Input<R> {
     /// Takes up to `len` bytes, at least one, and gives them to `with`.
     fn step<T>(&mut self, len: usize, with: impl FnOnce(&[u8]) -> T) -> Result<(usize, T), Error> {
         if self.at == self.end && !self.fill()? {
-            return Err(self.damaged("the file ends in the middle of something"));
+            return Err(self.damaged("unexpected end of file: the file is truncated"));
         }
         let end = self.end.min(self.at.saturating_add(len));
         let bytes = &self.buffer[self.at..end];
@@ -116,7 +116,9 @@ impl<R: Read> Input<R> {
     pub(super) fn skip_string(&mut self) -> Result<(), Error> {
         let len = self.string_bytes()?;
         if len > STRING_BYTES_MAX {
-            return Err(self.damaged(format!("a string of {len} bytes")));
+            return Err(
+                self.damaged(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
+            );
         }
         self.skip(len)
     }
@@ -145,7 +147,9 @@ impl<R: Read> Source for Input<R> {
 
     fn take(&mut self, len: u64) -> Result<Vec<u8>, Error> {
         if len > STRING_BYTES_MAX {
-            return Err(self.damaged(format!("a string of {len} bytes")));
+            return Err(
+                self.damaged(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
+            );
         }
         let mut taken = Vec::new();
         let mut left = len as usize;
@@ -161,11 +165,13 @@ impl<R: Read> Source for Input<R> {
 
     fn wrong(&self, wrong: Wrong) -> Error {
         match wrong {
-            Wrong::Length => self.damaged("a length begins with a byte that none begins with"),
-            Wrong::NotALength => self.damaged("a length is expected, and a string follows"),
-            Wrong::Encoding(encoding) => self.damaged(format!("no string is kept in way {encoding}")),
-            Wrong::Compressed => self.damaged("a compressed string is damaged"),
-            Wrong::Number => self.damaged("a score is no number"),
+            Wrong::Length => self.damaged("corrupt data: invalid length encoding"),
+            Wrong::NotALength => self.damaged("corrupt data: expected a length, found an encoded string"),
+            Wrong::Encoding(encoding) => {
+                self.damaged(format!("corrupt data: unknown string encoding {encoding}"))
+            }
+            Wrong::Compressed => self.damaged("corrupt LZF-compressed string"),
+            Wrong::Number => self.damaged("corrupt sorted set: a score is not a number"),
         }
     }
 }

@@ -25,6 +25,7 @@
 
 mod input;
 mod newer;
+mod repair;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,8 @@ use quorate_commands::rdb::{Maker, Source as _};
 use self::input::Input;
 pub(crate) use self::newer::named;
 use self::newer::{Meaning, meaning};
+pub(crate) use self::repair::repair_stream;
+pub(crate) use self::value::FIELD_EXPIRES_MAX;
 pub use self::value::{Part, Type};
 use crate::Error;
 use crate::error::shown;
@@ -110,8 +113,6 @@ pub enum Item {
     Module(String),
     /// A value that has no counterpart here, and what it is. It was gone over.
     Unsupported(Key, String),
-    /// A value that was gone over, as a reader does that only looks.
-    Passed(Key),
     /// A key with a value without elements, which faults of old versions have left: there is no such key.
     Empty(Key),
     /// A value, as a payload for `RESTORE`.
@@ -135,8 +136,6 @@ pub struct Reader<R> {
     input: Input<R>,
     version: u16,
     db: u32,
-    /// Whether values are only gone over.
-    looks: bool,
     /// Names of fields that hashes have in common, and their bytes.
     templates: Templates,
     template_bytes: usize,
@@ -167,7 +166,7 @@ impl<R: Read> Reader<R> {
         let mut input = Input::new(source, ahead, 0);
         let head: [u8; 9] = input.array()?;
         if head.starts_with(COMPRESSED) {
-            return Err(unsupported(0, "an RDB file that Valkey has compressed as a whole"));
+            return Err(unsupported(0, "an RDB file with Valkey's whole-file compression"));
         }
         let digits = head.strip_prefix(b"REDIS").or_else(|| head.strip_prefix(b"VALKEY"));
         let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_digit));
@@ -175,7 +174,10 @@ impl<R: Read> Reader<R> {
         let Some(version) = version else {
             return Err(Error::Damaged {
                 offset: 0,
-                what: format!("{} is not the head of an RDB file", shown(&head)),
+                what: format!(
+                    "invalid RDB header {}: expected REDIS or VALKEY and a version number",
+                    shown(&head)
+                ),
             });
         };
         if version == 0 {
@@ -185,7 +187,6 @@ impl<R: Read> Reader<R> {
             input,
             version,
             db: 0,
-            looks: false,
             templates: BTreeMap::new(),
             template_bytes: 0,
             modules: BTreeSet::new(),
@@ -194,12 +195,6 @@ impl<R: Read> Reader<R> {
             is_done: false,
             ended: false,
         })
-    }
-
-    /// Goes over values from here on, and gives none.
-    #[must_use]
-    pub fn looking(self) -> Reader<R> {
-        Reader { looks: true, ..self }
     }
 
     /// The version of the file.
@@ -251,7 +246,8 @@ impl<R: Read> Reader<R> {
                 MODULE => return self.module(),
                 DATABASE => {
                     let db = self.input.length()?;
-                    self.db = u32::try_from(db).map_err(|_| self.input.damaged(format!("database {db}")))?;
+                    self.db = u32::try_from(db)
+                        .map_err(|_| self.input.damaged(format!("invalid database number {db}")))?;
                 }
                 RESIZE => {
                     self.announced = self.announced.saturating_add(self.input.length()?);
@@ -270,18 +266,20 @@ impl<R: Read> Reader<R> {
                 FREQUENCY => key.frequency = Some(self.input.byte()?),
                 END => return self.end(),
                 FUNCTION_BEFORE => {
-                    return Err(unsupported(key.offset, "a library of a pre-release of Redis 7"));
+                    return Err(unsupported(
+                        key.offset,
+                        "a function library in the format of a Redis 7 pre-release",
+                    ));
                 }
                 TEMPLATE if self.is_of(Maker::Redis) => self.template()?,
                 KEY_MODULES if self.is_of(Maker::Redis) => self.key_modules()?,
                 NEVER_EVICTED if self.is_of(Maker::Redis) => {}
                 SLOT_IMPORT if self.is_of(Maker::Valkey) => {
-                    let what =
-                        "a copy of a node to which slots were being moved, which has a part of their keys,";
+                    let what = "an RDB file that was saved during a slot migration";
                     return Err(unsupported(key.offset, what));
                 }
                 item @ ITEM_MIN.. => {
-                    let what = format!("an item {item:#04x}, of a server that is newer than this program,");
+                    let what = format!("unknown RDB opcode {item:#04x}, probably from a newer server,");
                     return Err(unsupported(key.offset, what));
                 }
                 kind => return self.value(kind, key),
@@ -301,8 +299,7 @@ impl<R: Read> Reader<R> {
             let name = self.input.string()?;
             self.template_bytes += name.len() + size_of::<Vec<u8>>();
             if self.template_bytes > TEMPLATE_BYTES_MAX {
-                let what =
-                    format!("more than {TEMPLATE_BYTES_MAX} bytes of names that hashes have in common");
+                let what = format!("more than {TEMPLATE_BYTES_MAX} bytes of hash templates");
                 return Err(unsupported(self.input.offset(), what));
             }
             names.push(name);
@@ -336,10 +333,6 @@ impl<R: Read> Reader<R> {
             }
         }
         let kind = value::own(kind, self.version);
-        if self.looks {
-            value::skip(kind, &mut self.input, &self.templates)?;
-            return Ok(Item::Passed(key));
-        }
         Ok(match value::begin(kind, &mut self.input, &self.templates)? {
             value::Begun::Empty => Item::Empty(key),
             value::Begun::Whole(payload) => Item::Whole(key, payload),
@@ -370,7 +363,9 @@ impl<R: Read> Reader<R> {
         let found = u64::from_le_bytes(self.input.array()?);
         // Nought says that the writer was told to make none.
         if found != 0 && found != expected {
-            let what = format!("the checksum is {found:016x}, and that of what was read {expected:016x}");
+            let what = format!(
+                "checksum mismatch: the file is corrupt (stored {found:016x}, computed {expected:016x})"
+            );
             return Err(Error::Damaged { offset, what });
         }
         Ok(Item::End { checked: found != 0 })

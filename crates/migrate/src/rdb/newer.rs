@@ -42,8 +42,8 @@ pub(super) enum Meaning {
 
 pub(super) fn meaning(kind: u8, maker: Maker) -> Meaning {
     match (kind, maker) {
-        (MODULE_1, _) => Meaning::Unknown("a value of a module of a pre-release of Redis 4".into()),
-        (MODULE_2, _) => Meaning::Other("a value of a module"),
+        (MODULE_1, _) => Meaning::Unknown("a module value in the format of a Redis 4 pre-release".into()),
+        (MODULE_2, _) => Meaning::Other("a module value"),
         (STRING..=SORTED_SET_2 | HASH_ZIPMAP..=SHARED_MAX, _) => Meaning::Value,
         (STREAM_4 | STREAM_5 | HASH_TEMPLATE_LISTPACK..=HASH_TEMPLATE_REFERENCE, Maker::Redis) => {
             Meaning::Value
@@ -52,20 +52,18 @@ pub(super) fn meaning(kind: u8, maker: Maker) -> Meaning {
             Meaning::Value
         }
         (ARRAY, Maker::Redis) => Meaning::Other("an array"),
-        (23, Maker::Valkey) => Meaning::Other("a hash of paths"),
-        (24, Maker::Valkey) => Meaning::Other("a set whose members expire"),
-        _ => {
-            Meaning::Unknown(format!("a value of type {kind}, of a server that is newer than this program,"))
-        }
+        (23, Maker::Valkey) => Meaning::Other("a path hash"),
+        (24, Maker::Valkey) => Meaning::Other("a set with member expiries"),
+        _ => Meaning::Unknown(format!("unknown value type {kind}, probably from a newer server,")),
     }
 }
 
 /// What a value is, by what `TYPE` says of it, or the name of a module's type.
 pub(crate) fn named(name: &str) -> String {
     match name {
-        "vectorset" => "a set of vectors".into(),
+        "vectorset" => "a vector set".into(),
         "array" => "an array".into(),
-        name => format!("a value of the type {name}"),
+        name => format!("a value of type {name}"),
     }
 }
 
@@ -87,7 +85,7 @@ pub(super) fn skip(kind: u8, what: &str, input: &mut Input<impl Read>) -> Result
                 match input.length()? {
                     0 | 3 => input.skip_string()?,
                     1 | 2 => input.skip(8)?,
-                    kind => return Err(input.damaged(format!("an array has an element of kind {kind}"))),
+                    kind => return Err(input.damaged(format!("corrupt array: unknown element type {kind}"))),
                 }
             }
         }

@@ -147,12 +147,12 @@ const OTHERS: [(u32, u8, &[u8], &str); 5] = [
         7,
         b"\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x00\x02\x02\x02\x01\x02P\x01\x02\x00\x05\x02el\x05\x02?\x7f\x02\x09\x02\x01\x02\
         \x80\x01\x00\x00\x01\x02\x00\x02 \x02\x00\x02\x00\x02\x10\x02\x00\x02\x81?d\xf9.@\x0f\x1b\xbd\x00",
-        "a set of vectors",
+        "a vector set",
     ),
     (14, 28, b"\x04\x01\x09\x00\x00\x05hello\x01\x01AAAAAAAA\x02\x02BBBBBBBB\x07\x03\x02hi", "an array"),
     (14, 28, b"\x01\x00\x00\x03\x02hi", "an array"),
-    (81, 23, b"\x01\x02/a\x01\x01f\x01v", "a hash of paths"),
-    (82, 24, b"\x01\x01mS\x0e0\x95\xa2\x01\0\0", "a set whose members expire"),
+    (81, 23, b"\x01\x02/a\x01\x01f\x01v", "a path hash"),
+    (82, 24, b"\x01\x01mS\x0e0\x95\xa2\x01\0\0", "a set with member expiries"),
 ];
 
 #[test]
@@ -196,28 +196,6 @@ fn what_has_no_counterpart_is_told_and_gone_over() {
             panic!("{expected}: {found:?}");
         };
         assert_eq!((&key.name[..], &what[..]), (&b"k00"[..], expected));
-    }
-}
-
-#[test]
-fn who_only_looks_sees_every_key() {
-    for (version, bytes) in [(11, all_types()), (15, newer_types())] {
-        let file = file(version, &bytes);
-        let mut reader = Reader::new(Drops(&file)).expect("a head").looking();
-        let mut names = Vec::new();
-        loop {
-            match reader.next_item().expect("an item") {
-                Item::Passed(key) => names.push(key.name),
-                Item::Note { .. } => {}
-                Item::End { checked } => break assert!(checked),
-                other => panic!("{other:?}"),
-            }
-        }
-        let expected = items(&file).expect("a whole file").into_iter().filter_map(|item| match item {
-            Item::Whole(key, _) => Some(key.name),
-            _ => None,
-        });
-        assert_eq!(names, expected.collect::<Vec<_>>());
     }
 }
 
@@ -305,30 +283,30 @@ fn what_is_not_read_is_named_with_its_place() {
         let error = items(bytes).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
     };
-    check(b"NOTREDIS0", "byte 0: 'NOTREDIS0' is not the head");
+    check(b"NOTREDIS0", "byte 0: invalid RDB header 'NOTREDIS0'");
     check(b"REDIS00x1", "byte 0");
     check(b"REDIS0000\xff", "byte 5: an RDB file of version 0");
-    check(b"VCS\x01\x01\0\x01\0\0", "byte 0: an RDB file that Valkey has compressed");
-    check(b"REDIS", "byte 5: the file ends");
-    check(&file(12, b"\x28\x01h"), "byte 9: key 'h': a value of type 40, of a server that is newer");
+    check(b"VCS\x01\x01\0\x01\0\0", "byte 0: an RDB file with Valkey's whole-file compression");
+    check(b"REDIS", "byte 5: unexpected end of file");
+    check(&file(12, b"\x28\x01h"), "byte 9: key 'h': unknown value type 40, probably from a newer server");
     // Before Redis and Valkey went separate ways there was no such type.
-    check(&file(11, b"\x16\x01h"), "a value of type 22");
-    check(&file(99, b"\xf0\x01h"), "byte 9: an item 0xf0");
-    check(&file(80, b"\xf3\x01h"), "slots were being moved");
-    check(&file(15, b"\x20\x01h\x05\x01x"), "a hash has no names");
-    check(&file(10, b"\x06\x01m"), "of a module of a pre-release");
+    check(&file(11, b"\x16\x01h"), "unknown value type 22");
+    check(&file(99, b"\xf0\x01h"), "byte 9: unknown RDB opcode 0xf0");
+    check(&file(80, b"\xf3\x01h"), "during a slot migration");
+    check(&file(15, b"\x20\x01h\x05\x01x"), "its template is missing");
+    check(&file(10, b"\x06\x01m"), "module value in the format of a Redis 4 pre-release");
     check(&file(10, b"\xf6"), "pre-release");
     check(
         &file(10, b"\x00\x01k\x81\x7f\xff\xff\xff\xff\xff\xff\xff"),
-        "byte 21: a string of 9223372036854775807",
+        "byte 21: corrupt or oversized string of 9223372036854775807",
     );
     check(
         &file(10, b"\x01\x01k\x81\x7f\xff\xff\xff\xff\xff\xff\xff\x01a"),
-        "byte 24: no string is kept in way 63",
+        "byte 24: corrupt data: unknown string encoding 63",
     );
     let mut damaged = file(10, b"\x00\x01k\x01v");
     damaged[13] = b'w';
-    check(&damaged, "byte 15: the checksum is");
+    check(&damaged, "byte 15: checksum mismatch");
 }
 
 #[test]
@@ -482,10 +460,6 @@ proptest! {
     fn any_bytes_behind_a_head_are_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         for head in [b"REDIS0011", b"REDIS0015", b"VALKEY082"] {
             let _answer = items(&[head, &bytes[..]].concat());
-            let _answer = Reader::new(&[head, &bytes[..]].concat()[..]).map(|reader| {
-                let mut reader = reader.looking();
-                while !matches!(reader.next_item(), Err(_) | Ok(Item::End { .. })) {}
-            });
         }
     }
 

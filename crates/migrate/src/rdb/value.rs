@@ -17,6 +17,7 @@ use quorate_keyspace::Seed;
 
 use super::input::Input;
 use super::newer::{HASH_TEMPLATE_LISTPACK_REFERENCE, HASH_TEMPLATE_REFERENCE};
+use super::repair::repair_stream;
 use super::{PART_BYTES, STREAM_BYTES_MAX, Templates, WHOLE_BYTES_MAX};
 use crate::Error;
 
@@ -35,7 +36,7 @@ const PAYLOAD_VERSION_STREAM_5: u16 = 14;
 const HASH_VALKEY: u8 = HASH_METADATA_BEFORE | 0x80;
 
 /// The latest time at which a field may expire; Valkey knows later ones.
-const FIELD_EXPIRES_MAX: i64 = (1 << 46) - 1;
+pub(crate) const FIELD_EXPIRES_MAX: i64 = (1 << 46) - 1;
 
 /// The type, told apart by whose version the file has.
 pub(super) fn own(kind: u8, version: u16) -> u8 {
@@ -91,7 +92,7 @@ pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<(), Error> {
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
-            other => return Err(input.damaged(format!("a module's value has a part of kind {other}"))),
+            other => return Err(input.damaged(format!("corrupt module value: unknown opcode {other}"))),
         }
     }
 }
@@ -126,8 +127,8 @@ pub(super) fn begin(kind: u8, input: &mut Input<impl Read>, templates: &Template
         let newer = skip_stream(kind, input)?;
         let record = input.take_record();
         return Ok(Begun::Whole(match newer.has_released {
-            false => payload(kind.min(STREAM_3), &newer.cut_from(record)),
-            true => as_older(kind, &record).ok_or_else(|| input.damaged("a stream"))?,
+            false => repaired(payload(kind.min(STREAM_3), &newer.cut_from(record))),
+            true => as_older(kind, &record).ok_or_else(|| input.damaged("corrupt stream"))?,
         }));
     }
     let first = first_expiry(kind, input)?;
@@ -158,25 +159,6 @@ pub(super) fn begin(kind: u8, input: &mut Input<impl Read>, templates: &Template
     Ok(Begun::Parts(open))
 }
 
-/// Goes over a value.
-pub(super) fn skip(kind: u8, input: &mut Input<impl Read>, templates: &Templates) -> Result<(), Error> {
-    if (HASH_TEMPLATE_LISTPACK..=HASH_TEMPLATE_REFERENCE).contains(&kind) {
-        return begin_with_names(kind, input, templates).and_then(|begun| match begun {
-            Begun::Parts(mut open) => {
-                while open.part(input)?.is_some() {}
-                Ok(())
-            }
-            _ => Ok(()),
-        });
-    }
-    if is_stream(kind) {
-        return skip_stream(kind, input).map(drop);
-    }
-    first_expiry(kind, input)?;
-    let count = if is_counted(kind) { input.length()? } else { 1 };
-    (0..count).try_for_each(|_| skip_unit(kind, input))
-}
-
 /// Reads a hash whose fields' names stand before its values, or elsewhere in the file.
 fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Templates) -> Result<Begun, Error> {
     let is_packed = matches!(kind, HASH_TEMPLATE_LISTPACK | HASH_TEMPLATE_LISTPACK_REFERENCE);
@@ -185,7 +167,11 @@ fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Template
         names = Some(match input.length()? {
             0 => elements(HASH_LISTPACK, input)?,
             1 => (0..input.length()?).map(|_| input.string()).collect::<Result<_, _>>()?,
-            other => return Err(input.damaged(format!("names of fields are kept in way {other}"))),
+            other => {
+                return Err(
+                    input.damaged(format!("corrupt hash: unknown encoding {other} of its field names"))
+                );
+            }
         });
     }
     let mut values = if is_packed { elements(HASH_LISTPACK, input)? } else { Vec::new() };
@@ -201,7 +187,7 @@ fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Template
         None => number.and_then(|number| templates.get(&number)).map(Arc::clone),
     };
     let Some(names) = names.filter(|names| !is_packed || names.len() == values.len()) else {
-        return Err(input.damaged("a hash has no names for its fields, or others"));
+        return Err(input.damaged("corrupt hash: its template is missing or does not match its values"));
     };
     let mut open = Open::new(HASH, names.len() as u64);
     if is_packed {
@@ -264,7 +250,7 @@ fn payload(kind: u8, value: &[u8]) -> Vec<u8> {
     sealed(kind, value, version)
 }
 
-fn sealed(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
+pub(super) fn sealed(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
     let mut payload = Vec::with_capacity(value.len() + 11);
     payload.push(if kind == HASH_VALKEY { HASH_METADATA_BEFORE } else { kind });
     payload.extend_from_slice(value);
@@ -325,11 +311,11 @@ fn skip_unit(kind: u8, input: &mut Input<impl Read>) -> Result<(), Error> {
 fn node(input: &mut Input<impl Read>) -> Result<u64, Error> {
     match input.length()? {
         node @ (NODE_PLAIN | NODE_PACKED) => Ok(node),
-        node => Err(input.damaged(format!("a list's node is of kind {node}"))),
+        node => Err(input.damaged(format!("corrupt list: unknown node type {node}"))),
     }
 }
 
-fn is_stream(kind: u8) -> bool {
+pub(super) fn is_stream(kind: u8) -> bool {
     matches!(kind, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
 }
 
@@ -431,9 +417,13 @@ fn bound_stream(input: &Input<impl Read>, start: u64) -> Result<(), Error> {
     Ok(())
 }
 
+fn repaired(stream: Vec<u8>) -> Vec<u8> {
+    repair_stream(&stream).unwrap_or(stream)
+}
+
 /// The payload of a stream with entries that consumers have released, as older servers know it.
 fn as_older(kind: u8, record: &[u8]) -> Option<Vec<u8>> {
-    let newer = sealed(kind, record, PAYLOAD_VERSION_STREAM_5);
+    let newer = repaired(sealed(kind, record, PAYLOAD_VERSION_STREAM_5));
     let settings = Settings::default();
     let value = rdb::restore(&newer, Shape { seed: Seed([0; 16]), settings: &settings }).ok()?;
     Some(rdb::dump(&value))
@@ -526,7 +516,7 @@ impl Open {
             HASH_METADATA | HASH_METADATA_BEFORE => {
                 let after = input.length()?;
                 let expires = rdb::expiry(self.kind, self.first, after);
-                let expires = expires.ok_or_else(|| input.damaged("a field's expiry is no time"))?;
+                let expires = expires.ok_or_else(|| input.damaged("corrupt hash: invalid field expiry"))?;
                 let (field, value) = (input.string()?, input.string()?);
                 self.expiring(field, value, expires.map(|at| at.0));
             }
@@ -562,7 +552,7 @@ impl Open {
         let found = elements(self.kind, input)?;
         let has_pairs = matches!(self.kind(), Type::Hash | Type::SortedSet);
         if has_pairs && found.len() % 2 == 1 {
-            return Err(input.damaged("a value of pairs has an odd number of elements"));
+            return Err(input.damaged("corrupt hash or sorted set: odd number of elements"));
         }
         let mut found = found.into_iter();
         while let Some(element) = found.next() {
@@ -591,7 +581,7 @@ impl Open {
 
     fn score(&mut self, score: f64, input: &Input<impl Read>) -> Result<(), Error> {
         if score.is_nan() {
-            return Err(input.damaged("a score is no number"));
+            return Err(input.damaged("corrupt sorted set: a score is not a number"));
         }
         self.part.scores.push(score);
         Ok(())

@@ -69,7 +69,7 @@ impl Import<'_> {
         let start = Instant::now();
         let paused = pause(&mut control, PAUSE)?;
         if !paused {
-            let what = "the source cannot pause writes: stop its clients now; waiting until nothing changes";
+            let what = "cannot pause writes on the source; stop its clients now. Waiting for writes to stop";
             observer.event(Event::Warning(what.into()));
         }
         self.report.paused = paused;
@@ -96,8 +96,7 @@ impl Import<'_> {
             return Err(error);
         }
         if !self.report.fenced && self.report.paused_on.is_none() {
-            let what =
-                "the source still takes writes, and they do not reach the cluster: keep its clients stopped";
+            let what = "the source still accepts writes, which are not copied to the cluster: keep its clients stopped";
             self.report.unseen.push(what.into());
         }
         Ok(())
@@ -109,6 +108,8 @@ impl Import<'_> {
         loop {
             let Import { source, command_stats, .. } = self;
             let before = source.call(|source| command_stats.writes(source))?;
+            // Without a pass over all keys, the events are the only record of what has changed.
+            self.events.iter().filter(|_| !self.options.verify).for_each(Events::catch_up);
             // What comes from here on has not been looked at.
             let keys = self.changed_keys()?;
             let (different, comparison) = match keys.filter(|_| !self.options.verify) {
@@ -130,16 +131,16 @@ impl Import<'_> {
                 self.report.comparison = comparison.filter(|_| self.options.verify);
                 self.report.caught_up = start.elapsed();
                 if still.is_none() {
-                    let what = "the source does not tell how much it is written (INFO): a write during the last look at all \
-                                keys may be missing";
+                    let what = "the source does not report write counters (INFO): a write during the last pass may be \
+                                missing";
                     self.report.unseen.push(what.into());
                 }
                 return Ok(());
             }
             if looks >= LOOKS_MIN && start.elapsed() >= STOP_MAX {
                 return Err(Error::Differs(format!(
-                    "the source is still written after {looks} looks at all keys, of which {different} differed in the \
-                     last one: stop its clients, and start again; nothing was cut over"
+                    "the source is still being written to after {looks} passes ({different} keys differed in the last \
+                     one); cutover aborted. Stop its clients and run the import again"
                 )));
             }
             std::thread::sleep(LOOK_PAUSE);
@@ -192,7 +193,8 @@ impl Import<'_> {
         }
         if source.call(|source| command_stats.writes(source))?.none_since(&before) == Some(false) {
             return Err(Error::Differs(
-                "the source was written after the last look at it: stop its clients, and start again; nothing was cut over"
+                "the source accepted a write after the last pass; cutover aborted. Stop its clients and run the \
+                 import again"
                     .into(),
             ));
         }

@@ -14,7 +14,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io::{ErrorKind, Read, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -38,6 +38,9 @@ const TURN: Duration = Duration::from_millis(200);
 const SILENCE: Duration = Duration::from_secs(20);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long the listener may take to catch up, and how often that is checked.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const READ_BYTES: usize = 64 * 1024;
 
 /// Listens until it is dropped.
@@ -49,6 +52,9 @@ pub(super) struct Events {
 struct Shared {
     changed: Mutex<Changed>,
     stopped: AtomicBool,
+    /// The number of the last `PING` that [`Events::catch_up`] has requested, and of the last one that was answered.
+    ping: AtomicU64,
+    pong: AtomicU64,
 }
 
 #[derive(Default)]
@@ -72,7 +78,7 @@ impl Events {
                 let kinds = pair.as_array().and_then(|pair| pair.get(1)?.as_str()).unwrap_or_default();
                 if !tells_all(kinds) {
                     return Ok(Err(format!(
-                        "it does not tell of every change (notify-keyspace-events is '{kinds}', and would have to be AKE)"
+                        "notify-keyspace-events is '{kinds}' on the source, expected AKE"
                     )));
                 }
                 true
@@ -83,12 +89,12 @@ impl Events {
         let mut ear = match Ear::open(source) {
             Ok(ear) => ear,
             Err(Error::Refused { text, .. }) => {
-                return Ok(Err(format!("it refuses to tell of changes: {text}")));
+                return Ok(Err(format!("the source rejected PSUBSCRIBE: {text}")));
             }
             Err(error) => return Err(error),
         };
         if !is_known && !try_out(control, &mut ear)? {
-            return Ok(Err("it does not tell of every change".into()));
+            return Ok(Err("the source did not send one for every test write".into()));
         }
         let shared = Arc::<Shared>::default();
         let (source, listening) = (source.clone(), Arc::clone(&shared));
@@ -101,6 +107,18 @@ impl Events {
         let changed = std::mem::take(&mut *self.shared.lock());
         let keys = changed.keys.into_iter().map(|(db, keys)| (db, keys.into_iter().collect()));
         (!changed.has_gap).then(|| keys.collect())
+    }
+
+    /// Waits until every event that the source has sent so far has been read. A timeout counts as a gap.
+    pub(super) fn catch_up(&self) {
+        let ping = self.shared.ping.fetch_add(1, Ordering::SeqCst) + 1;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        while self.shared.pong.load(Ordering::SeqCst) < ping && !self.shared.lock().has_gap {
+            if Instant::now() >= deadline {
+                return self.shared.gap();
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Whether no change is waiting to be taken.
@@ -134,7 +152,8 @@ fn tells_all(kinds: &str) -> bool {
 
 fn listen(source: &Address, mut ear: Ear, shared: &Shared) {
     while !shared.stopped.load(Ordering::Relaxed) {
-        match ear.next() {
+        shared.pong.fetch_max(ear.pong, Ordering::SeqCst);
+        match ear.ping(shared.ping.load(Ordering::SeqCst)).and_then(|()| ear.next()) {
             Ok(Some((_, _, event))) if NO_CHANGES.contains(&event.as_str()) => {}
             Ok(None) => {}
             Ok(Some((db, key, _))) => {
@@ -218,6 +237,9 @@ struct Ear {
     decoder: ValueDecoder,
     heard: Instant,
     asked: bool,
+    /// The number of the last numbered `PING` that was sent, and of the last one that was answered.
+    ping: u64,
+    pong: u64,
 }
 
 impl Ear {
@@ -235,7 +257,20 @@ impl Ear {
             decoder: ValueDecoder::new(ValueLimits::default()),
             heard: Instant::now(),
             asked: false,
+            ping: 0,
+            pong: 0,
         })
+    }
+
+    /// Sends a numbered `PING`, unless it has been sent. Its reply follows all earlier events.
+    fn ping(&mut self, number: u64) -> Result<(), Error> {
+        if std::mem::replace(&mut self.ping, number) == number {
+            return Ok(());
+        }
+        let mut out = BytesMut::new();
+        encode_request([&b"PING"[..], number.to_string().as_bytes()], &mut out);
+        let sent = self.stream.write_all(&out).and_then(|()| self.stream.flush());
+        sent.map_err(Error::lost(format!("sending to {}", self.name)))
     }
 
     /// The next event: its database, key and name; none if there was none for a moment.
@@ -248,6 +283,11 @@ impl Ear {
                 Some(value) => {
                     if let Some(event) = event(&value) {
                         return Ok(Some(event));
+                    }
+                    if let [_pong, number] = items(&value) {
+                        self.pong =
+                            number.as_str().and_then(|number| number.parse().ok()).unwrap_or(self.pong);
+                        return Ok(None);
                     }
                 }
                 None if !self.read()? => return Ok(None),

@@ -38,7 +38,7 @@ impl Functions {
             Err(error) if error.refusal() == Some(Refusal::UnknownCommand) => Libraries::new(),
             Err(Error::Refused { text, .. }) => {
                 let what = format!(
-                    "libraries of functions are not copied, as the source does not show them: {text}"
+                    "function libraries were not copied, because the source rejected FUNCTION LIST: {text}"
                 );
                 if !unseen.contains(&what) {
                     unseen.push(what);
@@ -59,7 +59,7 @@ impl Functions {
             match here.get(name) {
                 Some(same) if same == code => continue,
                 Some(_) if !self.replaces && !self.copied.contains_key(name) => {
-                    return Err(Error::Conflict(format!("library {}", shown(name))));
+                    return Err(Error::Conflict(format!("the function library {}", shown(name))));
                 }
                 _ => target.call(|target| target.call(&[b"FUNCTION", b"LOAD", b"REPLACE", code]))?,
             };
@@ -70,7 +70,7 @@ impl Functions {
     }
 }
 
-fn libraries(server: &mut Connection) -> Result<Libraries, Error> {
+pub(crate) fn libraries(server: &mut Connection) -> Result<Libraries, Error> {
     let reply = server.call(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
     let field = |library: &quorate_resp::Value, name: &str| {
         let mut pairs = items(library).chunks_exact(2);

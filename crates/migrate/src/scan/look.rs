@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_resp::Value;
 
 use super::pieces::{Details, Piece, PiecesDigest, Walk, bytes_of};
-use crate::compare::{Held, of_payload};
+use crate::compare::{Held, of_payload_with};
 use crate::error::shown;
 use crate::refusal::Refusal;
 use crate::{Connection, Error};
@@ -107,10 +107,11 @@ impl Found {
         }
     }
 
-    /// The value as one number, if it can be told from what is here.
-    pub(super) fn digest(&self) -> Option<Held> {
+    /// The value as one number, if it can be told from what is here. Fields that have expired by `now` do not count: one side
+    /// may still store them.
+    pub(super) fn digest(&self, now: i64) -> Option<Held> {
         match self {
-            Found::Payload(payload, _) => of_payload(payload).ok(),
+            Found::Payload(payload, _) => of_payload_with(payload, &|at| (at > now).then_some(at)).ok(),
             Found::Pieces(pieces, _) => {
                 let mut digest = PiecesDigest::default();
                 pieces.iter().for_each(|piece| digest.add(piece));
@@ -313,7 +314,11 @@ pub(super) fn digest_in_parts(
 fn walk_of(key: &[u8], kind: &[u8], details: Details) -> Result<Walk, Error> {
     Walk::new(key, kind, details).ok_or_else(|| {
         let kind = String::from_utf8_lossy(kind);
-        Error::Foreign(format!("key {}: a value of the type {kind} cannot be imported", shown(key)))
+        Error::Foreign(format!(
+            "key {} has the unsupported type {kind}; delete it on the source, or import an RDB \
+                                file with --skip-unsupported",
+            shown(key)
+        ))
     })
 }
 
@@ -328,7 +333,7 @@ fn take(server: &mut Connection, walk: &mut Walk, key: &[u8], count: usize) -> R
         }
     }
     if let Some(failed) = failed {
-        server.checked(failed, || format!("a part of {}", shown(key)))?;
+        server.checked(failed, || format!("a read of key {}", shown(key)))?;
     }
     Ok(walk.take(replies))
 }

@@ -10,7 +10,8 @@ use quorate_commands::rdb::{crc64, kind};
 use super::look::{Found, VERSION_BYTES, Ways, digest_in_parts, look, read_in_parts};
 use super::pieces::Command;
 use super::write::{Writer, name};
-use crate::compare::{Held, Side, only_in_target};
+use crate::compare::{Held, Side, only_in_target, time};
+use crate::rdb::repair_stream;
 use crate::refusal::Refusal;
 use crate::target::building;
 use crate::{Comparison, Connection, Error};
@@ -127,15 +128,19 @@ impl Mirror {
     ) -> Result<Vec<usize>, Error> {
         let target = &mut self.target.connection;
         target.call(&[b"SELECT", job.to.to_string().as_bytes()])?;
-        let (here, target_now) = look(target, &self.target_ways, keys)?;
+        let (here, _) = look(target, &self.target_ways, keys)?;
+        // Taken after both reads: whatever has expired on either side has expired by then.
+        target.queue(&[b"TIME"])?;
+        target.flush()?;
+        let now = now.max(time(target)?);
         let mut wrong = Vec::new();
         for (i, key) in keys.iter().enumerate() {
-            let (left, mut right) = self.sides(key, &there[i], &here[i])?;
+            let (left, mut right) = self.sides(key, &there[i], &here[i], now)?;
             if !self.ways.absolute {
                 align(&left, &mut right);
             }
             let before = comparison.different;
-            comparison.enter(job.from, key, left, right, now.max(target_now));
+            comparison.enter(job.from, key, left, right, now);
             if comparison.different > before {
                 wrong.push(i);
             }
@@ -144,14 +149,16 @@ impl Mirror {
     }
 
     /// Both sides of a key, read alike.
-    fn sides(&mut self, key: &[u8], there: &Found, here: &Found) -> Result<(Side, Side), Error> {
+    fn sides(&mut self, key: &[u8], there: &Found, here: &Found, now: i64) -> Result<(Side, Side), Error> {
         if there.is_same_payload(here) {
             let same = Held::other(0);
             return Ok((Some((same, there.expires())), Some((same, here.expires()))));
         }
         let whole = |found: &Found| match found {
             Found::Gone => Some(None),
-            found => found.digest().map(|digest| Some((digest, found.expires()))),
+            found => {
+                found.digest(now).map(|digest| (!digest.is_empty_hash()).then_some((digest, found.expires())))
+            }
         };
         // Digests of different ways are of different kinds.
         let is_by_type = |found: &Found| matches!(found, Found::Pieces(..));
@@ -244,7 +251,8 @@ fn whole(key: &[u8], found: &Found) -> Vec<Command> {
         Found::Payload(payload, expires) => {
             // Nought says never, so what was due in 1970 or before was due a moment after.
             let expires = expires.map_or(0, |at| at.max(1)).to_string();
-            let payload = as_old_as_can_be(payload);
+            let payload =
+                as_old_as_can_be(&repair_stream(payload).map_or_else(|| payload.clone(), Bytes::from));
             vec![command([b"RESTORE", key, expires.as_bytes(), &payload, b"REPLACE", b"ABSTTL"])]
         }
         Found::Pieces(pieces, expires) => {

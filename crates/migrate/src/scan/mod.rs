@@ -29,12 +29,14 @@ use std::time::{Duration, Instant};
 
 use self::events::Events;
 use self::functions::Functions;
+pub(crate) use self::functions::libraries;
 use self::look::Ways;
 use self::mirror::{Job, Look, Mirror};
 use self::reconnecting::Reconnecting;
 use self::workers::{Plan, Workers};
 use self::write::{GUARD_KEY, Writer};
 use crate::command_stats::{CommandStats, told};
+use crate::deferral::{ADVICE, Deferral};
 use crate::live::cut_over::check_fence;
 use crate::others::{named, others, pairs};
 use crate::{
@@ -135,8 +137,8 @@ pub struct ScanReport {
 /// before.
 pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Result<ScanReport, Error> {
     if options.on_conflict == OnConflict::Skip {
-        let what = "keys of a running Redis change after they were copied, and those that were to stay could not be told from \
-                    them: there is no skip with a running Redis; import its file instead";
+        let what = "--on-conflict skip cannot be used with --from, because later changes would overwrite the skipped \
+                    keys; import an RDB file instead";
         return Err(Error::Usage(what.into()));
     }
     let mut source = Reconnecting::open(vec![options.source.clone()])?;
@@ -148,7 +150,7 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     }
     let ways = Ways::of(&mut source.connection)?;
     if !ways.dump {
-        let what = "the source refuses DUMP: values are read by their type, which takes longer";
+        let what = "the source rejects DUMP; reading values with type-specific commands, which is slower";
         observer.event(Event::Note(what.into()));
     }
     let begun = begin(options, &mut source, &mut target, observer)?;
@@ -156,8 +158,11 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     let events = match Events::listen(&options.source, &mut source.connection)? {
         Ok(events) => Some(events),
         Err(why) => {
-            let what = format!("{why}: all keys are compared again and again, to find what has changed");
-            observer.event(Event::Note(format!("the source: {what}")));
+            let what = format!(
+                "keyspace notifications are unavailable ({why}); changes are detected by comparing all \
+                                keys repeatedly"
+            );
+            observer.event(Event::Note(what));
             None
         }
     };
@@ -183,7 +188,7 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     import.functions.copy(&mut import.source, &mut import.target, &mut import.report.unseen)?;
     let first = import.pass(Stage::Load, begun.look, observer)?;
     import.report.keys = first.keys;
-    let what = format!("{} keys are copied; looking for what has changed since", first.keys);
+    let what = format!("{} keys are copied; tracking changes on the source", first.keys);
     observer.event(Event::Note(what));
     import.follow(observer)?;
     import.cut_over(observer)?;
@@ -193,7 +198,9 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     });
     // It is done, whatever becomes of this.
     if let Err(error) = forgotten {
-        let what = format!("{error}: the target keeps a key that may be deleted, quorate:import:scan");
+        let what = format!(
+            "cannot delete the key quorate:import:scan from the target ({error}); delete it manually"
+        );
         observer.event(Event::Warning(what));
     }
     Ok(import.report)
@@ -222,20 +229,22 @@ fn look_at_source(source: &mut Reconnecting, unseen: &mut Vec<String>) -> Result
             })),
         })?;
         if size.is_some_and(|size| size > 1) {
-            let what = "the source is one of several masters of a Redis Cluster, and has only a part of the keys: import a \
-                        backup of each of them, with --on-conflict replace";
+            let what = "the source is one of several masters of a Redis Cluster and holds only some of the keys; \
+                        import an RDB file from each master, with --on-conflict replace";
             return Err(Error::Usage(what.into()));
         }
     }
     let replication = section(source, "replication")?;
     if field(&replication, "role") == "slave" {
-        unseen.push("the source is a replica: what its master had not yet sent it is missing".into());
+        unseen.push(
+            "the source is a replica: writes that it had not yet received from its master are missing".into(),
+        );
     }
     let memory = section(source, "memory")?;
     let policy = field(&memory, "maxmemory_policy");
     if !["", "noeviction"].contains(&policy.as_str()) && field(&memory, "maxmemory") != "0" {
         unseen.push(format!(
-            "the source removes keys to make room ({policy}): what it removed before it was read is missing"
+            "the source evicts keys ({policy}): keys that were evicted before they were copied are missing"
         ));
     }
     Ok(())
@@ -257,7 +266,7 @@ fn begin(
     let (empty, held) = (format!("empty {name}").into_bytes(), format!("held {name}").into_bytes());
     let is_empty = match earlier.as_bytes() {
         Some(earlier) if earlier == empty => {
-            observer.event(Event::Note("going on with an earlier import into this target".into()));
+            observer.event(Event::Note("resuming an earlier import into this target".into()));
             return Ok(Begun { look: Look::Both, guard: empty, others: HashSet::new() });
         }
         Some(_) => false,
@@ -272,26 +281,30 @@ fn begin(
     }
     if options.on_conflict == OnConflict::Error {
         return Err(Error::NotEmpty(
-            "the target has keys already: empty it, choose another database for what comes (--db FROM=TO), or overwrite \
-             the keys that both have with --on-conflict replace"
+            "the target is not empty: empty it, import into another database (--db FROM=TO), or overwrite existing \
+             keys with --on-conflict replace"
                 .into(),
         ));
+    }
+    if target.call(Deferral::load)?.is_active() {
+        observer
+            .event(Event::Warning(format!("another import into this target is incomplete: its {ADVICE}")));
     }
     let others = source.call(|source| target.call(|target| others(source, target, databases, OTHERS_MAX)))?;
     if others.len() > OTHERS_MAX {
         return Err(Error::NotEmpty(format!(
-            "the target has more than {OTHERS_MAX} keys that the source does not have, which is more than can be told \
-             apart: empty it, or choose another database for what comes (--db FROM=TO)"
+            "the target has more than {OTHERS_MAX} keys that the source does not have, which is too many to track: \
+             empty it, or import into another database (--db FROM=TO)"
         )));
     }
     if let Some(first) = others.first() {
         let mut what = format!(
-            "the target has {} keys that the source does not have, such as {}; they stay as they are",
+            "the target has {} keys that the source does not have, such as {}; they are left unchanged",
             others.len(),
             named(first)
         );
         if !earlier.is_null() {
-            what += ". An earlier import may have brought some of them, which the source has removed since";
+            what += ". Some may have been copied by an earlier import and deleted on the source since";
         }
         observer.event(Event::Warning(what));
     }

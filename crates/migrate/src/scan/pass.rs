@@ -9,6 +9,7 @@ use super::mirror::{Look, Tally};
 use super::write::GUARD_KEY;
 use crate::command_stats::told;
 use crate::compare::page;
+use crate::deferral::MARKER_KEY;
 use crate::others::pairs;
 use crate::{Connection, Error, Observer, Progress, Stage};
 
@@ -63,7 +64,9 @@ impl Import<'_> {
             }
             let (next, mut keys) = page(&reply);
             if is_target {
-                keys.retain(|key| key != GUARD_KEY && !self.others.contains(&(db, key.clone())));
+                keys.retain(|key| {
+                    key != GUARD_KEY && key != MARKER_KEY && !self.others.contains(&(db, key.clone()))
+                });
             }
             self.workers.give(pair, keys, is_target, &mut self.progress, observer)?;
             if next.is_empty() || next == b"0" {

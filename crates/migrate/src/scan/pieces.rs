@@ -155,6 +155,8 @@ enum Scan {
     SortedSet,
 }
 
+/// What `HPEXPIRETIME` replies for a field that does not exist.
+const NO_FIELD: i64 = -2;
 const START: &[u8] = b"0";
 
 impl Walk {
@@ -255,11 +257,16 @@ impl Walk {
             Phase::FieldExpiries(fields, cursor) => {
                 self.phase = scan_on(Scan::Hash, cursor);
                 let one = || [Bytes::from_static(b"FIELDS"), Bytes::from_static(b"1")];
+                // A field that has expired since `HSCAN` returned it must not stay without an expiry.
+                let gone =
+                    fields.iter().zip(items(reply)).filter(|(_, at)| at.as_integer() == Some(NO_FIELD));
+                let gone =
+                    Piece::elements(&["HDEL"], false, gone.map(|(field, _)| vec![field.clone()]).collect());
                 let expiries = fields.into_iter().zip(items(reply)).filter_map(|(field, at)| {
                     let at = at.as_integer().filter(|at| *at >= 0)?;
                     Some([Bytes::from(at.to_string())].into_iter().chain(one()).chain([field]).collect())
                 });
-                vec![Piece::commands_of(&["HPEXPIREAT"], expiries.collect())]
+                vec![Piece::commands_of(&["HPEXPIREAT"], expiries.collect()), gone]
             }
             Phase::Entries(_) => self.entries(items(reply)),
             Phase::Stream => {

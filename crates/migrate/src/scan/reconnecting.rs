@@ -22,7 +22,7 @@ pub(super) struct Reconnecting {
 
 impl Reconnecting {
     pub(super) fn open(addresses: Vec<Address>) -> Result<Reconnecting, Error> {
-        let connection = first(&addresses)?;
+        let connection = Connection::open_any(&addresses)?;
         Ok(Reconnecting { addresses, connection, breaks: 0 })
     }
 
@@ -38,7 +38,7 @@ impl Reconnecting {
             && Instant::now() < deadline
         {
             std::thread::sleep(RETRY_PAUSE);
-            result = first(&self.addresses).and_then(|connection| {
+            result = Connection::open_any(&self.addresses).and_then(|connection| {
                 self.connection = connection;
                 self.breaks += 1;
                 ask(&mut self.connection)
@@ -46,15 +46,4 @@ impl Reconnecting {
         }
         result
     }
-}
-
-fn first(addresses: &[Address]) -> Result<Connection, Error> {
-    let mut last = Error::Usage("no target is given".into());
-    for address in addresses {
-        match Connection::open(address) {
-            Ok(connection) => return Ok(connection),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
 }

@@ -59,8 +59,7 @@ fn a_source_that_refuses_all_but_reads_is_copied_and_what_it_hides_is_said() {
     assert_eq!((report.keys, report.changed, report.fenced, report.paused), (1, 0, false, false));
     let compared = report.comparison.expect("a comparison");
     assert_eq!((compared.same, compared.different), (1, 0));
-    for expected in ["is a replica", "how much it is written", "still takes writes", "libraries of functions"]
-    {
+    for expected in ["is a replica", "write counters", "still accepts writes", "function libraries"] {
         assert!(
             report.unseen.iter().any(|unseen| unseen.contains(expected)),
             "{expected}: {:?}",

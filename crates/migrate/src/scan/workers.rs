@@ -187,7 +187,9 @@ impl Workers {
                 Ok(Told::Failed(error)) => return Err(error),
                 Err(RecvTimeoutError::Timeout) => return observer.progress(progress),
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::Differs("a thread of the import has ended".into()));
+                    return Err(Error::Differs(
+                        "an import worker thread exited unexpectedly; run the import again".into(),
+                    ));
                 }
             }
             wait = Duration::ZERO;
@@ -245,7 +247,7 @@ fn settle(
         *mirror = None;
         if !std::mem::replace(&mut is_told, true) && !is_of_change(&error) {
             // Nobody listens once the import has ended.
-            let _told = tell.send(Told::Trouble(format!("{error}; trying again")));
+            let _told = tell.send(Told::Trouble(format!("{error}; retrying")));
         }
         std::thread::sleep(RETRY_PAUSE);
     }
@@ -253,7 +255,7 @@ fn settle(
 
 /// Whether the same may go well a little later.
 pub(super) fn may_pass(error: &Error) -> bool {
-    error.is_passing() || error.refusal() == Some(Refusal::Busy) || is_of_change(error)
+    error.is_passing() || is_of_change(error)
 }
 
 /// Whether a value has gone, or become one of another type, while it was read.

@@ -29,7 +29,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Connects to the first of these that answers, and voids what earlier connections have left on its way.
     pub(super) fn open(addresses: &[Address], guard: &[u8]) -> Result<Writer, Error> {
-        let mut last = Error::Usage("no target is given".into());
+        let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
         for address in addresses {
             let opened = Connection::open(address).and_then(|mut connection| {
                 connection.call(&[b"SET", GUARD_KEY, guard])?;
@@ -60,7 +60,8 @@ impl Writer {
             }
         }
         Err(Error::Differs(
-            "somebody else changes quorate:import:scan all the time: is there another import?".into(),
+            "another client keeps changing the key quorate:import:scan; check that only one import is running against \
+             this target".into(),
         ))
     }
 

@@ -1,0 +1,350 @@
+//! The check that every file import runs before it writes, and that `--dry-run` runs alone.
+//!
+//! It decodes each value with the server's own decoder and runs each command with the server's own code, on an empty scratch
+//! keyspace. With a target it also checks that target's keys, libraries, databases and size limits; without one it assumes
+//! an empty cluster with default settings.
+//!
+//! Invariants: nothing is written to the target; memory is bounded by one value and two [`Duplicates`] sets.
+
+use std::collections::{BTreeSet, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use quorate_commands::rdb::{self, Shape};
+use quorate_commands::{Args, EventClasses, Events, Route, State, WriteContext, resolve, write};
+use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
+use quorate_resp::{Protocol, Reply};
+
+use crate::connection::request_name;
+use crate::deferral::Deferral;
+use crate::error::shown;
+use crate::rdb::{Key, Part, Type};
+use crate::refusal::Refusal;
+use crate::scan::libraries;
+use crate::sink::Sink;
+use crate::{Connection, Error, OnConflict};
+
+/// The number of databases that every cluster has.
+const DATABASES_MIN: u32 = 16;
+/// No size limit of a target can be set below this.
+const SIZE_LIMIT_MIN: usize = 1 << 20;
+/// Keys per pipeline of `EXISTS`.
+const KEYS_PER_TURN: usize = 1000;
+
+/// The limits on a request, with their defaults.
+const STRING_LIMIT: (&str, usize) = ("proto-max-bulk-len", 512 << 20);
+const REQUEST_LIMIT: (&str, usize) = ("client-query-buffer-limit", 1 << 30);
+
+/// A [`Sink`] that fails where the target would.
+pub(crate) struct Check<'a> {
+    target: Option<&'a mut Connection>,
+    is_target_empty: bool,
+    on_conflict: OnConflict,
+    scratch: State,
+    deferral: Deferral,
+    /// Whether `scratch` has the target's libraries.
+    has_libraries: bool,
+    /// Databases that the target is known to have.
+    databases: BTreeSet<u32>,
+    /// The target's values of [`STRING_LIMIT`] and [`REQUEST_LIMIT`], once they were needed.
+    limits: Option<[usize; 2]>,
+    /// Keys that have not been looked up in the target yet.
+    unchecked: Vec<(u32, Vec<u8>)>,
+    keys: Duplicates,
+    open: Option<OpenValue>,
+}
+
+/// A value that arrives in parts.
+struct OpenValue {
+    key: Key,
+    kind: Type,
+    bytes: usize,
+    members: Duplicates,
+}
+
+/// Finds duplicates of the first [`Duplicates::TRACKED_MAX`] items, by a 64-bit hash.
+#[derive(Default)]
+struct Duplicates(HashSet<u64>);
+
+impl Duplicates {
+    const TRACKED_MAX: usize = 900_000;
+
+    fn is_repeated(&mut self, item: impl Hash) -> bool {
+        let mut hasher = DefaultHasher::new();
+        item.hash(&mut hasher);
+        let hash = hasher.finish();
+        if self.0.len() < Self::TRACKED_MAX { !self.0.insert(hash) } else { self.0.contains(&hash) }
+    }
+}
+
+impl<'a> Check<'a> {
+    pub(crate) fn new(
+        target: Option<&'a mut Connection>,
+        is_target_empty: bool,
+        on_conflict: OnConflict,
+    ) -> Self {
+        Check {
+            target,
+            is_target_empty,
+            on_conflict,
+            scratch: State::new(Seed([0; 16])),
+            deferral: Deferral::default(),
+            has_libraries: false,
+            databases: BTreeSet::new(),
+            limits: None,
+            unchecked: Vec::new(),
+            keys: Duplicates::default(),
+            open: None,
+        }
+    }
+
+    fn key(&mut self, key: &Key) -> Result<(), Error> {
+        self.database(key.db)?;
+        if self.on_conflict != OnConflict::Error {
+            return Ok(());
+        }
+        if self.keys.is_repeated((key.db, &key.name)) {
+            return Err(Error::Unimportable(format!(
+                "key {} would be written to database {} twice; use --on-conflict replace to keep the last value, or \
+                 --on-conflict skip to keep the first",
+                shown(&key.name),
+                key.db
+            )));
+        }
+        if !self.is_target_empty {
+            self.unchecked.push((key.db, key.name.clone()));
+        }
+        if self.unchecked.len() >= KEYS_PER_TURN { self.finish() } else { Ok(()) }
+    }
+
+    fn database(&mut self, db: u32) -> Result<(), Error> {
+        if db < DATABASES_MIN || self.databases.contains(&db) {
+            return Ok(());
+        }
+        let cause =
+            match self.target.as_mut().map(|target| target.call(&[b"SELECT", db.to_string().as_bytes()])) {
+                Some(Ok(_)) => {
+                    self.databases.insert(db);
+                    return Ok(());
+                }
+                Some(Err(error @ Error::Refused { .. })) if !error.is_passing() => error.to_string(),
+                Some(Err(error)) => return Err(error),
+                None => format!("a cluster has {DATABASES_MIN} databases by default, and no --to was given"),
+            };
+        Err(Error::Unimportable(format!(
+            "cannot import into database {db}: {cause}. Map it to another one with --db {db}=TO, or run \
+             `CONFIG SET databases {}` on the target",
+            u64::from(db) + 1
+        )))
+    }
+
+    /// Checks the size of a string and of the request that carries it.
+    fn size(
+        &mut self,
+        string_bytes: usize,
+        request_bytes: usize,
+        what: impl Fn() -> String,
+    ) -> Result<(), Error> {
+        if request_bytes.max(string_bytes) <= SIZE_LIMIT_MIN {
+            return Ok(());
+        }
+        let limits = match self.limits {
+            Some(limits) => limits,
+            None => [self.limit(STRING_LIMIT)?, self.limit(REQUEST_LIMIT)?],
+        };
+        self.limits = Some(limits);
+        let checks = [(STRING_LIMIT.0, string_bytes, limits[0]), (REQUEST_LIMIT.0, request_bytes, limits[1])];
+        match checks.into_iter().find(|(_, bytes, limit)| bytes > limit) {
+            None => Ok(()),
+            Some((name, bytes, limit)) => Err(Error::Unimportable(format!(
+                "{} needs {bytes} bytes, but {name} allows {limit}; raise that setting on the target",
+                what()
+            ))),
+        }
+    }
+
+    fn limit(&mut self, (name, default): (&str, usize)) -> Result<usize, Error> {
+        let Some(target) = &mut self.target else { return Ok(default) };
+        match target.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
+            Ok(pair) => {
+                Ok(pair.as_array().and_then(|pair| pair.get(1)?.as_str()?.parse().ok()).unwrap_or(default))
+            }
+            // The user may not read settings, so only the target can tell.
+            Err(Error::Refused { .. }) => Ok(usize::MAX),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn load_target_libraries(&mut self) -> Result<(), Error> {
+        let Some(target) = self.target.as_mut().filter(|_| !self.has_libraries) else { return Ok(()) };
+        self.has_libraries = true;
+        match libraries(target) {
+            Ok(found) => found.values().for_each(|code| drop(self.run(&[b"FUNCTION", b"LOAD", code]))),
+            Err(Error::Refused { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn command(&mut self, db: u32, args: &[&[u8]]) -> Result<(), Error> {
+        self.database(db)?;
+        let sizes = || args.iter().map(|arg| arg.len());
+        self.size(sizes().max().unwrap_or(0), sizes().sum(), || request_name(args))?;
+        let number = |index: usize| std::str::from_utf8(args.get(index)?).ok()?.parse::<u32>().ok();
+        let other_databases = match args[0].to_ascii_uppercase().as_slice() {
+            b"FUNCTION" => self.load_target_libraries().map(|()| Vec::new())?,
+            b"MOVE" => vec![number(2)],
+            b"SWAPDB" => vec![number(1), number(2)],
+            b"COPY" => (3..args.len())
+                .filter(|i| args[*i].eq_ignore_ascii_case(b"DB"))
+                .map(|i| number(i + 1))
+                .collect(),
+            _ => Vec::new(),
+        };
+        if other_databases.iter().any(Option::is_some) {
+            // The scratch keyspace uses database 0 only.
+            return other_databases.into_iter().flatten().try_for_each(|db| self.database(db));
+        }
+        match self.run(args) {
+            Err(text) if !Refusal::of(text.as_bytes()).depends_on_data() => {
+                let what = format!("the command {} ({})", request_name(args), text.escape_debug());
+                // The reader knows the offset.
+                Err(Error::Unsupported { offset: 0, what })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs a command on the scratch keyspace and empties that again. The error is the text of the reply.
+    fn run(&mut self, args: &[&[u8]]) -> Result<(), String> {
+        let command = resolve(Args::new(args)).map_err(|error| error.to_string())?;
+        // On an empty keyspace, each of these could allocate 512 MiB.
+        let takes_offset =
+            ["setbit", "setrange", "bitfield"].iter().any(|name| command.name.eq_ignore_ascii_case(name));
+        if !matches!(command.route, Route::Write(_)) || command.runs_script || takes_offset {
+            return Ok(());
+        }
+        let (now, version) = (Millis(1), Version(1));
+        let context = WriteContext {
+            db: DbIndex::ZERO,
+            now,
+            version,
+            rng: &mut Rng::from_u64(0),
+            bytes_max: usize::MAX,
+            events: &mut Events::new(EventClasses::default()),
+            node: None,
+            user: None,
+        };
+        let mut reply = Reply::new(Protocol::Resp2);
+        write(&mut self.scratch, context, command, Args::new(args), &mut reply);
+        self.scratch.keyspace.flush_all(now, version);
+        drop(self.scratch.keyspace.take_garbage());
+        match reply.as_bytes().strip_prefix(b"-") {
+            Some(text) => Err(String::from_utf8_lossy(text).trim_end().to_owned()),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Sink for Check<'_> {
+    fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
+        self.key(key)?;
+        self.size(payload.len(), payload.len(), || format!("key {}", shown(&key.name)))?;
+        let shape = Shape { seed: Seed([0; 16]), settings: &self.scratch.settings };
+        rdb::restore(payload, shape).map(drop).map_err(|error| corrupt(key, error))
+    }
+
+    fn begin(&mut self, key: &Key, kind: Type) -> Result<(), Error> {
+        self.open = Some(OpenValue { key: key.clone(), kind, bytes: 0, members: Duplicates::default() });
+        self.key(key)
+    }
+
+    fn part(&mut self, part: &Part) -> Result<(), Error> {
+        let Some(mut open) = self.open.take() else { return Ok(()) };
+        let (members, values): (Vec<&Vec<u8>>, Vec<&Vec<u8>>) = match part {
+            Part::Elements(elements) if open.kind == Type::Set => (elements.iter().collect(), Vec::new()),
+            Part::Elements(elements) => (Vec::new(), elements.iter().collect()),
+            Part::Pairs(pairs) => pairs.iter().map(|(field, value)| (field, value)).unzip(),
+            Part::Scores(scores) => (scores.iter().map(|(member, _)| member).collect(), Vec::new()),
+            Part::Expiries(_) => (Vec::new(), Vec::new()),
+        };
+        if let Some(member) = members.iter().find(|member| open.members.is_repeated(member)) {
+            return Err(corrupt(&open.key, format!("{} occurs twice", shown(member))));
+        }
+        let sizes = || members.iter().chain(&values).map(|bytes| bytes.len());
+        open.bytes += sizes().sum::<usize>();
+        let string_bytes = if open.kind == Type::String { open.bytes } else { sizes().max().unwrap_or(0) };
+        self.size(string_bytes, sizes().sum(), || format!("key {}", shown(&open.key.name)))?;
+        self.open = Some(open);
+        Ok(())
+    }
+
+    fn complete(&mut self) -> Result<(), Error> {
+        self.open = None;
+        Ok(())
+    }
+
+    fn function(&mut self, code: &[u8]) -> Result<(), Error> {
+        self.load_target_libraries()?;
+        let Err(text) = self.run(&self.on_conflict.function_load(code)) else { return Ok(()) };
+        let library = format!(
+            "the function library {}",
+            shown(code.split(|byte| *byte == b'\n').next().unwrap_or(code))
+        );
+        match (Refusal::of(text.as_bytes()), self.on_conflict) {
+            (Refusal::LibraryExists, OnConflict::Skip) => Ok(()),
+            (Refusal::LibraryExists, OnConflict::Error) => Err(Error::Conflict(library)),
+            _ => Err(Error::Unimportable(format!(
+                "cannot load {library}: {}; fix or delete it on the source, and save the file again",
+                text.escape_debug()
+            ))),
+        }
+    }
+
+    fn replay(&mut self, commands: &[(u32, Vec<Vec<u8>>)]) -> Result<(), Error> {
+        match self.on_conflict {
+            OnConflict::Error if !self.is_target_empty => {
+                let what = "the target is not empty, and the commands of an AOF would modify its keys; empty the target, \
+                            or use --on-conflict replace to replay them on top of the existing data";
+                return Err(Error::NotEmpty(what.into()));
+            }
+            OnConflict::Skip => {
+                let what = "--on-conflict skip cannot be used with an AOF, which holds commands and not keys; import an \
+                            RDB file instead";
+                return Err(Error::Usage(what.into()));
+            }
+            _ => {}
+        }
+        for (db, args) in commands {
+            let original: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            match self.deferral.rewrite(&original) {
+                Some(args) => self.command(*db, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())?,
+                None => self.command(*db, &original)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Error> {
+        let keys = std::mem::take(&mut self.unchecked);
+        let Some(target) = &mut self.target else { return Ok(()) };
+        for keys in keys.chunk_by(|a, b| a.0 == b.0) {
+            target.call(&[b"SELECT", keys[0].0.to_string().as_bytes()])?;
+            keys.iter().try_for_each(|(_, key)| target.queue(&[b"EXISTS", key]))?;
+            target.flush()?;
+            for (db, key) in keys {
+                let reply = target.receive()?;
+                if target.checked(reply, || format!("EXISTS {}", shown(key)))?.as_integer() == Some(1) {
+                    return Err(Error::Conflict(format!("key {} in database {db}", shown(key))));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn corrupt(key: &Key, cause: impl std::fmt::Display) -> Error {
+    Error::Damaged { offset: key.offset, what: format!("corrupt value of key {}: {cause}", shown(&key.name)) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Gives keys and hash fields with a deferred expiry their original one. Those whose time has passed are deleted by that.
+//!
+//! Invariants: the pass is idempotent, so it starts over after a broken connection; the marker is deleted last.
+
+use quorate_resp::Value;
+
+use super::{Deferral, HAS_FIELDS, HAS_KEYS, MARKER_KEY, RESTORING, Scope};
+use crate::compare::page;
+use crate::connection::request_name;
+use crate::live::{PROGRESS_KEY, forget_progress, patiently};
+use crate::others::pairs;
+use crate::{Address, Connection, Databases, Error, Observer, Progress, Stage};
+
+/// Batch sizes of `SCAN` and `HSCAN`.
+const KEYS_PER_PAGE: &[u8] = b"1000";
+const HASHES_PER_PAGE: &[u8] = b"64";
+const FIELDS_PER_PAGE: &[u8] = b"256";
+
+/// Keys with their original expiries.
+pub(crate) type KeyExpiries = [(Vec<u8>, i64)];
+
+/// Called for each page of the scan, with the target's database. It may correct the expiries.
+type OnPage<'a> = &'a mut dyn FnMut(u32, &mut KeyExpiries) -> Result<(), Error>;
+
+/// Abandons an interrupted import: restores the expiries that it left deferred, and returns how many there were.
+///
+/// # Errors
+/// The target is unreachable or rejects a command.
+pub fn restore_expiries(
+    targets: &[Address],
+    databases: &Databases,
+    observer: &mut dyn Observer,
+) -> Result<u64, Error> {
+    let mut deferral = Deferral::load(&mut Connection::open_any(targets)?)?;
+    // The marker may be missing: the importer can die between a `FLUSHDB` and its update.
+    deferral.note(HAS_KEYS);
+    deferral.note(HAS_FIELDS);
+    let mut progress = Progress { stage: Stage::Restore, ..Progress::default() };
+    let restored = restore(targets, &deferral, databases, &mut |_, keys| {
+        progress.keys += keys.len() as u64;
+        observer.progress(&progress)
+    })?;
+    forget_progress(&mut Connection::open_any(targets)?)?;
+    Ok(restored)
+}
+
+/// Restores the expiries in the imported databases, and returns how many were deferred.
+pub(crate) fn restore(
+    targets: &[Address],
+    deferral: &Deferral,
+    databases: &Databases,
+    on_page: OnPage<'_>,
+) -> Result<u64, Error> {
+    let mut restored = 0;
+    if !deferral.is_active() {
+        return Ok(restored);
+    }
+    patiently(|| {
+        let mut pass = Pass { target: Connection::open_any(targets)?, deferral, restored: &mut restored };
+        pass.run(databases, on_page)
+    })?;
+    Ok(restored)
+}
+
+struct Pass<'a> {
+    target: Connection,
+    deferral: &'a Deferral,
+    restored: &'a mut u64,
+}
+
+type Command = Vec<Vec<u8>>;
+
+impl Pass<'_> {
+    fn run(&mut self, databases: &Databases, on_page: OnPage<'_>) -> Result<(), Error> {
+        self.target.call(&[b"SADD", MARKER_KEY, RESTORING.as_bytes()])?;
+        let found: Vec<u32> = self.target.databases()?.into_iter().map(|(db, _)| db).collect();
+        let imported = pairs(databases, found.iter().copied());
+        for &db in found.iter().filter(|db| imported.iter().any(|(_, to)| to == *db)) {
+            self.target.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            if self.deferral.members.contains(HAS_KEYS) {
+                self.scan(&[b"COUNT", KEYS_PER_PAGE], |pass, keys| pass.keys(db, keys, on_page))?;
+            }
+            if self.deferral.members.contains(HAS_FIELDS) {
+                self.scan(&[b"COUNT", HASHES_PER_PAGE, b"TYPE", b"hash"], |pass, keys| {
+                    pass.hashes(keys, &mut || on_page(db, &mut []))
+                })?;
+            }
+        }
+        self.target.call(&[b"SELECT", b"0"])?;
+        // A live import can still be resumed, and has to know that expiries were restored. It deletes both keys at its end.
+        if self.target.call(&[b"EXISTS", PROGRESS_KEY])?.as_integer() == Some(1) {
+            return Ok(());
+        }
+        // `SWAPDB` may have left copies in other databases.
+        for db in found.into_iter().rev() {
+            self.target.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.target.call(&[b"DEL", MARKER_KEY])?;
+        }
+        Ok(())
+    }
+
+    fn scan(
+        &mut self,
+        options: &[&[u8]],
+        mut each: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut cursor = b"0".to_vec();
+        loop {
+            let (next, keys) = page(&self.target.call(&[&[b"SCAN", &cursor[..]], options].concat())?);
+            each(self, keys)?;
+            if is_last(&next) {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+
+    fn keys(&mut self, db: u32, keys: Vec<Vec<u8>>, on_page: OnPage<'_>) -> Result<(), Error> {
+        let replies = self.pipeline(keys.iter().map(|key| command(&[b"PEXPIRETIME", key])).collect())?;
+        let deferred = |(key, reply)| Some((key, self.original(Scope::Key, reply)?));
+        let mut expiries: Vec<_> = keys.into_iter().zip(&replies).filter_map(deferred).collect();
+        on_page(db, &mut expiries)?;
+        let restore =
+            |(key, at): &(Vec<u8>, i64)| command(&[b"PEXPIREAT", key, at.to_string().as_bytes(), b"XX"]);
+        self.pipeline(expiries.iter().map(restore).collect())?;
+        *self.restored += expiries.len() as u64;
+        Ok(())
+    }
+
+    /// Scans some hashes side by side.
+    fn hashes(
+        &mut self,
+        keys: Vec<Vec<u8>>,
+        on_page: &mut dyn FnMut() -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut open: Vec<_> = keys.into_iter().map(|key| (key, b"0".to_vec())).collect();
+        loop {
+            on_page()?;
+            if open.is_empty() {
+                return Ok(());
+            }
+            let scan = |(key, cursor): &(Vec<u8>, Vec<u8>)| {
+                command(&[b"HSCAN", key, cursor, b"COUNT", FIELDS_PER_PAGE, b"NOVALUES"])
+            };
+            let mut found = Vec::new();
+            for (reply, (key, cursor)) in
+                self.pipeline(open.iter().map(scan).collect())?.iter().zip(&mut open)
+            {
+                let (next, fields) = page(reply);
+                *cursor = next;
+                if !fields.is_empty() {
+                    found.push((key.clone(), fields));
+                }
+            }
+            self.fields(&found)?;
+            open.retain(|(_, cursor)| !is_last(cursor));
+        }
+    }
+
+    fn fields(&mut self, hashes: &[(Vec<u8>, Vec<Vec<u8>>)]) -> Result<(), Error> {
+        let query = |(key, fields): &(Vec<u8>, Vec<Vec<u8>>)| {
+            let head = command(&[b"HPEXPIRETIME", key, b"FIELDS", fields.len().to_string().as_bytes()]);
+            [head, fields.clone()].concat()
+        };
+        let replies = self.pipeline(hashes.iter().map(query).collect())?;
+        let mut commands = Vec::new();
+        for ((key, fields), reply) in hashes.iter().zip(&replies) {
+            for (field, reply) in fields.iter().zip(reply.as_array().unwrap_or_default()) {
+                let Some(at) = self.original(Scope::Field, reply) else { continue };
+                commands.push(command(&[
+                    b"HPEXPIREAT",
+                    key,
+                    at.to_string().as_bytes(),
+                    b"XX",
+                    b"FIELDS",
+                    b"1",
+                    field,
+                ]));
+            }
+        }
+        *self.restored += commands.len() as u64;
+        self.pipeline(commands).map(drop)
+    }
+
+    /// The original expiry, if the reply is a deferred one.
+    fn original(&self, scope: Scope, reply: &Value) -> Option<i64> {
+        let at = reply.as_integer()?;
+        Some(self.deferral.original(scope, at)).filter(|original| *original != at)
+    }
+
+    fn pipeline(&mut self, commands: Vec<Command>) -> Result<Vec<Value>, Error> {
+        const IN_FLIGHT_MAX: usize = 2048;
+        let mut replies = Vec::with_capacity(commands.len());
+        for chunk in commands.chunks(IN_FLIGHT_MAX) {
+            let chunk: Vec<Vec<&[u8]>> =
+                chunk.iter().map(|args| args.iter().map(Vec::as_slice).collect()).collect();
+            chunk.iter().try_for_each(|args| self.target.queue(args))?;
+            self.target.flush()?;
+            for args in &chunk {
+                let reply = self.target.receive()?;
+                replies.push(self.target.checked(reply, || request_name(args))?);
+            }
+        }
+        Ok(replies)
+    }
+}
+
+fn command(args: &[&[u8]]) -> Command {
+    args.iter().map(|arg| arg.to_vec()).collect()
+}
+
+fn is_last(cursor: &[u8]) -> bool {
+    cursor.is_empty() || cursor == b"0"
+}
