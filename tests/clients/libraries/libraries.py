@@ -58,8 +58,9 @@ def libraries(work: pathlib.Path, redis_rs: pathlib.Path, go_redis: pathlib.Path
         npm("redis6"),
         ["node", str(node / "node_redis.mjs"), "redis6"],
         [*both, "cluster"],
-        "as for node-redis; `topologyRefreshOnReconnectionAttemptStrategy: 100` in cluster mode",
-        "A command in flight fails with an error. By default, the cluster client looks for a new master after 5 s.",
+        "as for node-redis; in cluster mode, `useReplicas: true` and "
+        "`topologyRefreshOnReconnectionAttemptStrategy: 100`",
+        "Without `useReplicas`, list all nodes in `rootNodes`. The default refresh delay is 5 s.",
     )
     return [
         Library(

@@ -13,7 +13,7 @@ if (way === "one") {
     client = createClient({ socket: nodes[0] });
 } else if (way === "cluster") {
     const rootNodes = nodes.map((socket) => ({ socket }));
-    client = createCluster({ rootNodes, topologyRefreshOnReconnectionAttemptStrategy: 100 });
+    client = createCluster({ rootNodes, useReplicas: true, topologyRefreshOnReconnectionAttemptStrategy: 100 });
 } else {
     // Reads go to the replicas.
     client = createSentinel({ name: "mymaster", sentinelRootNodes: nodes, replicaPoolSize: 1 });

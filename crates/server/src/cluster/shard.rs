@@ -75,10 +75,12 @@ impl Shard {
         }
     }
 
-    /// `CLUSTER SLOTS`, which omits replicas that cannot serve.
+    /// `CLUSTER SLOTS`. It omits replicas that cannot serve, but never all of them: clients forget the nodes that are
+    /// not listed, and could not ask anyone after the master has failed.
     pub(super) fn slots(&self, reply: &mut Reply) -> Result<(), Error> {
         self.check_up()?;
-        let replicas = self.nodes[1..].iter().filter(|node| node.accepts_clients);
+        let lists_all = !self.nodes[1..].iter().any(|node| node.accepts_clients);
+        let replicas = self.nodes[1..].iter().filter(|node| node.accepts_clients || lists_all);
         let nodes: Vec<_> = self.nodes[..1].iter().chain(replicas).collect();
         reply.array(1);
         reply.array(2 + nodes.len());

@@ -74,6 +74,14 @@ fn the_master_of_the_sentinel_view_owns_all_slots() {
 }
 
 #[test]
+fn the_slot_map_names_replicas_even_while_all_of_them_seem_to_be_starting() {
+    let mut node = Fixture::new(Roles::Leader);
+    node.facts.leader = Some(2);
+    node.facts.members.iter_mut().for_each(|member| member.closed = true);
+    node.check_slots(&[(2, 6379), (1, 6379), (3, 6379)]);
+}
+
+#[test]
 fn a_node_without_a_quorum_gives_no_slot_map() {
     let mut node = Fixture::new(Roles::Leader);
     node.readiness = Err(NotReady::NoQuorum { leader: 1 });
