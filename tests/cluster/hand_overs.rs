@@ -7,6 +7,7 @@ use quorate_resp::Value;
 use quorate_testkit::{COMES_UP, Client, Cluster, until};
 
 use crate::blocking::{wait_until_blocked, wait_until_info};
+use crate::health::proxy::{Fault, Proxy};
 use crate::{QUORATE, calm, count};
 
 /// Nobody is told of anything in the meantime: the node has died, and its clients are still in line.
@@ -138,6 +139,52 @@ fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
     producer.integer(&["RPUSH", "jobs", "two"]);
     assert_eq!(strings(waiting.receive()), ["jobs", "two"]);
     assert_eq!(producer.integer(&["EXISTS", "jobs"]), 0);
+}
+
+/// A node delivers an element, and is partitioned before the leader gets its confirmation. Returns the list's length
+/// once the cluster has given up on that node.
+fn copies_left_after_a_partition(mode: &str) -> i64 {
+    let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
+    let proxies = Proxy::start_all(&mut cluster);
+    let set_fault = |fault| proxies.iter().for_each(|proxy| proxy.set(fault));
+    let (node, leader) = (cluster.follower(), cluster.leader());
+    let (mut worker, mut producer) = (cluster.client(node), cluster.client(leader));
+    assert_eq!(producer.text(&["CONFIG", "SET", "blocking-pop-delivery", mode]).as_deref(), Some("OK"));
+    let reply = until("an element is delivered while no confirmation can leave", COMES_UP, || {
+        worker.send(&[&["BLPOP", "semaphore", "0"]]).expect("an open connection");
+        wait_until_info(&mut producer, "quorate_waiters:1");
+        set_fault(Fault::BlockForwardedWrites);
+        producer.integer(&["RPUSH", "semaphore", "token"]);
+        let reply = worker.receive_within(Duration::from_secs(3)).expect("an open connection");
+        if reply.is_none() {
+            // On a busy machine, the node may have to renew the delivery with the leader first.
+            set_fault(Fault::None);
+            worker.receive().expect("the element");
+        }
+        reply
+    });
+    assert_eq!(strings(Ok(reply)), ["semaphore", "token"]);
+    cluster.pause(node, true);
+    set_fault(Fault::None);
+    wait_until_info(&mut producer, "quorate_hand_overs:0");
+    let len = producer.integer(&["LLEN", "semaphore"]);
+    cluster.pause(node, false);
+    assert_eq!(
+        worker.integer(&["RPUSHX", "semaphore", "late"]),
+        2 * len,
+        "the late confirmation changes nothing"
+    );
+    len
+}
+
+#[test]
+fn by_default_an_unconfirmed_element_is_requeued_after_a_partition() {
+    assert_eq!(copies_left_after_a_partition("at-least-once"), 1);
+}
+
+#[test]
+fn at_most_once_never_requeues_a_delivered_element_after_a_partition() {
+    assert_eq!(copies_left_after_a_partition("at-most-once"), 0);
 }
 
 /// What is received is forgotten soon, and costs a busy cluster no entry of its own.

@@ -1,6 +1,6 @@
 //! Readiness and status report what a node and the cluster can do now.
 
-mod proxy;
+pub(crate) mod proxy;
 
 use std::time::{Duration, Instant};
 

@@ -13,6 +13,7 @@ mod bench;
 mod blocking;
 mod cluster_mode;
 mod conversations;
+mod databases;
 mod disk;
 mod eviction;
 mod failover;

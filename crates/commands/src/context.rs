@@ -240,6 +240,10 @@ impl Write<'_> {
             self.state.check_overdraft(0)?;
         }
         known_everywhere(self.state, command)?;
+        if self.db != DbIndex::ZERO && command.flags.has(Flag::Write) {
+            // `databases` may have been lowered since the connection selected it.
+            self.state.settings.database(self.db.as_u8().into())?;
+        }
         if !command.is_bounded() {
             self.free_garbage_before(command, args);
         }

@@ -90,7 +90,7 @@ impl State {
         }
         match policy(&self.settings) {
             None => true,
-            Some((among, _)) => DbIndex::all().all(|db| self.candidates(db, among) == 0),
+            Some((among, _)) => self.keyspace.indexes().all(|db| self.candidates(db, among) == 0),
         }
     }
 
@@ -175,9 +175,9 @@ impl State {
             },
             First::Random => {
                 let len = |db: &DbIndex| self.candidates(*db, among);
-                let total: usize = DbIndex::all().map(|db| len(&db)).sum();
+                let total: usize = self.keyspace.indexes().map(|db| len(&db)).sum();
                 let mut rank = if total == 0 { return None } else { rng.index(total) };
-                let db = DbIndex::all().find(|db| match rank.checked_sub(len(db)) {
+                let db = self.keyspace.indexes().find(|db| match rank.checked_sub(len(db)) {
                     Some(rest) => {
                         rank = rest;
                         false
@@ -188,7 +188,7 @@ impl State {
             }
             First::Soonest => {
                 let soonest = |db| self.keyspace.db(db).first_expiry().map(|(at, key)| (*at, db, key));
-                let (_, db, key) = DbIndex::all().filter_map(soonest).min()?;
+                let (_, db, key) = self.keyspace.indexes().filter_map(soonest).min()?;
                 Some((db, key.clone()))
             }
         }
@@ -197,7 +197,7 @@ impl State {
     /// Looks at a few keys of each database, and remembers the stalest.
     fn fill(&self, among: Among, rng: &mut Rng, pool: &mut Pool) {
         let clock = access_clock(&self.settings, self.clock);
-        for db in DbIndex::all().filter(|db| self.candidates(*db, among) > 0) {
+        for db in self.keyspace.indexes().filter(|db| self.candidates(*db, among) > 0) {
             for _ in 0..self.settings.maxmemory_samples() {
                 if let Some((key, entry)) = self.sample(db, among, rng) {
                     pool.offer(clock.staleness(entry.accessed()), db, key);

@@ -1,7 +1,10 @@
 //! The small numbers that must not be mixed up: times, versions and database indexes.
 
-/// How many databases a keyspace holds, as Redis' default `databases 16`.
+/// How many databases every keyspace holds, as Redis' default `databases 16`.
 pub const DATABASES: usize = 16;
+
+/// How many databases a keyspace can hold. The log and snapshots store a database's number in one byte.
+pub const DATABASES_MAX: usize = 256;
 
 /// Agreed time: milliseconds since the Unix epoch, as the log's stamps carry it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,7 +28,7 @@ impl Millis {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(pub u64);
 
-/// A database that exists: below [`DATABASES`].
+/// The number of a database: below [`DATABASES_MAX`]. The setting `databases` limits which ones clients may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DbIndex(u8);
 
@@ -35,7 +38,7 @@ impl DbIndex {
 
     /// The database of this number; `None` where there is none.
     pub fn new(number: i64) -> Option<DbIndex> {
-        u8::try_from(number).ok().filter(|&n| usize::from(n) < DATABASES).map(DbIndex)
+        u8::try_from(number).ok().map(DbIndex)
     }
 
     /// The number, for indexing.
@@ -48,9 +51,9 @@ impl DbIndex {
         self.0
     }
 
-    /// Every database, in order.
+    /// Every possible database, in order. [`crate::Keyspace::indexes`] skips the unused ones.
     pub fn all() -> impl Iterator<Item = DbIndex> {
-        (0..DATABASES as u8).map(DbIndex)
+        (0..=u8::MAX).map(DbIndex)
     }
 }
 

@@ -6,12 +6,19 @@ use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
 };
 
-/// The sixteen databases. One that is replaced whole (a snapshot was installed) is slow to free:
+/// All databases. A keyspace that is replaced whole (a snapshot was installed) is slow to free:
 /// drop it where nobody waits.
+///
+/// The first [`DATABASES`] always exist. Each further one is allocated on first use, so that unused databases cost
+/// nothing. Nodes differ in which empty databases they have allocated, so no result may depend on that.
 #[derive(Debug)]
 pub struct Keyspace {
     seed: Seed,
     dbs: Vec<Db>,
+    /// The number of each of `dbs`, in ascending order.
+    indexes: Vec<DbIndex>,
+    /// What a read sees of a database that is not allocated.
+    unallocated: Db,
     notes_changes: bool,
     is_followed: bool,
     /// While changes can be rolled back: the databases that have a journal.
@@ -24,6 +31,8 @@ impl Keyspace {
         Keyspace {
             seed,
             dbs: (0..DATABASES).map(|_| Db::new(seed)).collect(),
+            indexes: DbIndex::all().take(DATABASES).collect(),
+            unallocated: Db::new(seed),
             notes_changes: false,
             is_followed: false,
             journaled: None,
@@ -35,14 +44,42 @@ impl Keyspace {
         self.seed
     }
 
+    /// The allocated databases in ascending order. All others are empty.
+    pub fn indexes(&self) -> impl Iterator<Item = DbIndex> {
+        self.indexes.iter().copied()
+    }
+
+    /// The same with their contents.
+    pub fn dbs(&self) -> impl Iterator<Item = (DbIndex, &Db)> {
+        self.indexes().zip(&self.dbs)
+    }
+
     /// A database to read.
     pub fn db(&self, index: DbIndex) -> &Db {
-        &self.dbs[index.index()]
+        self.position(index).map_or(&self.unallocated, |position| &self.dbs[position])
+    }
+
+    /// The position of a database in `dbs`, or the position at which it would be inserted.
+    #[inline]
+    fn position(&self, index: DbIndex) -> Result<usize, usize> {
+        if index.index() < DATABASES { Ok(index.index()) } else { self.indexes.binary_search(&index) }
+    }
+
+    #[cold]
+    fn allocate(&mut self, position: usize, index: DbIndex) -> usize {
+        let mut db = Db::new(self.seed);
+        db.set_access_clock(self.unallocated.access_clock());
+        db.changed_keys.set(self.notes_changes);
+        db.changed_keys.set_followed(self.is_followed);
+        self.dbs.insert(position, db);
+        self.indexes.insert(position, index);
+        position
     }
 
     /// A database to change.
     pub fn db_mut(&mut self, index: DbIndex) -> &mut Db {
-        let db = &mut self.dbs[index.index()];
+        let position = self.position(index).unwrap_or_else(|position| self.allocate(position, index));
+        let db = &mut self.dbs[position];
         if let Some(journaled) = &mut self.journaled
             && db.begin_journal()
         {
@@ -80,6 +117,7 @@ impl Keyspace {
     /// and the settings, so set it whenever either changes.
     pub fn set_access_clock(&mut self, clock: AccessClock) {
         self.dbs.iter_mut().for_each(|db| db.set_access_clock(clock));
+        self.unallocated.set_access_clock(clock);
     }
 
     /// Has changed keys noted from now on, or not; [`Keyspace::take_changes`] tells them. What is stored does not
@@ -114,7 +152,7 @@ impl Keyspace {
             return Vec::new();
         }
         let taken = self.dbs.iter_mut().map(|db| db.changed_keys.take_followed());
-        DbIndex::all().zip(taken).filter(|(_, changes)| !changes.is_empty()).collect()
+        self.indexes.iter().copied().zip(taken).filter(|(_, changes)| !changes.is_empty()).collect()
     }
 
     /// Exchanges two different databases (SWAPDB). Keys that exist in either count as changed in both.
@@ -123,22 +161,32 @@ impl Keyspace {
     /// # Panics
     /// They are the same one.
     pub fn swap(&mut self, a: DbIndex, b: DbIndex, now: Millis, version: Version) {
-        // This starts their journals.
+        // This allocates them and starts their journals.
         self.db_mut(a);
         self.db_mut(b);
-        let [a, b] = self.dbs.get_disjoint_mut([a.index(), b.index()]).expect("two different databases");
+        let positions = [a, b].map(|index| self.position(index).expect("the database was just allocated"));
+        let [a, b] = self.dbs.get_disjoint_mut(positions).expect("two different databases");
         a.swap_keys(b, now, version);
     }
 
     /// Removes every key of every database; returns how many were stored.
     pub fn flush_all(&mut self, now: Millis, version: Version) -> usize {
-        DbIndex::all().map(|db| self.db_mut(db).flush(now, version)).sum()
+        self.indexes_to_flush().into_iter().map(|db| self.db_mut(db).flush(now, version)).sum()
+    }
+
+    /// The default databases, and those further ones that have keys. Flushes are passed on to Redis replicas, which may
+    /// have only the default databases.
+    pub fn indexes_to_flush(&self) -> Vec<DbIndex> {
+        let dbs = self.dbs().filter(|(index, db)| index.index() < DATABASES || !db.is_empty());
+        dbs.map(|(index, _)| index).collect()
     }
 
     /// All that a snapshot holds, as of now, in constant time; it stays as it is while this
     /// keyspace changes. Drop it off the apply task: it may hold the last share of much.
     pub fn capture(&self) -> Snapshot {
-        let dbs = self.dbs.iter().map(|db| (db.map.clone(), db.removals.clone())).collect();
+        let is_used = |db: &Db| !db.map.is_empty() || !db.removals.is_empty();
+        let used = self.dbs().filter(|(index, db)| index.index() < DATABASES || is_used(db));
+        let dbs = used.map(|(index, db)| (index, db.map.clone(), db.removals.clone())).collect();
         let has_timed_hashes = self.dbs.iter().any(|db| db.expiring_fields_len() > 0);
         Snapshot { seed: self.seed, dbs, has_timed_hashes }
     }
@@ -170,6 +218,11 @@ impl Keyspace {
         self.dbs.iter().any(Db::has_changed)
     }
 
+    /// The first such database after `after`.
+    pub fn next_changed(&self, after: Option<DbIndex>) -> Option<DbIndex> {
+        self.dbs().find(|(index, db)| db.has_changed() && Some(*index) > after).map(|(index, _)| index)
+    }
+
     /// The earliest expiry of any key, or any field of a hash.
     pub fn next_expiry(&self) -> Option<Millis> {
         let keys = self.dbs.iter().filter_map(Db::first_expiry);
@@ -182,7 +235,7 @@ impl Keyspace {
         let mut expired = Vec::new();
         while expired.len() < max {
             let first =
-                DbIndex::all().filter_map(|db| self.db(db).first_expiry().map(|(at, _)| (*at, db))).min();
+                self.dbs().filter_map(|(index, db)| db.first_expiry().map(|(at, _)| (*at, index))).min();
             let Some((at, db)) = first.filter(|(at, _)| *at <= now) else { break };
             let key = self.db_mut(db).remove_first_expiry().expect("the key's expiry was just read");
             expired.push(Expired { db, key, at });
@@ -195,8 +248,9 @@ impl Keyspace {
     pub fn expire_fields(&mut self, now: Millis, version: Version, max: usize) -> Vec<ExpiredFields> {
         let (mut expired, mut left) = (Vec::new(), max);
         while left > 0 {
-            let first = DbIndex::all()
-                .filter_map(|db| self.db(db).first_field_expiry().map(|(at, _)| (*at, db)))
+            let first = self
+                .dbs()
+                .filter_map(|(index, db)| db.first_field_expiry().map(|(at, _)| (*at, index)))
                 .min();
             let Some((_, db)) = first.filter(|(at, _)| *at <= now) else { break };
             let (key, fields, is_emptied) = self

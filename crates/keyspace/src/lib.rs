@@ -1,4 +1,4 @@
-//! The replicated data of Quorate: sixteen databases of keys, values, expiries and versions.
+//! The replicated data of Quorate: numbered databases of keys, values, expiries and versions.
 //!
 //! It leaves commands, replies and settings to `commands`, the agreed clock and the log to `node`,
 //! and files to `storage`; snapshots leave here as blocks of plain bytes.
@@ -54,7 +54,7 @@ pub use error::Error;
 pub use format::VERSION as FORMAT_VERSION;
 pub use format::{Decoder, Encoder};
 pub use hash::{HashAt, HashEncoding, HashIter, HashLimits, HashRanks, HashValue};
-pub use ids::{DATABASES, DbIndex, Millis, Version};
+pub use ids::{DATABASES, DATABASES_MAX, DbIndex, Millis, Version};
 pub use item::Item;
 pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
 pub use list::{End, ListBackIter, ListEncoding, ListIter, ListLimit, ListValue};

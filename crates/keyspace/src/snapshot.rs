@@ -15,7 +15,8 @@ use crate::{Blob, DbIndex, Entry, Keys, Keyspace, Seed};
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(crate) seed: Seed,
-    pub(crate) dbs: Vec<(Keys, Removals)>,
+    /// The default databases and those further ones that have been written to, in ascending order.
+    pub(crate) dbs: Vec<(DbIndex, Keys, Removals)>,
     /// Whether a hash has fields that expire.
     pub(crate) has_timed_hashes: bool,
 }
@@ -35,7 +36,7 @@ impl Snapshot {
 
     /// How many keys are stored in all databases, expired ones included.
     pub fn len(&self) -> usize {
-        self.dbs.iter().map(|(map, _)| map.len()).sum()
+        self.dbs.iter().map(|(_, map, _)| map.len()).sum()
     }
 
     /// Whether no key is stored.
@@ -45,17 +46,22 @@ impl Snapshot {
 
     /// How many keys a database has, expired ones included.
     pub fn db_len(&self, db: DbIndex) -> usize {
-        self.dbs[db.index()].0.len()
+        self.keys(db).map_or(0, Keys::len)
     }
 
     /// What is stored under a key, expired or not.
     pub fn get(&self, db: DbIndex, key: &[u8]) -> Option<&Entry> {
-        self.dbs[db.index()].0.get(key)
+        self.keys(db)?.get(key)
     }
 
     /// All keys of a database with what is stored, expired ones included.
     pub fn entries(&self, db: DbIndex) -> impl Iterator<Item = (&Blob, &Entry)> + Send {
-        self.dbs[db.index()].0.iter()
+        self.keys(db).into_iter().flatten()
+    }
+
+    fn keys(&self, db: DbIndex) -> Option<&Keys> {
+        let position = self.dbs.binary_search_by_key(&db, |(index, ..)| *index).ok()?;
+        Some(&self.dbs[position].1)
     }
 
     /// A checksum of all that is stored, expired keys included: equal on nodes that applied the same
@@ -66,7 +72,7 @@ impl Snapshot {
         let mut digest = Digest::new(0, 0);
         digest.bytes(&self.seed.0);
         let mut sum = digest.finish();
-        for (db, (map, removals)) in DbIndex::all().zip(&self.dbs) {
+        for &(db, ref map, ref removals) in &self.dbs {
             let mut digest = Digest::new(1, db.as_u8());
             digest.number(removals.floor().0);
             digest.number(removals.swapped().0);

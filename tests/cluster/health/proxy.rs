@@ -17,7 +17,7 @@ const FORWARD: u8 = 4;
 
 /// What happens to traffic towards one node. Heartbeats, votes, pings and read barriers always pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     #[default]
     None,
     BlockLog,
@@ -26,11 +26,11 @@ pub(super) enum Fault {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Proxy(Arc<Mutex<Fault>>);
+pub(crate) struct Proxy(Arc<Mutex<Fault>>);
 
 impl Proxy {
     /// Starts the prepared nodes, each behind a proxy.
-    pub(super) fn start_all(cluster: &mut Cluster) -> Vec<Proxy> {
+    pub(crate) fn start_all(cluster: &mut Cluster) -> Vec<Proxy> {
         let (proxies, addresses): (Vec<_>, Vec<_>) =
             cluster.nodes.iter().map(|node| listen(node.peer)).unzip();
         let peers: Vec<_> = addresses.iter().zip(1..).map(|(at, number)| format!("{number}={at}")).collect();
@@ -42,7 +42,7 @@ impl Proxy {
         proxies
     }
 
-    pub(super) fn set(&self, fault: Fault) {
+    pub(crate) fn set(&self, fault: Fault) {
         *self.0.lock().expect("no holder panics") = fault;
     }
 

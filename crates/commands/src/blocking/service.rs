@@ -78,17 +78,15 @@ impl<D: Delivery> Service<'_, D> {
     /// script being one.
     pub fn serve(&mut self) {
         loop {
-            let mut served = false;
-            for db in DbIndex::all() {
-                if self.state.keyspace.db(db).has_changed() {
-                    served = true;
-                    for key in self.state.keyspace.db_mut(db).take_changed() {
-                        self.delivery.changed(db, &key);
-                        self.serve_key(db, &key);
-                    }
+            let mut served = None;
+            while let Some(db) = self.state.keyspace.next_changed(served) {
+                served = Some(db);
+                for key in self.state.keyspace.db_mut(db).take_changed() {
+                    self.delivery.changed(db, &key);
+                    self.serve_key(db, &key);
                 }
             }
-            if !served {
+            if served.is_none() {
                 return;
             }
         }
@@ -201,6 +199,15 @@ impl<D: Delivery> Service<'_, D> {
         put_back(state, *version, rng, events, &lost);
     }
 
+    /// Ends pending deliveries whose node can no longer report the outcome, as `blocking-pop-delivery` says.
+    pub fn end_unconfirmed(&mut self, is_unconfirmed: impl Fn(&HandOver) -> bool) {
+        if self.state.settings.delivers_at_most_once() {
+            self.state.hand_overs.take(is_unconfirmed);
+        } else {
+            self.put_back(is_unconfirmed);
+        }
+    }
+
     fn end(&mut self, ticket: Ticket, ending: Ending) -> bool {
         let State { waiters, keyspace, .. } = &mut *self.state;
         let Some(waiter) = waiters.remove(keyspace, ticket) else { return false };
@@ -221,9 +228,15 @@ fn put_back(state: &mut State, version: Version, rng: &mut Rng, events: &mut Eve
 }
 
 impl State {
-    /// Puts back all that may not have reached its client.
+    /// The feature level from which `blocking-pop-delivery` can be changed.
+    pub const DELIVERY_CHOICE: u32 = 5;
+
+    /// Ends all pending deliveries, as [`Service::end_unconfirmed`] does.
     pub(crate) fn put_back_all(&mut self) {
         let lost = self.hand_overs.take(|_| true);
+        if self.settings.delivers_at_most_once() {
+            return;
+        }
         let mut events = Events::new(self.settings.events());
         put_back(self, Version(0), &mut Rng::from_u64(0), &mut events, &lost);
     }

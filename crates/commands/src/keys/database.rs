@@ -2,7 +2,7 @@
 
 use quorate_resp::Reply;
 
-use super::{db_index, int};
+use super::int;
 use crate::{Args, Error, EventClass, Read, Write};
 
 /// Expired keys that SWAPDB removes first. Beyond them WATCH may take a missing key for one that has come or gone.
@@ -37,7 +37,8 @@ pub(crate) fn flushall(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 pub(crate) fn swapdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let first = int(args, 1).map_err(|_| Error::text("ERR invalid first DB index"))?;
     let second = int(args, 2).map_err(|_| Error::text("ERR invalid second DB index"))?;
-    let (first, second) = (db_index(first)?, db_index(second)?);
+    let settings = &write.state.settings;
+    let (first, second) = (settings.database(first.into())?, settings.database(second.into())?);
     if first != second {
         for gone in write.state.keyspace.expire_slice(write.now, SWAPPED_DUE_MAX) {
             write.events.notify(EventClass::Expired, "expired", gone.db, &gone.key);

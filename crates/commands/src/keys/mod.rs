@@ -15,7 +15,7 @@ pub(crate) mod walk;
 
 use quorate_keyspace::DbIndex;
 
-use crate::{Args, Error};
+use crate::{Args, Error, State};
 
 /// Argument `i` as C's `int`, with Redis' two different errors.
 fn int(args: Args<'_>, i: usize) -> Result<i32, Error> {
@@ -25,11 +25,6 @@ fn int(args: Args<'_>, i: usize) -> Result<i32, Error> {
 }
 
 /// Argument `i` as the index of a database.
-fn database(args: Args<'_>, i: usize) -> Result<DbIndex, Error> {
-    db_index(int(args, i)?)
-}
-
-/// The database with this number, if it is one of those that there are.
-fn db_index(number: i32) -> Result<DbIndex, Error> {
-    DbIndex::new(i64::from(number)).ok_or(Error::DbOutOfRange)
+fn database(state: &State, args: Args<'_>, i: usize) -> Result<DbIndex, Error> {
+    state.settings.database(int(args, i)?.into())
 }

@@ -22,7 +22,7 @@ pub(crate) fn renamenx(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `MOVE key db`
 pub(crate) fn move_key(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let target = database(args, 2)?;
+    let target = database(write.state, args, 2)?;
     let source = write.db;
     if target == source {
         return Err(same_object());
@@ -48,7 +48,7 @@ pub(crate) fn copy(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         if args.is(i, "REPLACE") {
             replace = true;
         } else if args.is(i, "DB") && i + 1 < args.len() {
-            target = database(args, i + 1)?;
+            target = database(write.state, args, i + 1)?;
             i += 1;
         } else {
             return Err(Error::Syntax);

@@ -159,7 +159,7 @@ impl Host for Writing<'_, '_> {
         let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let meter = Meter::default();
         let args = Args::new(&slices).of_script(&meter);
-        let command = match callable(args, self.rules) {
+        let command = match callable(args, self.rules, self.write.state.feature_level) {
             Ok(command) => command,
             Err((command, error)) => {
                 let refusal = self.tally.refused(command, &error);
@@ -185,7 +185,9 @@ impl Host for Writing<'_, '_> {
         let mut failure = None;
         let value = tally.called(write.db, command, args, || {
             let answer = replies.answer(command, resp3, bytes_max, |reply| match command.route {
-                Route::Session(_) => of_the_session(command, &mut write.db, write.now, args, reply),
+                Route::Session(_) => {
+                    of_the_session(write.state, command, &mut write.db, write.now, args, reply)
+                }
                 Route::Read(_) | Route::Write(_) | Route::Container | Route::Unsupported => {
                     write.run(command, args, reply).inspect(|()| *has_written |= command.is_write())
                 }
@@ -251,7 +253,7 @@ impl Host for Reading<'_> {
         let meter = Meter::default();
         let args = Args::new(&slices).of_script(&meter);
         let Reading { read, tally, replies, .. } = self;
-        let command = match callable(args, Rules::READING) {
+        let command = match callable(args, Rules::READING, read.state.feature_level) {
             Ok(command) => command,
             Err((command, error)) => return tally.refused(command, &error),
         };
@@ -261,7 +263,9 @@ impl Host for Reading<'_> {
         let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
         let value = tally.called(read.db, command, args, || {
             let answer = replies.answer(command, resp3, bytes_max, |reply| match command.route {
-                Route::Session(_) => of_the_session(command, &mut read.db, read.shown.time(), args, reply),
+                Route::Session(_) => {
+                    of_the_session(read.state, command, &mut read.db, read.shown.time(), args, reply)
+                }
                 Route::Read(run) => {
                     read.seed = read.rng().next_u64();
                     run(read, args, reply)
@@ -325,7 +329,11 @@ fn steps_done(state: &State, meter: &Meter) -> usize {
 }
 
 /// The command that a script asks for, if a script may ask for it now; else why not, and the command if there is one.
-fn callable(args: Args<'_>, rules: Rules) -> Result<&'static Command, (Option<&'static Command>, Error)> {
+fn callable(
+    args: Args<'_>,
+    rules: Rules,
+    feature_level: u32,
+) -> Result<&'static Command, (Option<&'static Command>, Error)> {
     let command = resolve(args).map_err(|error| match error {
         Error::WrongArity(_) => {
             let text = "ERR Wrong number of args calling Redis command from script";
@@ -337,7 +345,9 @@ fn callable(args: Args<'_>, rules: Rules) -> Result<&'static Command, (Option<&'
         other => (lookup(&args[0]), other),
     })?;
     let refuse = |text: &'static str| Err((Some(command), Error::text(text)));
-    if command.flags.has(Flag::NoScript) {
+    // Since Redis 7.4, scripts may call every command that can block. It returns at once, as in a transaction.
+    let may_block = feature_level >= State::REDIS_7_4 && command.waits.is_possible();
+    if command.flags.has(Flag::NoScript) && !may_block {
         return refuse(NOT_IN_SCRIPTS);
     }
     if !rules.writes && command.may_write() {
@@ -349,8 +359,7 @@ fn callable(args: Args<'_>, rules: Rules) -> Result<&'static Command, (Option<&'
     if !rules.may_add && command.flags.has(Flag::DenyOom) {
         return Err((Some(command), rules.out_of_memory()));
     }
-    // Those that pop take what there is and do not wait, as in a transaction; readers of streams may not even be asked to.
-    if matches!(command.waits, Waits::IfAsked(asks) if asks(args)) {
+    if !may_block && matches!(command.waits, Waits::IfAsked(asks) if asks(args)) {
         let name = String::from_utf8_lossy(args.at(0));
         let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
         return Err((Some(command), Error::text(text)));
@@ -360,6 +369,7 @@ fn callable(args: Args<'_>, rules: Rules) -> Result<&'static Command, (Option<&'
 
 /// What else of the session there is needs a connection, which a script has not.
 fn of_the_session(
+    state: &State,
     command: &Command,
     db: &mut DbIndex,
     now: Millis,
@@ -367,7 +377,12 @@ fn of_the_session(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let run = command.in_scripts.ok_or_else(|| Error::text(NOT_IN_SCRIPTS))?;
-    run(db, now, args, reply)
+    let mut selected = *db;
+    run(&mut selected, now, args, reply)?;
+    if selected != *db {
+        *db = state.settings.database(selected.as_u8().into())?;
+    }
+    Ok(())
 }
 
 /// Whether a script's user may run a command. Nobody to ask about: one who may run everything.

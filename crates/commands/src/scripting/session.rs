@@ -32,3 +32,19 @@ pub(crate) fn time(_: &mut DbIndex, now: Millis, _: Args<'_>, reply: &mut Reply)
     reply.bulk_integer(now.0.rem_euclid(1000) * 1000);
     Ok(())
 }
+
+/// `WAIT`. It counts no replicas, because all nodes must get the same reply.
+pub(crate) fn wait(_: &mut DbIndex, _: Millis, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    (1..args.len()).try_for_each(|i| args.integer(i).map(drop))?;
+    reply.integer(0);
+    Ok(())
+}
+
+/// `WAITAOF`, with the same limitation as [`wait`].
+pub(crate) fn waitaof(_: &mut DbIndex, _: Millis, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
+    (1..args.len()).try_for_each(|i| args.integer(i).map(drop))?;
+    reply.array(2);
+    reply.integer(0);
+    reply.integer(0);
+    Ok(())
+}

@@ -4,7 +4,7 @@
 //! values that differ from their defaults, so an older node can read every snapshot of a mixed cluster.
 
 use super::Scope::Cluster;
-use super::kind::Kind::Integer;
+use super::kind::Kind::{Choice, Integer, Switch};
 use super::{Setting, SettingId};
 use crate::{Error, State};
 
@@ -16,7 +16,17 @@ pub(super) const SETTINGS: &[Gated] = &[Setting::new(
     "Budget of one script or function call, in steps of about one Lua instruction. A script that exceeds it is aborted \
      and has no effect. All nodes are busy while a script runs. Needs feature level 5.",
 )
-.since(State::SCRIPT_ROLLBACK)];
+.since(State::SCRIPT_ROLLBACK),
+Setting::new("databases", Cluster, Integer(1, i32::MAX as i64), "16",
+    "Number of databases, at most 256. It cannot be lowered while a database beyond the new number is in use. Needs \
+     feature level 5.").since(State::MORE_DATABASES),
+Setting::new("blocking-pop-delivery", Cluster, Choice(&["at-least-once", "at-most-once"]), "at-least-once",
+    "What happens to a popped element if it is unknown whether the client received it: `at-least-once` requeues it, \
+     and `at-most-once` drops it. Needs feature level 5.").since(State::DELIVERY_CHOICE),
+Setting::new("hide-user-data-from-log", Cluster, Switch, "no", "Keep keys and values out of the log. Needs feature level 5.").kept().since(State::REDIS_7_4),
+Setting::new("max-new-connections-per-cycle", Cluster, Integer(1, 1000), "10", "Connections accepted per event loop cycle. Needs feature level 5.").kept().since(State::REDIS_7_4),
+Setting::new("max-new-tls-connections-per-cycle", Cluster, Integer(1, 1000), "1", "TLS connections accepted per event loop cycle. Needs feature level 5.").kept().since(State::REDIS_7_4),
+];
 
 /// A row of the settings table, and the feature level from which it can be set.
 pub(super) struct Gated {
@@ -39,8 +49,20 @@ pub(crate) fn check_level(name: &[u8], feature_level: u32) -> Result<(), Error> 
 }
 
 const SCRIPT_MAX_STEPS: SettingId = SettingId::of("script-max-steps");
+const DATABASES: SettingId = SettingId::of("databases");
+const BLOCKING_POP_DELIVERY: SettingId = SettingId::of("blocking-pop-delivery");
 
 impl super::Settings {
+    /// The number of databases that clients may use.
+    pub fn databases(&self) -> usize {
+        self.size(DATABASES)
+    }
+
+    /// Whether a popped element is dropped, rather than requeued, if its client may have received it.
+    pub fn delivers_at_most_once(&self) -> bool {
+        self.choice(BLOCKING_POP_DELIVERY) == "at-most-once"
+    }
+
     /// The budget of one script, in steps.
     pub fn script_max_steps(&self) -> u64 {
         self.number(SCRIPT_MAX_STEPS).unsigned_abs()

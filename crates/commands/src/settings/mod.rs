@@ -448,7 +448,7 @@ fn unknown(name: &[u8]) -> Error {
     Error::text(format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'"))
 }
 
-fn refused(name: &[u8], reason: &str) -> Error {
+pub(crate) fn refused(name: &[u8], reason: &str) -> Error {
     let name = String::from_utf8_lossy(name);
     Error::text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
 }

@@ -60,7 +60,6 @@ pub(super) const SETTINGS: &[Setting] = &[
     )
     .kept(),
     Setting::new("tcp-backlog", Node, Integer(0, INT_MAX), "511", "Length of the TCP listen queue.").kept(),
-    Setting::new("databases", Node, Integer(1, INT_MAX), "16", "Number of databases."),
     Setting::new(
         "dir",
         Node,

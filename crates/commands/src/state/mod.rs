@@ -6,6 +6,7 @@
 //! Invariants: everything here is a function of the log; [`State::digest`] of two nodes agrees at the same index.
 //! Called by: the apply task; the snapshot thread owns a [`StateSnapshot`].
 
+mod databases;
 mod format;
 #[cfg(test)]
 pub(crate) mod released;
@@ -29,7 +30,7 @@ const REQUIREPASS: SettingId = SettingId::of("requirepass");
 /// Keyspace, settings, scripts, users, subscriptions, waiters, hand-overs and clock.
 #[derive(Debug)]
 pub struct State {
-    /// The sixteen databases.
+    /// The databases.
     pub keyspace: Keyspace,
     /// Cluster settings.
     pub settings: Settings,
@@ -95,7 +96,10 @@ impl State {
     /// A setting does not exist, needs a higher feature level, or does not take its value.
     pub fn configure(&mut self, pairs: &[(&[u8], &[u8])]) -> Result<(), Error> {
         pairs.iter().try_for_each(|(name, _)| check_level(name, self.feature_level))?;
-        self.settings.set(pairs)?;
+        let mut settings = self.settings.clone();
+        settings.set(pairs)?;
+        self.check_databases(settings.databases())?;
+        self.settings = settings;
         if pairs.iter().any(|(name, _)| SettingId::find(name) == Some(REQUIREPASS)) {
             self.users.set_default_password(self.settings.text(REQUIREPASS).as_bytes());
         }
@@ -108,10 +112,13 @@ impl State {
         self.set_requirepass("");
     }
 
-    /// Forgets what was configured. The password of `default` is kept: it belongs to the users.
+    /// Forgets what was configured. The password of `default` is kept: it belongs to the users. So is a raised
+    /// number of databases, which the data may need.
     pub fn forget_settings(&mut self) {
         let password = self.settings.text(REQUIREPASS).to_owned();
+        let databases = self.settings.databases().max(quorate_keyspace::DATABASES).to_string();
         self.settings = Settings::default();
+        self.settings.set(&[(b"databases", databases.as_bytes())]).expect("the value was valid before");
         self.set_requirepass(&password);
     }
 

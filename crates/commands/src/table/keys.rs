@@ -8,10 +8,10 @@ use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
 use crate::duration::{has_few_expiries, has_no_blocked_clients};
 use crate::key_search::keys_of_migrate;
 use crate::keys::{dump, existence, expire, naming, object, ttl, walk};
-use crate::sort;
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, Hidden, KeySpec, Route, Waits, Work,
 };
+use crate::{scripting, sort};
 
 const ROW: Command =
     Command { group: Group::Generic, categories: Categories::of(&[Category::Keyspace]), ..Command::ROW };
@@ -496,6 +496,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[Argument::new("numreplicas", Integer), Argument::new("timeout", Integer)],
         waits: Waits::Always,
         route: Route::Session(Wait),
+        in_scripts: Some(scripting::session::wait),
         ..ROW
     },
     Command {
@@ -508,6 +509,7 @@ pub(super) const COMMANDS: &[Command] = &[
         summary: "Waits until earlier writes are fsynced locally and on a number of replicas.",
         waits: Waits::Always,
         route: Route::Session(Waitaof),
+        in_scripts: Some(scripting::session::waitaof),
         ..ROW
     },
 ];

@@ -209,3 +209,27 @@ fn open_hand_overs_are_bounded_and_count_as_memory() {
         assert!((round.min(3) * large.len()..=64 << 20).contains(&taken), "{round}: {taken}");
     }
 }
+
+#[test]
+fn at_most_once_requeues_only_elements_that_certainly_were_not_delivered() {
+    for (mode, unconfirmed) in [("at-least-once", 1), ("at-most-once", 0)] {
+        let len = |state: &State| state.keyspace.db(quorate_keyspace::DbIndex::ZERO).len();
+        let mut bench = Bench::new();
+        bench.run("", &format!("CONFIG SET blocking-pop-delivery {mode}"));
+        bench.run("", "RPUSH k token");
+        bench.run("gone", "BLPOP k 0");
+        bench.put_back(|_| true);
+        assert_eq!(len(&bench.state), 1, "{mode}: the node has reported that it sent no reply");
+
+        bench.run("unknown", "BLPOP k 0");
+        let mut backup = quorate_commands::StateDecoder::new();
+        bench.state.capture().encode().for_each(|block| backup.push(&block).expect("a valid block"));
+        assert_eq!(
+            len(&backup.finish_without_connections().expect("a state")),
+            unconfirmed,
+            "{mode}: backup"
+        );
+        bench.service(|service| service.end_unconfirmed(|_| true));
+        assert_eq!((len(&bench.state), bench.open().len()), (unconfirmed, 0), "{mode}");
+    }
+}

@@ -4,6 +4,7 @@ mod budget;
 mod ceiling;
 mod chance;
 mod charges;
+mod databases;
 mod events;
 mod hand_overs;
 mod history;

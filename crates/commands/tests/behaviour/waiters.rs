@@ -295,9 +295,20 @@ fn scripts_wait_for_nothing() {
             &refused("xreadgroup"),
         ),
         ("EVAL return(redis.call('xreadgroup','group','g','c','streams','s','>')) 0", "(null)"),
+        ("EVAL return(redis.call('wait',1,0)) 0", "(error) ERR This Redis command is not allowed"),
     ] {
+        bench.state.feature_level = State::REDIS_7_4 - 1;
         let reply = bench.run("a", request);
         assert!(reply.starts_with(expected), "{request}: {reply}");
+    }
+    bench.state.feature_level = State::REDIS_7_4;
+    for (call, expected) in [
+        ("'xread','block','0','streams','s','$'", "(null)"),
+        ("'xreadgroup','group','g','c','block','0','streams','s','>'", "(null)"),
+        ("'wait',1,0", "(integer) 0"),
+        ("'waitaof',0,1,0", "[(integer) 0, (integer) 0]"),
+    ] {
+        assert_eq!(bench.run("a", &format!("EVAL return(redis.call({call})) 0")), expected, "{call}");
     }
     assert!(bench.state.waiters.is_empty());
 }

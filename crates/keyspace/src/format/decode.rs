@@ -3,7 +3,7 @@
 use super::{
     ACCESSED, BYTES, DATABASE, END, ENTRY, EXPIRES, HEADER, INTEGER, LIST_BLOCKS, LIST_PACKED, MAGIC, MORE,
     PACKED, PACKED_SCORES, RAW, REMOVALS, SCORE_TREE, SET_INTS, SET_PACKED, SET_TABLE, STREAM, SWAPPED,
-    TABLE, TIMED_PACK, TIMED_TABLE, VARINT_BYTES_MAX, VERSION,
+    TABLE, TIMED_PACK, TIMED_TABLE, VARINT_BYTES_MAX, VERSION, VERSION_WITH_DEFAULT_DATABASES,
 };
 use crate::hash::Record;
 use crate::list::Blocks;
@@ -21,6 +21,7 @@ use crate::{
 pub struct Decoder {
     /// There once the header was read.
     keyspace: Option<Keyspace>,
+    version: u16,
     db: Option<DbIndex>,
     partial: Option<Partial>,
     keys: u64,
@@ -91,13 +92,15 @@ impl Decoder {
         if usize::from(databases) != DATABASES {
             return Err(Error::Damaged("the database count does not match"));
         }
-        self.keyspace = Some(Keyspace::new(seed));
+        (self.keyspace, self.version) = (Some(Keyspace::new(seed)), version);
         Ok(())
     }
 
     fn database(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
         let [index] = bytes.array("a database")?;
-        let index = DbIndex::new(i64::from(index)).ok_or(Error::Damaged("a database index out of range"))?;
+        let index = DbIndex::new(i64::from(index))
+            .filter(|index| index.index() < DATABASES || self.version > VERSION_WITH_DEFAULT_DATABASES)
+            .ok_or(Error::Damaged("a database index out of range"))?;
         if self.db.is_some_and(|before| before >= index) {
             return Err(Error::Damaged("databases out of order"));
         }

@@ -5,7 +5,8 @@
 
 use super::{
     ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE, Place,
-    RECORD_BYTES_MIN, REMOVALS, SWAPPED, VERSION, VERSION_WITHOUT_TIMED_HASHES, push_varint,
+    RECORD_BYTES_MIN, REMOVALS, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
+    VERSION_WITHOUT_TIMED_HASHES, push_varint,
 };
 use crate::{Blob, DATABASES, Entry, Snapshot, Value};
 
@@ -46,8 +47,11 @@ impl Encoder {
                 Stage::Header => {
                     out.push(HEADER);
                     out.extend_from_slice(MAGIC);
-                    let is_newer = self.snapshot.has_timed_hashes;
-                    let version = if is_newer { VERSION } else { VERSION_WITHOUT_TIMED_HASHES };
+                    let version = match &self.snapshot {
+                        snapshot if snapshot.dbs.len() > DATABASES => VERSION,
+                        snapshot if snapshot.has_timed_hashes => VERSION_WITH_DEFAULT_DATABASES,
+                        _ => VERSION_WITHOUT_TIMED_HASHES,
+                    };
                     out.extend_from_slice(&version.to_le_bytes());
                     out.extend_from_slice(&self.snapshot.seed.0);
                     out.push(DATABASES as u8);
@@ -85,7 +89,7 @@ impl Encoder {
     }
 
     fn database(&mut self, index: usize, out: &mut Vec<u8>) {
-        let Some((map, removals)) = self.snapshot.dbs.get(index) else {
+        let Some((db, map, removals)) = self.snapshot.dbs.get(index) else {
             self.stage = Stage::End;
             return;
         };
@@ -94,7 +98,7 @@ impl Encoder {
             return;
         }
         out.push(DATABASE);
-        out.push(index as u8);
+        out.push(db.as_u8());
         out.extend_from_slice(&removals.floor().0.to_le_bytes());
         if removals.swapped().0 > 0 {
             out.push(SWAPPED);
@@ -105,7 +109,7 @@ impl Encoder {
 
     /// False where the block has no room for them.
     fn removals(&self, index: usize, out: &mut Vec<u8>) -> bool {
-        let (_, removals) = &self.snapshot.dbs[index];
+        let (.., removals) = &self.snapshot.dbs[index];
         let count = removals.above_floor().count();
         if out.len() + 3 + 10 * count > BLOCK_BYTES_MAX {
             return false;
@@ -123,7 +127,7 @@ impl Encoder {
 
     /// Writes entries until the block is full (true) or there are no more (false).
     fn entries(&mut self, index: usize, out: &mut Vec<u8>) -> bool {
-        let (map, _) = &self.snapshot.dbs[index];
+        let (_, map, _) = &self.snapshot.dbs[index];
         let mut pairs = match &self.last {
             Some((hash, key)) => map.iter_after(*hash, key),
             None => map.iter(),

@@ -1,4 +1,4 @@
-//! The bytes of a keyspace snapshot, version 1 or 2.
+//! The bytes of a keyspace snapshot, versions 1 to 3.
 //!
 //! A snapshot is a sequence of blocks of at most 64 KiB; storage frames and checksums each and keeps
 //! their order. A block holds whole records, except that an entry which does not fit goes on in the
@@ -37,7 +37,8 @@
 //! | 14 | packed hash of which a field expires, ordered by expiry, those that stay last | records, see below |
 //! | 15 | hash table of which a field expires, ordered by (hash, field) | records, see below |
 //!
-//! Version 2 has the types 14 and 15; a keyspace without them is written as version 1.
+//! Version 2 adds the types 14 and 15, and version 3 databases above 15. A keyspace is written in the lowest version that
+//! can hold it. `databases` is always 16.
 //!
 //! `pair := length:varint field length:varint value`, `member := length:varint bytes`, `block :=
 //! length:varint entries`, `record := pair ( 0x00 | 0x01 expires:i64 )`, lengths of at most 5 bytes. Types of one kind of value differ in what `OBJECT
@@ -64,7 +65,9 @@ const RECORD_BYTES_MIN: usize = 64;
 
 const MAGIC: &[u8; 4] = b"QKEY";
 /// The highest version of the keyspace in snapshots that this program writes.
-pub const VERSION: u16 = 2;
+pub const VERSION: u16 = 3;
+/// The version with only the default databases.
+const VERSION_WITH_DEFAULT_DATABASES: u16 = 2;
 /// The version without hashes whose fields expire, which older programs read as well.
 const VERSION_WITHOUT_TIMED_HASHES: u16 = 1;
 

@@ -280,6 +280,27 @@ fn hashes_with_expiring_fields_are_written_as_version_2() {
 }
 
 #[test]
+fn databases_above_15_are_written_as_version_3_once_they_are_used() {
+    let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
+    let [low, unused, high] = [16, 100, 255].map(|number| DbIndex::new(number).expect("below the maximum"));
+    let blocks = |keyspace: &Keyspace| keyspace.capture().encode().collect::<Vec<_>>();
+    let before = (blocks(&keyspace), keyspace.digest());
+    keyspace.db_mut(unused).await_key(b"only on this node");
+    keyspace.flush_all(NOW, Version(299));
+    assert_eq!((blocks(&keyspace), keyspace.digest()), before, "an allocation alone leaves no trace");
+
+    keyspace.db_mut(high).set(b"a", Value::integer(7), Some(Millis(5_000)), Version(300));
+    keyspace.db_mut(low).set(b"b", Value::integer(8), None, Version(301));
+    let written = blocks(&keyspace).concat();
+    assert_eq!(written[5], 3);
+    let kept = kept::check("fixtures/v3/blocks.txt", &[("block-0", written.clone())]);
+    assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
+    check_round_trip(&keyspace);
+    let as_version_2 = [&written[..5], &[2], &written[6..]].concat();
+    assert!(matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Damaged(_))));
+}
+
+#[test]
 fn version_1_stays_readable() {
     let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
     let db = keyspace.db_mut(DbIndex::ZERO);

@@ -341,6 +341,10 @@ impl Tunables {
         words.filter_map(|word| Some((word, word.parse().ok()?)))
     }
 
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// Memory limit of the data in bytes; 0: none.
     pub fn maxmemory(&self) -> usize {
         self.settings.maxmemory()

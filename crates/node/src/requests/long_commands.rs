@@ -18,7 +18,6 @@ use std::iter;
 use std::time::{Duration, Instant};
 
 use quorate_commands::{Args, SHORT_WORK_BYTES_MAX, State, work_bytes};
-use quorate_keyspace::DbIndex;
 use quorate_resp::Request;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -112,7 +111,7 @@ pub(crate) fn expires_much(state: &State) -> bool {
 }
 
 fn has_huge_entry(state: &State) -> bool {
-    DbIndex::all().any(|db| state.keyspace.db(db).largest_entry_bytes() > HUGE_ENTRY_BYTES)
+    state.keyspace.dbs().any(|(_, db)| db.largest_entry_bytes() > HUGE_ENTRY_BYTES)
 }
 
 fn is_long(work: impl Iterator<Item = usize>) -> bool {
@@ -124,7 +123,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use quorate_keyspace::{Seed, Value, Version};
+    use quorate_keyspace::{DbIndex, Seed, Value, Version};
     use quorate_raft::NodeId;
     use quorate_storage::disk::sim::SimDisk;
     use tokio::runtime::Runtime;

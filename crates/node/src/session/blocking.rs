@@ -87,8 +87,10 @@ impl<B: Backend> Parcels<B> {
 
 impl<B: Backend> Drop for Parcels<B> {
     fn drop(&mut self) {
-        self.leave();
-        self.client.settle_all(&*self.backend, false);
+        // Replies that have left the session may have reached the client in part; the others certainly have not.
+        let is_received = self.backend.front().tunables().settings().delivers_at_most_once();
+        self.client.settle_all(&*self.backend, is_received);
+        self.packed.drain(..).for_each(|ticket| self.backend.settle(ticket, false));
     }
 }
 

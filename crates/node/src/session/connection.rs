@@ -167,10 +167,22 @@ impl<B: Backend> Session<B> {
                 "ERR value is out of range, value must between {least} and {most}"
             )));
         }
-        let db = DbIndex::new(number).ok_or(Error::DbOutOfRange)?;
+        let db = self.tunables.settings().database(number)?;
         self.set_db(db);
         self.reply.ok();
         Ok(())
+    }
+
+    /// Before `SELECT` rejects a number, waits for a higher `databases` that another node may have acknowledged.
+    pub(super) async fn wait_for_database(&mut self, args: Args<'_>) {
+        if args.integer(1).is_ok_and(|number| self.is_above_databases(number)) && !self.multi.is_running() {
+            Box::pin(self.ask_for_settings()).await;
+        }
+    }
+
+    /// Whether only the setting `databases` makes this number invalid.
+    pub(super) fn is_above_databases(&self, number: i64) -> bool {
+        DbIndex::new(number).is_some() && self.tunables.settings().database(number).is_err()
     }
 
     fn client_reply(&mut self, args: Args<'_>) -> Result<(), Error> {

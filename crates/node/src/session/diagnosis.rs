@@ -6,7 +6,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::{Args, Error, State};
-use quorate_keyspace::DbIndex;
 use quorate_resp::Reply;
 
 use super::backend::Backend;
@@ -113,7 +112,7 @@ impl<B: Backend> Session<B> {
 
     pub(super) fn memory_stats(&mut self) {
         let (data, keys, scripts) = self.backend.with_state(|state| {
-            let keys: usize = DbIndex::all().map(|db| state.keyspace.db(db).len()).sum();
+            let keys: usize = state.keyspace.dbs().map(|(_, db)| db.len()).sum();
             (state.keyspace.memory_bytes() as u64, keys as u64, state.scripts.clone())
         });
         let base = State::BASE_BYTES as u64;

@@ -329,6 +329,8 @@ impl<B: Backend> Session<B> {
         let args: ArgList<'_> = request.args().collect();
         if kind == SessionCommand::InPlace(InPlace::Cluster) {
             Box::pin(self.wait_for_topology(Args::new(&args))).await;
+        } else if kind == SessionCommand::InPlace(InPlace::Select) {
+            self.wait_for_database(Args::new(&args)).await;
         }
         let start = self.reply.len();
         let started = Instant::now();

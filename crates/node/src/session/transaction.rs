@@ -72,7 +72,7 @@ enum Part {
         request: Request,
     },
     Data,
-    /// Its user may not run it any more.
+    /// Its user may not run it any more, or it selects a database that does not exist.
     Denied(&'static Command, Error),
 }
 
@@ -278,7 +278,13 @@ impl<B: Backend> Session<B> {
             match command.route {
                 Route::Session(kind) => {
                     if kind == SessionCommand::InPlace(InPlace::Select) {
-                        db = parse_i64(request.arg(1)).and_then(DbIndex::new).unwrap_or(db);
+                        let number = parse_i64(request.arg(1));
+                        // Decided here: the transaction itself may raise `databases` before `SELECT` is answered.
+                        if number.is_some_and(|number| self.is_above_databases(number)) {
+                            parts.push(Part::Denied(command, Error::DbOutOfRange));
+                            continue;
+                        }
+                        db = number.and_then(DbIndex::new).unwrap_or(db);
                     } else if kind == SessionCommand::Hello {
                         protocol = chosen_protocol(&request).unwrap_or(protocol);
                     }

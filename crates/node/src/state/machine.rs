@@ -161,7 +161,7 @@ impl Machine {
                 self.service(&mut replicated.state, id, stamp, &mut serving, |service| {
                     service.dismiss(is_silent);
                     if is_over {
-                        service.put_back(is_lost);
+                        service.end_unconfirmed(is_lost);
                     }
                 });
             }
@@ -186,7 +186,7 @@ impl Machine {
                             let state = &mut replicated.state;
                             self.service(state, id, stamp, &mut serving, |service| {
                                 service.dismiss(is_gone);
-                                service.put_back(is_lost);
+                                service.end_unconfirmed(is_lost);
                                 service.serve();
                             });
                         }
@@ -220,6 +220,11 @@ impl Machine {
         }
         let takes_long = evicts_much(&replicated.state, before_bytes) || expires_much(&replicated.state);
         apart_if(takes_long, || self.finish(&mut replicated, id, stamp, before_bytes, &mut serving));
+        // An idle cluster may not apply another entry for a minute, and clients must see a raised level at once.
+        if replicated.state.feature_level != replicated.level {
+            replicated.state.feature_level = replicated.level;
+            self.front.refresh(&replicated.state);
+        }
         if is_check {
             let capture = self.front.memory.captures.count(1, replicated.state.capture());
             self.divergence.begin(id.index, capture, self.reclaimer.is_inline());
@@ -310,6 +315,7 @@ impl Machine {
         let expire = || keyspace.expire_fields(now, last_version(id.index), EXPIRED_PER_ENTRY_MAX);
         for gone in &self.front.watched("expire-cycle", expire) {
             events.fields_expired(gone);
+            self.front.stats.expired_fields.fetch_add(gone.fields as u64, Ordering::Relaxed);
         }
         let rng = &mut Rng::from_u64(stamp.seed ^ EVICTION_SEED);
         let evict = || replicated.state.evict(before_bytes, rng, last_version(id.index), &mut events);
@@ -403,6 +409,7 @@ impl StateMachine for Machine {
             Ok::<_, Fault>(replicated)
         };
         {
+            let old_dbs = self.shared.read(|old| old.state.keyspace.indexes_to_flush());
             let mut shared = self.shared.replace(load)?;
             shared.memory.set_members(members);
             self.set_ceiling(&mut shared);
@@ -412,7 +419,7 @@ impl StateMachine for Machine {
             let State { waiters, hand_overs, keyspace, .. } = &mut shared.state;
             self.waits.overtaken(self.pipeline.origin(), waiters, keyspace);
             self.pipeline.receipts().overtaken(hand_overs.iter());
-            self.front.followers.note_all();
+            self.front.followers.note_all(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));
         }
         self.pipeline.overtaken(own);
         self.deliver(vec![Effect::Gap]);

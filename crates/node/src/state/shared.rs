@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quorate_commands::State;
-use quorate_keyspace::{DbIndex, Millis, Seed};
+use quorate_keyspace::{Millis, Seed};
 use quorate_raft::{LeaderId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -210,7 +210,7 @@ impl SharedState {
         let State { keyspace, waiters, clock, .. } = &replicated.state;
         self.note_due(keyspace.next_expiry().into_iter().chain(waiters.next_deadline()).min());
         self.level.store(replicated.level, Ordering::Relaxed);
-        let keys: usize = DbIndex::all().map(|db| keyspace.db(db).len()).sum();
+        let keys: usize = keyspace.dbs().map(|(_, db)| db.len()).sum();
         self.keys.store(keys as u64, Ordering::Relaxed);
         self.memory_bytes.store(keyspace.memory_bytes() as u64, Ordering::Relaxed);
         self.clock.store(clock.0, Ordering::Release);

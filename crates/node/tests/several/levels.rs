@@ -37,6 +37,16 @@ async fn levels(nodes: &[&Node]) -> Vec<u32> {
     levels
 }
 
+/// Checks the reported version of Redis, and that its features are available exactly with it.
+async fn check_redis_version(node: &Node, is_7_4: bool) {
+    let client = node.client();
+    let info = client.execute(&["INFO", "server"]).await.expect("a reply");
+    let version = if is_7_4 { "redis_version:7.4.0" } else { "redis_version:7.2.4" };
+    assert!(info.as_str().is_some_and(|info| info.contains(version)), "{info:?}");
+    assert_eq!(client.execute(&["CLIENT", "KILL", "MAXAGE", "3600"]).await.is_ok(), is_7_4);
+    assert_eq!(client.execute(&["CONFIG", "SET", "databases", "32"]).await.is_ok(), is_7_4);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_has_its_level_before_it_serves() {
     let site = Site::new("first-level");
@@ -66,6 +76,7 @@ async fn the_oldest_program_holds_the_level_back_until_it_is_replaced() {
         write_slowly(&one).await;
     }
     assert_eq!(levels(&[&one, &two, &old]).await, [level::LEVEL - 1; 3]);
+    check_redis_version(&one, false).await;
 
     // A member that does not answer holds it back as well.
     old.stop().await;
@@ -79,6 +90,7 @@ async fn the_oldest_program_holds_the_level_back_until_it_is_replaced() {
     while levels(&[&one, &two, &new]).await != [level::LEVEL; 3] {
         pause().await;
     }
+    check_redis_version(&one, true).await;
     // From the snapshot and from the log, the level is the same.
     one.admin(Call::Snapshot { node: None }).await.expect("snapshots of all nodes");
     new.stop().await;

@@ -112,9 +112,9 @@ impl Followers {
         }
     }
 
-    /// Notes that everything may have changed.
-    pub(crate) fn note_all(&self) {
-        let all: Vec<_> = DbIndex::all().map(|db| (db, Changes { all: true, keys: Vec::new() })).collect();
+    /// Notes that everything in these databases may have changed.
+    pub(crate) fn note_all(&self, dbs: impl Iterator<Item = DbIndex>) {
+        let all: Vec<_> = dbs.map(|db| (db, Changes { all: true, keys: Vec::new() })).collect();
         self.note(&all);
     }
 

@@ -74,10 +74,11 @@ impl<B: Backend> Session<B> {
                 let db = state.keyspace.db(index);
                 (index, [db.len(), db.expiring_len(), db.expiring_fields_len()])
             };
-            let databases = DbIndex::all().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect();
+            let databases = state.keyspace.indexes().map(sizes).filter(|(_, [keys, ..])| *keys > 0).collect();
             let subscriptions = SubscriptionKind::ALL.map(|kind| state.subscriptions.len(kind));
             let bytes = state.keyspace.memory_bytes() as u64;
-            let awaited = DbIndex::all().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
+            let awaited =
+                state.keyspace.indexes().map(|db| state.keyspace.db(db).awaited_len()).sum::<usize>();
             let waiting = (state.waiters.len(), state.hand_overs.len(), awaited);
             ((bytes, state.memory.ceiling()), waiting, databases, subscriptions, state.scripts.clone())
         };

@@ -140,3 +140,21 @@ async fn a_client_that_ends_the_wait_of_a_reader_is_told_whether_it_did() {
     }
     println!("read, ended: {outcomes:?}");
 }
+
+#[tokio::test]
+async fn a_reply_that_may_have_been_written_is_requeued_only_with_at_least_once() {
+    for (mode, has_left_the_session, len) in
+        [("at-least-once", true, ":1|"), ("at-most-once", true, ":0|"), ("at-most-once", false, ":1|")]
+    {
+        let mut admin = Talk::new();
+        admin.say(&format!("CONFIG SET blocking-pop-delivery {mode}\nRPUSH k token")).await;
+        let mut worker = Talk::to(&admin.solo());
+        let mut requests = [quorate_resp::Request::from_args(["BLPOP", "k", "0"])].into();
+        assert_eq!(worker.session.execute(&mut requests).await, super::Flow::Continue);
+        if has_left_the_session {
+            worker.session.take_output();
+        }
+        drop(worker);
+        assert_eq!(admin.say("LLEN k").await, len, "{mode}, {has_left_the_session}");
+    }
+}

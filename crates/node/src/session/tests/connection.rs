@@ -247,3 +247,18 @@ async fn who_logs_in_while_the_node_starts_waits_for_it() {
     assert!(new.contains("|$5|redis|"), "{new}");
     assert!(old.starts_with("-WRONGPASS "), "{old}");
 }
+
+#[tokio::test]
+async fn select_follows_the_setting_databases() {
+    const OUT_OF_RANGE: &str = "-ERR DB index is out of range|";
+    let mut talk = Talk::new();
+    let mut admin = Talk::to(&talk.solo());
+    // The commands of a transaction run in the database that its reply says.
+    let reply = talk.say("MULTI\nCONFIG SET databases 32\nSELECT 20\nSET a 1\nEXEC\nGET a").await;
+    assert!(reply.ends_with(&format!("*3|+OK|{OUT_OF_RANGE}+OK|$1|1|")), "{reply}");
+    check(&mut talk, &[("SELECT 32", OUT_OF_RANGE), ("SELECT 31\nSET b 1", "+OK|+OK|")]).await;
+    assert!(admin.text("INFO keyspace").await.contains("db31:keys=1,"));
+    check(&mut admin, &[("FLUSHALL\nCONFIG SET databases 16", "+OK|+OK|")]).await;
+    check(&mut talk, &[("SET b 2", OUT_OF_RANGE), ("GET b", "$-1|"), ("SELECT 0\nSET b 2", "+OK|+OK|")])
+        .await;
+}

@@ -1,0 +1,47 @@
+//! The setting `databases`: which database numbers are valid, and when the number may change.
+//!
+//! Invariant: a database at or above the setting has no keys, blocked clients or pending deliveries. A connection that
+//! selected such a database before the setting was lowered reads it as empty, and its writes fail.
+
+use quorate_keyspace::{DATABASES_MAX, DbIndex};
+
+use crate::settings::refused;
+use crate::{Error, Settings, State};
+
+impl Settings {
+    /// The database with this number.
+    ///
+    /// # Errors
+    /// The number is negative, or not below the setting `databases`.
+    pub fn database(&self, number: i64) -> Result<DbIndex, Error> {
+        DbIndex::new(number).filter(|db| db.index() < self.databases()).ok_or(Error::DbOutOfRange)
+    }
+}
+
+impl State {
+    /// The feature level from which `databases` can be changed.
+    pub const MORE_DATABASES: u32 = 5;
+
+    /// Checks that `databases` may be set to `count`.
+    pub(super) fn check_databases(&self, count: usize) -> Result<(), Error> {
+        if count > DATABASES_MAX {
+            let reason = format!("argument must be between 1 and {DATABASES_MAX} inclusive");
+            return Err(refused(b"databases", &reason));
+        }
+        if count >= self.settings.databases() {
+            return Ok(());
+        }
+        let with_keys = self.keyspace.dbs().filter(|(_, db)| !db.is_empty()).map(|(index, _)| index);
+        let with_clients = self.waiters.iter().map(|(_, waiter)| waiter.db);
+        let with_deliveries = self.hand_overs.iter().map(|delivery| delivery.db);
+        match with_keys.chain(with_clients).chain(with_deliveries).max() {
+            Some(db) if db.index() >= count => {
+                let reason = format!(
+                    "database {db} has keys or blocked clients; flush it and disconnect its clients first"
+                );
+                Err(refused(b"databases", &reason))
+            }
+            _ => Ok(()),
+        }
+    }
+}
