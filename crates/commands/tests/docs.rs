@@ -70,8 +70,9 @@ fn commands_page() -> String {
          Commands marked with a later version behave as in Redis 7.4, Redis 8 or Valkey 9. They are available once every \
          node runs a version that supports them. Where Redis and Valkey have different commands for one purpose, Quorate \
          has both. An unsupported command fails with `ERR command '…' is not supported by Quorate yet` and is absent from \
-         `COMMAND`.\n\n\
-         The *since* column gives the Redis or Valkey version that introduced the command. The *path* column says how \
+         `COMMAND`. Such commands are listed under *not supported* at the end of their section.\n\n\
+         The *since* column gives the Redis or Valkey version that introduced the command; ignore it for Quorate-only commands. \
+         The *path* column says how \
          Quorate executes it:\n\n\
          | path | execution |\n|---|---|\n\
          | write | Committed to the Raft log, then applied on every node. |\n\
