@@ -1,5 +1,7 @@
 //! Transactions: one point of the log for all nodes, and exactly once, while leaders are killed.
 
+mod scripts;
+
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster};
 
