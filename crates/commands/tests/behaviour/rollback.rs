@@ -7,7 +7,7 @@ use quorate_commands::{
     WriteContext, commands, resolve, write_or_wait,
 };
 use quorate_conformance::random::{Chance, Generator, Known, Request, values};
-use quorate_keyspace::{Changes, DbIndex, Millis, Rng, Seed, Version};
+use quorate_keyspace::{Changes, DATABASES, DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
 use crate::node::Node;
@@ -92,11 +92,11 @@ impl Machine {
             digest: keyspace.digest(),
             used_bytes,
             next_expiry: keyspace.next_expiry(),
-            expiring: DbIndex::all().map(lens).collect(),
+            expiring: DbIndex::all().take(DATABASES).map(lens).collect(),
             notices: self.events.take(),
             tracked: keyspace.take_changes(),
             followed: keyspace.take_followed(),
-            woken: DbIndex::all().map(|db| keyspace.db_mut(db).take_changed()).collect(),
+            woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_changed()).collect(),
             waiters: waiters.iter().map(|(ticket, _)| ticket).collect(),
             hand_overs: hand_overs.iter().map(|one| hand_overs.get(one.ticket).cloned()).collect(),
             random: self.rng.next_u64(),
