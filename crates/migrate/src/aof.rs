@@ -123,7 +123,7 @@ fn manifest(path: &Path) -> Result<Files, Error> {
 pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
     let mut parts = Vec::new();
     let mut offset = 0;
-    for line in text.split_inclusive('\n') {
+    for line in text.split_inclusive(['\n', '\r']) {
         let damaged = || Error::Damaged {
             offset,
             what: format!(
@@ -153,6 +153,13 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
             }
         }
         offset += line.len() as u64;
+    }
+    if parts.is_empty() {
+        let what = format!(
+            "the AOF manifest {} lists no files; copy it from the Redis directory again",
+            path.display()
+        );
+        return Err(Error::Damaged { offset, what });
     }
     Ok(Files { parts, in_manifest: true, note: None })
 }
@@ -410,6 +417,10 @@ mod tests {
         );
         let parts = ["a.1.base.rdb", "a b.aof"].map(|name| dir.path().join(name));
         assert_eq!(find(dir.path()).expect("a manifest").parts, parts);
+        write("a.manifest", "\u{feff}file a.1.base.rdb seq 1 type b\rfile \"a b.aof\" seq 2 type i\r");
+        assert_eq!(find(dir.path()).expect("a manifest from an editor").parts, parts);
+        write("a.manifest", "");
+        assert!(find(dir.path()).is_err_and(|error| error.to_string().contains("lists no files")));
         for name in ["../x", "..", ".", "x/", "\"\""] {
             write("a.manifest", &format!("file {name} seq 1 type b\n"));
             assert!(matches!(find(dir.path()), Err(Error::Damaged { .. })), "{name}");
