@@ -138,7 +138,7 @@ def by_stream(quorate, cluster, site, writers):
 
     def stall(event):
         # A target that is slow: writes stand still for longer than Sentinels wait.
-        if site.sentinels and not stalled and "writes stand still" in event.get("text", ""):
+        if site.sentinels and not stalled and "writes have stopped" in event.get("text", ""):
             node = cluster.process_of(1)
             os.kill(node, signal.SIGSTOP)
             stalled.append(threading.Timer(STANDSTILL_SECONDS, os.kill, (node, signal.SIGCONT)))
