@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::anyhow;
 use clap::Args;
-use quorate_tls::{Client, ClientOptions};
+use quorate_tls::{Client, ClientOptions, Pin};
 
 use crate::exit::{Code, Failure};
 
@@ -33,6 +33,11 @@ impl TlsArgs {
     /// The connecting end.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         Client::load(&self.options()).map_err(unusable)
+    }
+
+    /// A client that trusts exactly one certificate, given as a file or as a SHA-256 fingerprint.
+    pub(crate) fn pinned(&self, pin: &str) -> Result<Client, Failure> {
+        Pin::parse(pin).and_then(|pin| Client::pinned(&self.options(), pin)).map_err(unusable)
     }
 
     /// The same for the HTTP client, which has its own.

@@ -24,7 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("raft", &["mutations", "settings", "storage", "tls"]),
     ("node", &["commands", "keyspace", "mutations", "raft", "resp", "settings", "storage", "tls"]),
-    ("migrate", &["commands", "keyspace", "resp", "tls"]),
+    ("migrate", &["commands", "keyspace", "resp", "settings", "tls"]),
     ("server", &["commands", "node", "resp", "settings", "tls"]),
     ("load", &["resp", "tls"]),
     ("chaos", &["history", "resp", "tls"]),

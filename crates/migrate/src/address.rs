@@ -2,6 +2,7 @@
 //!
 //! Invariant: an error never shows credentials or control characters.
 
+use quorate_settings::HostPort;
 use quorate_tls::Client;
 
 use crate::Error;
@@ -63,7 +64,8 @@ impl Address {
         };
         let tls = uses_tls(scheme).map_err(invalid)?;
         let (endpoint, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (host, port) = host_and_port(endpoint).map_err(|cause| invalid(&cause))?;
+        let (host, port) = HostPort::parse_partial(endpoint).map_err(|error| invalid(error.cause()))?;
+        let (host, port) = (host.to_owned(), port.unwrap_or(PORT));
         let database =
             |text: &str| text.parse().map_err(|_| invalid("the database must be a number, as in /0"));
         let mut db = Some(path.trim_end_matches('/')).filter(|db| !db.is_empty()).map_or(Ok(0), database)?;
@@ -116,27 +118,6 @@ fn uses_tls(scheme: &str) -> Result<bool, &'static str> {
         }
         _ => Err("unknown URL scheme"),
     }
-}
-
-fn host_and_port(text: &str) -> Result<(String, u16), String> {
-    if text.is_empty() {
-        return Err("the host is missing".into());
-    }
-    if text.contains(char::is_whitespace) {
-        return Err("it contains a space".into());
-    }
-    let port = |port: &str| port.parse().map_err(|_| "the port must be a number up to 65535".to_owned());
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, text)) if !host.contains(':') || host.ends_with(']') => (host, port(text)?),
-        // The system would take the number for the address of a host.
-        _ if text.bytes().all(|byte| byte.is_ascii_digit()) => ("", port(text)?),
-        _ => (text, PORT),
-    };
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    if !host.chars().all(|c| c.is_alphanumeric() || ".-_:%".contains(c)) {
-        return Err("the host contains an invalid character".into());
-    }
-    Ok((if host.is_empty() { "127.0.0.1" } else { host }.to_owned(), port))
 }
 
 fn percent_decoded(text: &str) -> Option<String> {

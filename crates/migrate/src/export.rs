@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use crate::live::{Copy, copy_of};
@@ -64,7 +65,9 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
 fn take(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
     let mut copy = copy_of(source)?;
     let writing = || Error::io(format!("writing {}", path.display()));
-    let mut file = File::create(path).map_err(writing())?;
+    // A leftover file would keep its mode.
+    let _removed = fs::remove_file(path);
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(writing())?;
     let mut progress = Progress { bytes_total: copy.bytes_total(), ..Progress::default() };
     while let Some(bytes) = copy.next_bytes(READ_BYTES)? {
         file.write_all(&bytes).map_err(writing())?;

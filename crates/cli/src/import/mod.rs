@@ -14,6 +14,7 @@ use quorate_migrate::files::{self, FileOptions};
 use quorate_migrate::{
     Address, Databases, Error, Event, Observer, OnConflict, Target, TargetOptions, Unsupported,
 };
+use quorate_settings::printable;
 use serde_json::json;
 
 pub(crate) use self::screen::Screen;
@@ -38,6 +39,10 @@ pub(crate) struct ImportArgs {
     /// The source's password, if its address has none.
     #[arg(long, value_name = "PASSWORD", requires = "from", conflicts_with = "file")]
     source_password: Option<String>,
+    /// Connect to the source with TLS and trust only this certificate: a file, or its SHA-256 fingerprint. Works with
+    /// self-signed and X.509 version 1 certificates.
+    #[arg(long, value_name = "FILE|SHA256", requires = "from", conflicts_with = "file")]
+    source_pin: Option<String>,
     /// Cut over as soon as the replication lag is below this number of bytes.
     #[arg(long, value_name = "BYTES", requires = "from", conflicts_with = "file")]
     cut_over_when_lag_below: Option<u64>,
@@ -225,7 +230,10 @@ fn source(args: &ImportArgs) -> Result<Address, Failure> {
              import all databases"
         )));
     }
-    let mut source = with_flags(source, &PasswordArgs::default(), &args.tls)?;
+    let mut source = match &args.source_pin {
+        Some(pin) => Address { tls: true, tls_client: Some(args.tls.pinned(pin)?), ..source },
+        None => with_flags(source, &PasswordArgs::default(), &args.tls)?,
+    };
     source.password = match &args.source_password_file {
         Some(file) => Some(first_line("source-password-file", file)?),
         None => source.password.take().or_else(|| args.source_password.clone()),
@@ -272,7 +280,8 @@ pub(crate) fn failure(error: Error) -> Failure {
         }
         _ => Code::Failed,
     };
-    Failure::new(code, error.into())
+    // The text may quote a server or a file.
+    Failure::new(code, anyhow::Error::msg(printable(&error.to_string()).into_owned()))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use quorate_migrate::{Error, Event, Observer, Progress, Stage};
+use quorate_settings::printable;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
@@ -98,7 +99,7 @@ impl Screen {
 
     pub(crate) fn done(&mut self, text: &str, event: &Value) {
         self.close();
-        output::line(&if self.json { event.to_string() } else { text.to_owned() });
+        output::line(&if self.json { event.to_string() } else { printable(text).into_owned() });
     }
 
     fn failed(&mut self, text: &str) {
@@ -209,7 +210,7 @@ impl Observer for Screen {
         if self.json {
             output::line(&json!({ "event": name, "text": text }).to_string());
         } else {
-            output::note(&format!("{name}: {text}\n"));
+            output::note(&format!("{name}: {}\n", printable(&text)));
         }
     }
 }

@@ -21,9 +21,9 @@ use crate::rdb::{Key, Part, Type};
 use crate::refusal::Refusal;
 use crate::scan::libraries;
 use crate::sink::Sink;
-use crate::{Connection, Error, OnConflict};
+use crate::{Connection, Databases, Error, OnConflict};
 
-/// The number of databases that every cluster has.
+/// The default number of databases. Only higher numbers are checked.
 const DATABASES_MIN: u32 = 16;
 /// No size limit of a target can be set below this.
 const SIZE_LIMIT_MIN: usize = 1 << 20;
@@ -117,24 +117,10 @@ impl<'a> Check<'a> {
     }
 
     fn database(&mut self, db: u32) -> Result<(), Error> {
-        if db < DATABASES_MIN || self.databases.contains(&db) {
-            return Ok(());
+        if db >= DATABASES_MIN && self.databases.insert(db) {
+            require_database(self.target.as_deref_mut(), db)?;
         }
-        let cause =
-            match self.target.as_mut().map(|target| target.call(&[b"SELECT", db.to_string().as_bytes()])) {
-                Some(Ok(_)) => {
-                    self.databases.insert(db);
-                    return Ok(());
-                }
-                Some(Err(error @ Error::Refused { .. })) if !error.is_passing() => error.to_string(),
-                Some(Err(error)) => return Err(error),
-                None => format!("a cluster has {DATABASES_MIN} databases by default, and no --to was given"),
-            };
-        Err(Error::Unimportable(format!(
-            "cannot import into database {db}: {cause}. Map it to another one with --db {db}=TO, or run \
-             `CONFIG SET databases {}` on the target",
-            u64::from(db) + 1
-        )))
+        Ok(())
     }
 
     /// Checks the size of a string and of the request that carries it.
@@ -340,6 +326,34 @@ impl Sink for Check<'_> {
         }
         Ok(())
     }
+}
+
+/// Fails unless the target has every database that a running source's keys go to. A source that hides them passes.
+pub(crate) fn require_databases(
+    source: &mut Connection,
+    target: &mut Connection,
+    databases: &Databases,
+) -> Result<(), Error> {
+    let found = match source.databases() {
+        Err(Error::Refused { .. }) => Vec::new(),
+        found => found?,
+    };
+    let mut needed =
+        found.into_iter().filter_map(|(db, _)| databases.to(db)).filter(|db| *db >= DATABASES_MIN);
+    needed.try_for_each(|db| require_database(Some(&mut *target), db))
+}
+
+fn require_database(target: Option<&mut Connection>, db: u32) -> Result<(), Error> {
+    let cause = match target.map(|target| target.call(&[b"SELECT", db.to_string().as_bytes()])) {
+        Some(Err(error @ Error::Refused { .. })) if !error.is_passing() => error.to_string(),
+        Some(reply) => return reply.map(drop),
+        None => format!("a cluster has {DATABASES_MIN} databases by default, and no target was checked"),
+    };
+    Err(Error::Unimportable(format!(
+        "cannot import into database {db}: {cause}. Choose another one with --db FROM=TO, or run `CONFIG SET databases \
+         {}` on the target",
+        u64::from(db) + 1
+    )))
 }
 
 fn corrupt(key: &Key, cause: impl std::fmt::Display) -> Error {

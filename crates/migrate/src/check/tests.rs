@@ -113,6 +113,20 @@ fn conflicts_and_limits_of_the_target_are_found_before_anything_is_written() {
 }
 
 #[test]
+fn a_running_source_needs_its_databases_in_the_target() {
+    let source = Fake::start(|_| bulk("db0:keys=1,expires=0\r\ndb20:keys=1,expires=0\r\n"));
+    let target = Fake::start(|request| match request {
+        "SELECT 20" => "-ERR DB index is out of range\r\n".into(),
+        _ => "+OK\r\n".into(),
+    });
+    let [mut source, mut target] =
+        [source, target].map(|server| Connection::open(&server.address).expect("a server"));
+    let error = require_databases(&mut source, &mut target, &Databases::default()).expect_err("database 20");
+    assert!(error.to_string().contains("CONFIG SET databases 21"), "{error}");
+    require_databases(&mut source, &mut target, &Databases::new(vec![(20, 17)])).expect("it is mapped");
+}
+
+#[test]
 fn what_redis_loads_is_imported() {
     let padded = [rdb_file(b""), vec![0; 40]].concat();
     let (report, warnings) = dry_run(&padded);

@@ -31,6 +31,7 @@ use self::aside::Aside;
 pub(crate) use self::copy::{Copy, copy_of};
 pub use self::cut_over::CutOver;
 use self::link::{Fed, Link, Place, ask};
+use crate::check::require_databases;
 use crate::deferral::{ADVICE, Deferral};
 use crate::load::{Loaded, OnUnsupported, load};
 use crate::sink::Sink;
@@ -102,6 +103,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
     }
     let target_options = TargetOptions { on_conflict: options.on_conflict };
     let mut target = Target::open(&options.targets, target_options)?;
+    require_databases(&mut control, target.connection()?, &options.databases)?;
     let earlier = settle_progress(target.connection()?)?;
     let was_empty = earlier.is_none() && target.connection()?.databases()?.is_empty();
     preflight::look_at_commands(&mut control, observer)?;

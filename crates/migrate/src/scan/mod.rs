@@ -35,6 +35,7 @@ use self::mirror::{Job, Look, Mirror};
 use self::reconnecting::Reconnecting;
 use self::workers::{Plan, Workers};
 use self::write::{GUARD_KEY, Writer};
+use crate::check::require_databases;
 use crate::command_stats::{CommandStats, told};
 use crate::deferral::{ADVICE, Deferral};
 use crate::live::cut_over::check_fence;
@@ -153,6 +154,7 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
         let what = "the source rejects DUMP; reading values with type-specific commands, which is slower";
         observer.event(Event::Note(what.into()));
     }
+    require_databases(&mut source.connection, &mut target.connection, &options.databases)?;
     let begun = begin(options, &mut source, &mut target, observer)?;
     // Before the first key is read, so that no change is missed.
     let events = match Events::listen(&options.source, &mut source.connection)? {
