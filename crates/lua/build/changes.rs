@@ -5,7 +5,9 @@
 
 use Edit::{Each, Once, Part};
 
-enum Edit {
+use crate::v2;
+
+pub(crate) enum Edit {
     /// File, words that it has once, what stands there instead.
     Once(&'static str, &'static str, &'static str),
     /// The same for words that it has several times.
@@ -212,7 +214,7 @@ const CHANGES: &[(&str, &[Edit])] = &[
 
 /// How many edits there are.
 pub(crate) fn count() -> usize {
-    CHANGES.iter().map(|(_, edits)| edits.len()).sum()
+    CHANGES.iter().chain(v2::CHANGES).map(|(_, edits)| edits.len()).sum()
 }
 
 /// A file with our changes, and how many edits it has.
@@ -226,7 +228,7 @@ pub(crate) fn apply(file: &str, mut text: String) -> (String, usize) {
         text = text.replace(&format!("{name}("), &format!("{name}(L, "));
     }
     let mut done = 0;
-    for (why, edits) in CHANGES {
+    for (why, edits) in CHANGES.iter().chain(v2::CHANGES) {
         for edit in *edits {
             let (Once(name, ..) | Each(name, ..) | Part(name, ..)) = edit;
             if *name != file {

@@ -2,6 +2,7 @@
 
 mod changes;
 mod sources;
+mod v2;
 
 use std::{env, fs, path::Path, path::PathBuf};
 
@@ -15,9 +16,13 @@ fn main() {
     let mut build = cc::Build::new();
     build
         .files(
-            files(&changed).into_iter().filter(|path| path.extension().is_some_and(|ending| ending == "c")),
+            [files(&changed), files(Path::new("c"))]
+                .concat()
+                .into_iter()
+                .filter(|path| path.extension().is_some_and(|ending| ending == "c")),
         )
         .include(".")
+        .include(&changed)
         .warnings(false)
         // A multiplication and an addition are two roundings, on processors that could do with one as well.
         .flag_if_supported("-ffp-contract=off")

@@ -1,9 +1,25 @@
-//! Lua 5.1.5, changed where an instruction could take longer than others by any factor.
+//! Lua 5.1.5 with a step budget, deterministic garbage collection, and a safe Rust interface.
 //!
-//! For: being linked; whoever uses `mlua` names this crate as well (`use quorate_lua as _`). Leaves to others: the
-//! sandbox, the budget, and all that scripts see of either (`quorate-script`).
-//! Invariant: the hook that looks at a budget every so many instructions sees all work, as so many instructions as would
-//! take as long, across all threads of a state.
+//! For: both script runtimes of `quorate-script`, which owns the sandbox and the libraries of Redis.
+//! - V1 (below feature level 5) uses this crate only as the library behind `mlua`.
+//! - V2 uses [`State`] and [`Frame`].
 //!
-//! The sources are those of the package `lua-src`. The build puts our changes into a copy of them:
-//! `build/changes.rs` lists them with their reasons, and `c/` has what is longer than a line.
+//! Invariants: all work counts against one budget for all threads of a state. In V2, steps, heap size, the moments of
+//! collection and the order of `next` depend only on the script and its inputs.
+//!
+//! The sources are those of the package `lua-src`. The build applies our changes to a copy: `build/changes.rs` and
+//! `build/v2.rs` list them with their reasons, and `c/` has the longer ones.
+
+#![expect(
+    unsafe_code,
+    reason = "bindings to C; calls through mlua cost several times Redis' CPU time (decision 0035)"
+)]
+
+mod frame;
+mod state;
+mod sys;
+mod value;
+
+pub use frame::{Aborted, Frame};
+pub use state::{Limit, Natives, Raise, State};
+pub use value::{LuaString, Object, Table, Value};

@@ -1,0 +1,49 @@
+/*
+** Limits of the string library in runtime V2. Included by lstrlib.c, after MatchState.
+** Runtime V1 does not use this pattern matcher.
+*/
+
+/* Each level takes about 100 bytes of the thread's stack. */
+#define MATCH_DEPTH_MAX	2000
+/* A frame of gsub holds a buffer of 8 KiB, so it counts as this many more nested C calls. */
+#define GSUB_CALLS	3
+
+static const char *matchitems (MatchState *ms, const char *s, const char *p);
+
+static const char *match (MatchState *ms, const char *s, const char *p) {
+  if (++ms->depth > MATCH_DEPTH_MAX) luaR_abort(ms->L, ABORT_DEPTH);
+  s = matchitems(ms, s, p);
+  ms->depth--;
+  return s;
+}
+
+
+static void add_value (MatchState *ms, luaL_Buffer *b, const char *s, const char *e);
+
+static void addreplacement (MatchState *ms, luaL_Buffer *b, const char *s, const char *e) {
+  lua_State *L = ms->L;
+  if (L->nCcalls + GSUB_CALLS >= LUAI_MAXCCALLS) luaL_error(L, "C stack overflow");
+  L->nCcalls += GSUB_CALLS;  /* an error restores the count */
+  add_value(ms, b, s, e);
+  L->nCcalls -= GSUB_CALLS;
+}
+
+
+/* The arguments of `%c', `%d', `%x' and `%f'. */
+
+static int formatchar (lua_State *L, lua_Number n) {
+  return (isv2(L) && !(n > -0x1p31 && n < 0x1p31)) ? 0 : (int)n;
+}
+
+static LUA_INTFRM_T formatsigned (lua_State *L, lua_Number n) {
+  return portableinteger(L, n);
+}
+
+static unsigned LUA_INTFRM_T formatunsigned (lua_State *L, lua_Number n) {
+  if (!isv2(L) || (n >= 0 && n < 0x1p64)) return (unsigned LUA_INTFRM_T)n;
+  return (n > 0) ? 0 : (unsigned LUA_INTFRM_T)portableinteger(L, n);
+}
+
+static double formatfloat (lua_State *L, lua_Number n) {
+  return portablenan(L, n);
+}
