@@ -141,7 +141,7 @@ fn what_a_script_occupies_counts() {
         &format!("{many} return t"),
         &format!("{many} return #cjson.encode(t)"),
         &format!("{many} return #cmsgpack.pack(t)"),
-        &format!("{many} table.sort(t)"),
+        &format!("{many} return #table.concat(t)"),
         &format!("{many} redis.call('EXISTS', unpack(t))"),
         &format!("{many} return #string.gsub(s, '.+', string.rep('%0', 300))"),
     ] {

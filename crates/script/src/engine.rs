@@ -1,23 +1,9 @@
-//! What commands call: checking, running, loading.
-//!
-//! For: one machine per thread, made when it is first needed, replaced after a run that was ended.
-//! Leaves to others: `run` and `machine`. Invariant: see the crate's head.
-
-use std::cell::RefCell;
+//! The entry points: checking, running and loading, on the runtime that the caller chooses.
 
 use quorate_resp::Reply;
 
-use crate::Abort;
-use crate::heap::History;
 use crate::library::{self, Library};
-use crate::machine::{Kind, Machine};
-use crate::meter::Limits;
-use crate::run::{self, Conversation, Job};
-use crate::{Host, sha1_hex};
-
-thread_local! {
-    static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
-}
+use crate::{Abort, Host, Limits, Runtime, v1, v2};
 
 /// The arguments of a run.
 #[derive(Debug, Clone, Copy)]
@@ -34,16 +20,15 @@ pub struct Call<'a> {
     pub limits: Limits,
 }
 
-fn with_machine<R>(work: impl FnOnce(&mut Machine) -> R) -> R {
-    MACHINE.with_borrow_mut(|slot| work(slot.get_or_insert_with(Machine::new)))
-}
-
-/// Whether a script compiles; it is kept for its first run.
+/// Checks that a script compiles, and caches it for its first run.
 ///
 /// # Errors
-/// What the compiler has to say.
-pub fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
-    with_machine(|machine| machine.function(Kind::Script, sha, code).map(drop))
+/// The compiler's message.
+pub fn check_script(runtime: Runtime, sha: &str, code: &[u8]) -> Result<(), String> {
+    match runtime {
+        Runtime::V1 => v1::check_script(sha, code),
+        Runtime::V2 { redis_version } => v2::check_script(redis_version, sha, code),
+    }
 }
 
 /// Runs a script and writes its reply.
@@ -51,8 +36,7 @@ pub fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
 /// # Errors
 /// The run was aborted. Nothing is written to the reply.
 pub fn eval(call: Call<'_>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
-    let Call { sha, code, keys, args, limits } = call;
-    decide(&Job { kind: Kind::Script, sha, code, name: sha, keys, args }, limits, host, reply)
+    run(call, None, host, reply)
 }
 
 /// Runs a function of a library and writes its reply.
@@ -65,66 +49,29 @@ pub fn call_function(
     host: &mut dyn Host,
     reply: &mut Reply,
 ) -> Result<(), Abort> {
-    let Call { sha, code, keys, args, limits } = call;
-    decide(&Job { kind: Kind::Library, sha, code, name: function, keys, args }, limits, host, reply)
+    run(call, Some(function), host, reply)
 }
 
-fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
-    let conversation = Conversation::new(host);
-    let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &conversation, reply));
-    let Err(abort) = first else { return Ok(()) };
-    // Its heap is freed before the second run allocates the same again.
-    MACHINE.set(None);
-    if abort == Abort::Host {
-        return first;
+fn run(call: Call<'_>, function: Option<&str>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
+    match call.limits.runtime {
+        Runtime::V1 => v1::call(call, function, host, reply),
+        Runtime::V2 { redis_version } => v2::call(redis_version, call, function, host, reply),
     }
-    let mut fresh = Machine::new();
-    run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply)?;
-    MACHINE.set(Some(fresh));
-    Ok(())
 }
 
 /// Runs the code of a library, which registers its functions.
 ///
 /// # Errors
 /// The text of the error reply, without its code.
-pub fn load_library(code: &[u8]) -> Result<Library, String> {
+pub fn load_library(runtime: Runtime, code: &[u8]) -> Result<Library, String> {
     let name = library::name_of(code)?;
-    let sha = sha1_hex(code);
-    let first = with_machine(|machine| register(machine, &sha, code, History::Used));
-    let functions = match first {
-        Ok(functions) => functions?,
-        Err(_) => {
-            MACHINE.set(None);
-            let verdict = register(&mut Machine::new(), &sha, code, History::Fresh);
-            verdict.map_err(|_| "Error registering functions: FUNCTION LOAD timeout".to_owned())??
-        }
+    let mut functions = match runtime {
+        Runtime::V1 => v1::registered_functions(code)?,
+        Runtime::V2 { redis_version } => v2::registered_functions(redis_version, code)?,
     };
     if functions.is_empty() {
         return Err("No functions registered".into());
     }
-    Ok(Library { name, code: code.to_vec(), functions })
-}
-
-fn register(
-    machine: &mut Machine,
-    sha: &str,
-    code: &[u8],
-    history: History,
-) -> Result<Result<Vec<library::Function>, String>, Abort> {
-    let function = match machine.function(Kind::Library, sha, code) {
-        Ok(function) => function,
-        Err(why) => return Ok(Err(format!("Error compiling function: {why}"))),
-    };
-    run::begin(machine, 0, Limits::LOAD, history);
-    let result = run::registered(machine, &function);
-    let _ = machine.lua.set_memory_limit(0);
-    if let Some(ended) = machine.shared.meter.ended() {
-        return Err(ended);
-    }
-    machine.tidy();
-    Ok(result.map(|mut functions| {
-        functions.sort_by(|a, b| a.name.cmp(&b.name));
-        functions
-    }))
+    functions.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Library { name, code: code.to_vec(), functions, runtime })
 }

@@ -6,10 +6,14 @@
 use bytes::BytesMut;
 use quorate_resp::{Protocol, Reply, Value};
 
-use crate::{Call, Host, Limits, LogLevel, check_script, eval, load_library, script_flags, sha1_hex};
+use crate::{
+    Call, Host, Limits, LogLevel, Runtime, check_script, eval, load_library, script_flags, sha1_hex,
+};
 
 /// Small, as tests are not compiled to be fast.
 const LIMITS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 << 20, ..Limits::RUN };
+
+const RUNTIMES: [Runtime; 2] = [Runtime::V1, Runtime::V2 { redis_version: "7.4.0" }];
 
 /// A host without commands.
 struct Nobody;
@@ -40,10 +44,10 @@ impl Host for Nobody {
     }
 }
 
-fn run(code: &[u8], args: &[&[u8]]) -> Value {
+fn run(runtime: Runtime, code: &[u8], args: &[&[u8]]) -> Value {
     let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code);
-    let call = Call { sha: &sha, code, keys: &[], args, limits: LIMITS };
+    let call = Call { sha: &sha, code, keys: &[], args, limits: Limits { runtime, ..LIMITS } };
     eval(call, &mut Nobody, &mut reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
     let mut bytes = BytesMut::from(&reply.take()[..]);
     let value = Value::decode(&mut bytes).expect("replies are well formed").expect("and whole");
@@ -53,12 +57,13 @@ fn run(code: &[u8], args: &[&[u8]]) -> Value {
 
 /// Whether a script of ours took its argument. It says what is wrong in an error.
 fn takes(code: &str, argument: &[u8]) -> bool {
-    match run(code.as_bytes(), &[argument]) {
+    let takes = |runtime| match run(runtime, code.as_bytes(), &[argument]) {
         Value::Integer(taken) => taken == 1,
         Value::Null => false,
         Value::Error(error) if error.windows(12).any(|part| part == b"Script ended") => false,
-        other => panic!("{other:?}"),
-    }
+        other => panic!("{runtime:?}: {other:?}"),
+    };
+    RUNTIMES.map(takes) == [true; 2]
 }
 
 /// JSON: what is read is the same after it was written and read again.
@@ -78,8 +83,19 @@ pub fn json(text: &[u8]) -> bool {
 /// `MessagePack`: what is read is the same after it was written and read again.
 pub fn msgpack(bytes: &[u8]) -> bool {
     takes(
-        "local function packed(bytes)
+        "-- Tables as keys have no order that survives decoding.
+         local function check_keys(value)
+             if type(value) ~= 'table' then return end
+             local tables = 0
+             for key, inner in pairs(value) do
+                 if type(key) == 'table' then tables = tables + 1 end
+                 check_keys(key) check_keys(inner)
+             end
+             assert(tables <= 1)
+         end
+         local function packed(bytes)
              local all = {cmsgpack.unpack(bytes)}
+             check_keys(all)
              return cmsgpack.pack(all)
          end
          local read, bytes = pcall(packed, ARGV[1])
@@ -105,15 +121,14 @@ pub fn structure(bytes: &[u8]) -> bool {
 
 /// The code of a script or of a library. Only text gets as far as Lua.
 pub fn code(code: &[u8]) -> bool {
-    let _ = (script_flags(code), load_library(code).map(|library| library.functions.len()));
-    let is_script = check_script(&sha1_hex(code), code).is_ok();
-    let first = run(code, &[b"argument"]);
-    assert_eq!(
-        format!("{first:?}"),
-        format!("{:?}", run(code, &[b"argument"])),
-        "a script does the same again"
-    );
-    is_script
+    let compiles = |runtime| {
+        let _ = (script_flags(code), load_library(runtime, code));
+        let is_script = check_script(runtime, &sha1_hex(code), code).is_ok();
+        let reply = || format!("{:?}", run(runtime, code, &[b"argument"]));
+        assert_eq!(reply(), reply(), "a script does the same again");
+        is_script
+    };
+    RUNTIMES.map(compiles) == [true; 2]
 }
 
 #[cfg(test)]
@@ -184,7 +199,7 @@ mod tests {
             b"return string.format('%5.2f %s', 1.5, tostring(nil)) .. ('x'):rep(3):gsub('x', '%0%0')",
         ];
         let library = b"#!lua name=lib\nredis.register_function{function_name='f', callback=function(keys, args) return args end}";
-        assert!(load_library(library).is_ok());
+        assert!(RUNTIMES.iter().all(|runtime| load_library(*runtime, library).is_ok()));
         let words = [
             "function() ",
             " end ",

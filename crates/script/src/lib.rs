@@ -5,51 +5,37 @@
 //! the [`Host`]).
 //!
 //! ```text
-//!  EVAL ──► commands ──► eval() ──► machine (one per thread, reused) ──► script ──► redis.call ──► Host ──► commands
+//!  EVAL ──► commands ──► eval() ──► runtime (one Lua state per thread) ──► script ──► redis.call ──► Host ──► commands
 //! ```
 //!
+//! There are two [`Runtime`]s: `v2` from feature level 5, and the frozen `v1` for older log entries.
+//!
 //! Invariants:
-//! - The same script with the same arguments and the same answers of its host does the same on every node: no clock,
-//!   no chance, no address and no order of a hash table reaches it, and its bounds ([`Limits`]) are counted, not timed.
-//! - A machine that has run other scripts gives the same results as a fresh one: nothing that a script can reach
-//!   outlives it, and a run that comes near a bound is decided on a fresh machine (see `run`).
+//! - The same script with the same arguments and the same replies of its host does the same on every node. No clock,
+//!   randomness or address reaches it, and its [`Limits`] are counted, not timed.
+//! - A Lua state that has run other scripts gives the same results as a fresh one.
 //! - No script makes the process panic, read a file or load code other than text.
 //!
 //! Called by: the apply task, and connection tasks for scripts that only read.
 
-use quorate_lua as _;
-
 mod abort;
-mod api;
-mod arguments;
-mod bits;
-mod convert;
+mod codec;
 mod engine;
-mod format;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
-mod heap;
 mod host;
-mod json;
 mod library;
-mod machine;
-mod matching;
-mod mathematics;
-mod meter;
-mod msgpack;
-mod pattern;
-mod raise;
-mod run;
-mod sandbox;
+mod limits;
+mod random;
 mod sha1;
 mod shebang;
-mod structs;
-mod tables;
+mod v1;
+mod v2;
 
 pub use abort::Abort;
 pub use engine::{Call, call_function, check_script, eval, load_library};
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library};
-pub use meter::Limits;
+pub use limits::{Limits, Runtime};
 pub use sha1::sha1_hex;
 pub use shebang::{Flag, Flags, script_flags};

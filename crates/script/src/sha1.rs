@@ -14,31 +14,46 @@ pub fn sha1_hex(bytes: &[u8]) -> String {
     for block in bytes[..whole].chunks_exact(64).chain(padded_tail.chunks_exact(64)) {
         compress(&mut state, block);
     }
-    state.iter().map(|word| format!("{word:08x}")).collect()
+    let [a, b, c, d, e] = state;
+    format!("{a:08x}{b:08x}{c:08x}{d:08x}{e:08x}")
 }
 
 fn compress(state: &mut [u32; 5], block: &[u8]) {
-    let mut words = [0_u32; 80];
+    let mut words = [0_u32; 16];
     for (word, bytes) in words.iter_mut().zip(block.chunks_exact(4)) {
         *word = u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
     }
-    for i in 16..80 {
-        words[i] = (words[i - 3] ^ words[i - 8] ^ words[i - 14] ^ words[i - 16]).rotate_left(1);
-    }
-    let [mut a, mut b, mut c, mut d, mut e] = *state;
-    for (i, word) in words.iter().enumerate() {
-        let (mix, constant) = match i {
-            0..20 => (b & c | !b & d, 0x5a82_7999),
-            20..40 => (b ^ c ^ d, 0x6ed9_eba1),
-            40..60 => (b & c | b & d | c & d, 0x8f1b_bcdc),
-            _ => (b ^ c ^ d, 0xca62_c1d6_u32),
-        };
-        let next =
-            a.rotate_left(5).wrapping_add(mix).wrapping_add(e).wrapping_add(constant).wrapping_add(*word);
-        (e, d, c, b, a) = (d, c, b.rotate_left(30), a, next);
-    }
-    for (word, add) in state.iter_mut().zip([a, b, c, d, e]) {
+    let mut registers = *state;
+    rounds::<0>(&mut registers, &mut words, 0x5a82_7999, |b, c, d| b & c | !b & d);
+    rounds::<20>(&mut registers, &mut words, 0x6ed9_eba1, |b, c, d| b ^ c ^ d);
+    rounds::<40>(&mut registers, &mut words, 0x8f1b_bcdc, |b, c, d| b & c | b & d | c & d);
+    rounds::<60>(&mut registers, &mut words, 0xca62_c1d6, |b, c, d| b ^ c ^ d);
+    for (word, add) in state.iter_mut().zip(registers) {
         *word = word.wrapping_add(add);
+    }
+}
+
+/// The twenty rounds from `FIRST` on. `words` holds the last sixteen words of the message schedule.
+fn rounds<const FIRST: usize>(
+    registers: &mut [u32; 5],
+    words: &mut [u32; 16],
+    constant: u32,
+    mix: impl Fn(u32, u32, u32) -> u32,
+) {
+    for i in FIRST..FIRST + 20 {
+        if i >= 16 {
+            words[i % 16] =
+                (words[(i - 3) % 16] ^ words[(i - 8) % 16] ^ words[(i - 14) % 16] ^ words[i % 16])
+                    .rotate_left(1);
+        }
+        let [a, b, c, d, e] = *registers;
+        let next = a
+            .rotate_left(5)
+            .wrapping_add(mix(b, c, d))
+            .wrapping_add(e)
+            .wrapping_add(constant)
+            .wrapping_add(words[i % 16]);
+        *registers = [next, a, b.rotate_left(30), c, d];
     }
 }
 

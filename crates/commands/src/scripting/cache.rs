@@ -11,19 +11,19 @@ use crate::{Args, Error, Read, State, Write};
 const SHORT_SCRIPT_BYTES_MAX: usize = 1024;
 
 /// A script's facts, once it is known to compile.
-pub(super) fn compiled(sha: &str, code: &[u8]) -> Result<Script, Error> {
+pub(super) fn compiled(state: &State, sha: &str, code: &[u8]) -> Result<Script, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
         return Err(Error::text(format!("ERR Script is longer than {SCRIPT_BYTES_MAX} bytes")));
     }
     let flags = quorate_script::script_flags(code).map_err(|why| Error::text(format!("ERR {why}")))?;
-    quorate_script::check_script(sha, code)
+    quorate_script::check_script(super::runtime(state.feature_level), sha, code)
         .map_err(|why| Error::text(format!("ERR Error compiling script (new function): {why}")))?;
     Ok(Script { code: code.into(), flags })
 }
 
 /// Keeps a script for `EVALSHA`.
 pub(super) fn keep(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
-    let script = Arc::new(compiled(sha, code)?);
+    let script = Arc::new(compiled(state, sha, code)?);
     // A short script may be the one that frees memory.
     if code.len() > SHORT_SCRIPT_BYTES_MAX {
         state.check_overdraft(code.len())?;

@@ -10,10 +10,10 @@ use quorate_resp::{Reply, Value};
 use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Limits, LogLevel};
 
 use super::abort::{self, Checkpoint, Effect};
-use super::cost;
 use super::meter::Meter;
 use super::replies::{Replies, error_value, notification_bytes};
 use super::tally::Tally;
+use super::{cost, info};
 use crate::{Args, Command, Denied, Error, Flag, Read, Route, State, User, Waits, Write, lookup, resolve};
 
 /// What a script may do besides reading, by what it declares and by the memory limit when it begins.
@@ -376,6 +376,9 @@ fn of_the_session(
     args: Args<'_>,
     reply: &mut Reply,
 ) -> Result<(), Error> {
+    if info::run(state, command, now, args, reply) {
+        return Ok(());
+    }
     let run = command.in_scripts.ok_or_else(|| Error::text(NOT_IN_SCRIPTS))?;
     let mut selected = *db;
     run(&mut selected, now, args, reply)?;

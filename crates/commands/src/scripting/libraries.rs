@@ -43,7 +43,7 @@ fn checked(state: &State, code: &[u8]) -> Result<Library, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
         return Err(failed(format!("Library is longer than {SCRIPT_BYTES_MAX} bytes")));
     }
-    quorate_script::load_library(code).map_err(failed)
+    quorate_script::load_library(super::runtime(state.feature_level), code).map_err(failed)
 }
 
 /// Adds a library; on an error `scripts` is of no use any more.

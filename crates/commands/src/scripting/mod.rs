@@ -9,9 +9,11 @@ mod cache;
 mod caller;
 mod cost;
 mod dump;
+mod info;
 mod libraries;
 mod meter;
 mod replies;
+mod runtime;
 pub(crate) mod session;
 mod tally;
 
@@ -22,6 +24,7 @@ pub(crate) use self::libraries::{
     delete, dump, flush as flush_functions, list, load as load_functions, restore, stats,
 };
 pub(crate) use self::meter::Meter;
+pub(crate) use self::runtime::runtime;
 
 use std::sync::Arc;
 
@@ -42,7 +45,7 @@ fn limits(state: &State) -> Limits {
         State::LONGER_SCRIPTS.. => Limits::RUN,
         _ => OLDER_LIMITS,
     };
-    Limits { free_bytes: state.free_bytes(), ..limits }
+    Limits { runtime: runtime(state.feature_level), free_bytes: state.free_bytes(), ..limits }
 }
 
 /// Runs a script, or with `function` a function of a library, and writes its reply. Below [`State::SCRIPT_ROLLBACK`] that
@@ -124,7 +127,7 @@ pub(crate) fn eval_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
     let script = match read.state.scripts.script(&sha) {
         Some(script) => script,
         // A read leaves no trace: the script is not kept.
-        None => Arc::new(cache::compiled(&sha, &args[1])?),
+        None => Arc::new(cache::compiled(read.state, &sha, &args[1])?),
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(read.state) };
     run_reading(read, call, None, script.flags, reply)

@@ -1,4 +1,4 @@
-//! The bytes of a state's snapshot, version 1 or 2: blocks of our own, then those of the keyspace.
+//! The bytes of a state's snapshot, version 1 to 3: blocks of our own, then those of the keyspace.
 //!
 //! Numbers are little-endian; storage frames and checksums each block and keeps their order.
 //!
@@ -6,7 +6,8 @@
 //! snapshot := head settings* users* scripts* waiters* subscriptions* hand_overs* keyspace
 //! head     := 0x41 "QSTA" version:u16 clock:i64        clock in milliseconds since the Unix epoch
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
-//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script, 2: a library; its code in one block or more,
+//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script, 2 and 3: a library loaded by runtime V1 or V2
+//!                                                   (3 only from version 3); its code in one block or more,
 //!                                                   of which the last says so; scripts in the order they came
 //! waiters  := 0x44 bytes                              all blocks together: those who wait, in their order; each as in
 //!                                                   `blocking/waiters.rs`
@@ -29,18 +30,22 @@
 use std::sync::Arc;
 
 use quorate_keyspace::{Decoder, Encoder, Keyspace, Millis};
+use quorate_script::Runtime;
 
 use super::scripts::{SCRIPT_BYTES_MAX, Script, Scripts};
 use super::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions};
 use super::{REQUIREPASS, State, StateSnapshot};
 use crate::acl::{RULES_BYTES_MAX, RULES_MAX};
 use crate::blocking::{hand_overs, waiters};
+use crate::scripting::runtime;
 use crate::settings::{Scope, TEXT_BYTES_MAX};
 use crate::{Settings, Users};
 
 const MAGIC: &[u8; 4] = b"QSTA";
 /// The highest version of clock and settings in snapshots that this program writes.
-pub const VERSION: u16 = 2;
+pub const VERSION: u16 = 3;
+/// The version without libraries of runtime V2, which 0.2.0 reads.
+const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
 /// The version without hand-overs, which older programs read as well.
 const VERSION_WITHOUT_HAND_OVERS: u16 = 1;
 const HEAD: u8 = 0x41;
@@ -51,7 +56,8 @@ const SUBSCRIPTIONS: u8 = 0x45;
 const USERS: u8 = 0x46;
 const HAND_OVERS: u8 = 0x47;
 const SCRIPT: u8 = 1;
-const LIBRARY: u8 = 2;
+const LIBRARY_V1: u8 = 2;
+const LIBRARY_V2: u8 = 3;
 /// A block of settings is closed once it is this long; with one more record it stays below 64 KiB.
 const BLOCK_BYTES_FULL: usize = 48 * 1024;
 
@@ -145,7 +151,13 @@ impl Iterator for StateEncoder {
 pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     let mut head = vec![HEAD];
     head.extend_from_slice(MAGIC);
-    let version = if snapshot.hand_overs.is_empty() { VERSION_WITHOUT_HAND_OVERS } else { VERSION };
+    let version = if snapshot.scripts.libraries().any(|library| library.runtime != Runtime::V1) {
+        VERSION
+    } else if snapshot.hand_overs.is_empty() {
+        VERSION_WITHOUT_HAND_OVERS
+    } else {
+        VERSION_WITHOUT_V2_LIBRARIES
+    };
     head.extend_from_slice(&version.to_le_bytes());
     head.extend_from_slice(&snapshot.clock.0.to_le_bytes());
     let mut blocks = vec![head];
@@ -169,7 +181,8 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
         push_code(&mut blocks, SCRIPT, code);
     }
     for library in snapshot.scripts.libraries() {
-        push_code(&mut blocks, LIBRARY, &library.code);
+        let kind = if library.runtime == Runtime::V1 { LIBRARY_V1 } else { LIBRARY_V2 };
+        push_code(&mut blocks, kind, &library.code);
     }
     for part in waiters::encode(&snapshot.waiters).chunks(BLOCK_BYTES_FULL) {
         blocks.push([&[WAITERS], part].concat());
@@ -366,8 +379,10 @@ impl StateDecoder {
                     self.scripts.keep(&sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
-            LIBRARY => {
-                let library = quorate_script::load_library(&code).map_err(DecodeError::Script)?;
+            LIBRARY_V1 | LIBRARY_V2 => {
+                let runtime =
+                    if *kind == LIBRARY_V1 { Runtime::V1 } else { runtime(State::SCRIPT_RUNTIME_V2) };
+                let library = quorate_script::load_library(runtime, &code).map_err(DecodeError::Script)?;
                 let taken = library
                     .functions
                     .iter()
@@ -455,7 +470,9 @@ mod tests {
             state.scripts.keep(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
         }
         let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
-        state.scripts.add_library(quorate_script::load_library(library).expect("a good library"));
+        state
+            .scripts
+            .add_library(quorate_script::load_library(Runtime::V1, library).expect("a good library"));
         let long = "x".repeat(SUBSCRIPTION_BYTES_MAX);
         for (kind, name, node) in [
             (SubscriptionKind::Channel, "news", 1),
@@ -552,8 +569,8 @@ mod tests {
         assert!(matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot)));
         assert!(matches!(State::decode(&blocks[..2]), Err(DecodeError::Keyspace(_))));
         let mut later = blocks;
-        later[0][5] = 3;
-        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 3 })));
+        later[0][5] = 4;
+        assert!(matches!(State::decode(&later), Err(DecodeError::Version { found: 4 })));
     }
 
     proptest! {

@@ -33,7 +33,9 @@ fn sample() -> State {
         state.scripts.keep(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
     }
     let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
-    state.scripts.add_library(quorate_script::load_library(library).expect("a good library"));
+    state.scripts.add_library(
+        quorate_script::load_library(quorate_script::Runtime::V1, library).expect("a good library"),
+    );
     for (kind, name, node) in [
         (SubscriptionKind::Channel, &b"news"[..], 1),
         (SubscriptionKind::Pattern, b"n*", 2),

@@ -13,6 +13,7 @@ mod levels;
 mod node;
 mod operands;
 mod rollback;
+mod script_runtime;
 mod versions;
 mod waiters;
 mod walks;

@@ -18,6 +18,7 @@
 //! | 3 | what exists follows from the stamps of the log alone |
 //! | 3 | scripts that do not write after `COMMAND`, `HELP` or `LOLWUT` |
 //! | 4 | the replicated memory ceiling |
+//! | 5 | script runtime V2, with garbage collection; `INFO` and `LASTSAVE` in scripts |
 //! | 5 | rollback of aborted scripts, charges for the work of their commands, the setting `script-max-steps` |
 //! | 5 | reworded errors that scripts can see (`SORT`, `ZUNION` and related commands) |
 //! | 5 | Redis 7.4: the reported version, `CLIENT KILL MAXAGE`, blocking commands in scripts |

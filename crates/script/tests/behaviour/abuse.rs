@@ -9,9 +9,9 @@ use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate_script::Limits;
+use quorate_script::{Limits, Runtime};
 
-use super::{Echo, run_large, run_within};
+use super::{Echo, V2, run_within};
 
 /// Small, so that many scripts meet them.
 const BOUNDS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 * 1024 * 1024, ..Limits::RUN };
@@ -350,8 +350,10 @@ impl Author<'_> {
 }
 
 /// The names of all functions that a script can call, as a script sees them.
-fn functions() -> Vec<String> {
-    let listed = run_large(
+fn functions(runtime: Runtime) -> Vec<String> {
+    let listed = run_within(
+        Limits { runtime, ..Limits::RUN },
+        &mut Echo::default(),
         "local out = {} for name, value in pairs(_G) do
            if type(value) == 'function' then out[#out + 1] = name end
            if type(value) == 'table' and name ~= '_G' then
@@ -360,6 +362,8 @@ fn functions() -> Vec<String> {
              end
            end
          end return table.concat(out, ' ')",
+        &[],
+        &[],
     );
     let names: Vec<_> = listed.split(' ').skip(1).map(str::to_owned).collect();
     for known in
@@ -371,15 +375,21 @@ fn functions() -> Vec<String> {
 }
 
 /// What a script says and asks, in a word each.
-fn behaviour(code: &str) -> (String, Vec<Vec<Vec<u8>>>, Vec<String>) {
+fn behaviour(runtime: Runtime, code: &str) -> (String, Vec<Vec<Vec<u8>>>, Vec<String>) {
     let mut host = Echo::default();
-    let said = run_within(BOUNDS, &mut host, code, &[b"key"], &[b"argument", b"\xFF\x00"]);
+    let said =
+        run_within(Limits { runtime, ..BOUNDS }, &mut host, code, &[b"key"], &[b"argument", b"\xFF\x00"]);
     (said, host.asked, host.lines)
 }
 
 #[test]
 fn no_call_of_any_function_breaks_the_machine_or_its_bounds() {
-    let functions = functions();
+    run_generated_scripts(Runtime::V1);
+    run_generated_scripts(V2);
+}
+
+fn run_generated_scripts(runtime: Runtime) {
+    let functions = functions(runtime);
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let count =
         if number("QUORATE_LONG") == Some(1) { number("QUORATE_SEEDS").unwrap_or(100_000) } else { 80 };
@@ -395,16 +405,23 @@ fn no_call_of_any_function_breaks_the_machine_or_its_bounds() {
     let note = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("abuse.seed");
     let (mut replies, mut errors, mut ended) = (0, 0, 0);
     for seed in first..last {
-        let code = Author::script(seed, &functions);
+        let mut code = Author::script(seed, &functions);
+        if runtime == V2 {
+            // The exact steps and heap size must agree as well.
+            code = format!(
+                "local function main(...) {code}\nend local results = {{main()}} collectgarbage()
+                 redis.log(0, os.clock(), gcinfo(), collectgarbage('count')) return unpack(results)"
+            );
+        }
         if last - first == 1 {
             eprintln!("{code}");
         }
         std::fs::write(&note, seed.to_string()).expect("a folder for temporary files");
         let begun = Instant::now();
-        let used = behaviour(&code);
+        let used = behaviour(runtime, &code);
         assert!(begun.elapsed() < HANGS, "seed {seed} takes {:?}", begun.elapsed());
         let other = code.clone();
-        let fresh = std::thread::spawn(move || behaviour(&other)).join().expect("no panic");
+        let fresh = std::thread::spawn(move || behaviour(runtime, &other)).join().expect("no panic");
         assert!(!PANICKED.load(Ordering::Relaxed), "seed {seed} panics");
         assert_eq!(used, fresh, "seed {seed} does the same on a used machine and on a fresh one");
         match used.0.as_str() {

@@ -2,7 +2,7 @@
 
 use quorate_script::Limits;
 
-use super::{Echo, check, run, run_large, run_on, run_within};
+use super::{Echo, LIMITS, check_v1 as check, run_large, run_v1 as run, run_within};
 
 const STEPS: &str = "-ERR Script ended: it has used up its budget of instructions";
 const MEMORY: &str = "-ERR Script ended: it has used up its memory";
@@ -143,7 +143,7 @@ fn a_string_counts_as_often_as_it_is_copied_and_before() {
 #[test]
 fn what_a_command_adds_counts() {
     let host = &mut Echo::default();
-    assert_eq!(run_on(host, "for i = 1, 100 do redis.call('FILL') end", &[], &[]), STEPS);
+    assert_eq!(run_within(LIMITS, host, "for i = 1, 100 do redis.call('FILL') end", &[], &[]), STEPS);
     assert_eq!(host.asked.len(), 2, "each once, though the script was tried twice");
 }
 
@@ -151,7 +151,7 @@ fn what_a_command_adds_counts() {
 fn a_command_runs_once_however_often_its_script_is_tried() {
     let host = &mut Echo::default();
     let code = "for i = 1, 3 do redis.call('OK') redis.log(2, 'line ' .. i) end while true do end";
-    assert_eq!(run_on(host, code, &[], &[]), STEPS);
+    assert_eq!(run_within(LIMITS, host, code, &[], &[]), STEPS);
     assert_eq!(host.asked.len(), 3);
     assert_eq!(host.lines, ["line 1", "line 2", "line 3"]);
 }

@@ -1,16 +1,27 @@
 //! Libraries of functions.
 
 use quorate_resp::{Protocol, Reply};
-use quorate_script::{Call, Flag, call_function, load_library, sha1_hex};
+use quorate_script::{Call, Flag, Library, Limits, call_function, load_library, sha1_hex};
 
-use super::{Echo, LIMITS, shown};
+use super::{Echo, LIMITS, RUNTIMES, shown};
 
 fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
-    let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code.as_bytes());
-    let call = Call { sha: &sha, code: code.as_bytes(), keys, args, limits: LIMITS };
-    call_function(call, function, &mut Echo::default(), &mut reply).expect("within its limits");
-    shown(&mut reply)
+    let [v1, v2] = RUNTIMES.map(|runtime| {
+        let mut reply = Reply::new(Protocol::Resp3);
+        let call =
+            Call { sha: &sha, code: code.as_bytes(), keys, args, limits: Limits { runtime, ..LIMITS } };
+        call_function(call, function, &mut Echo::default(), &mut reply).expect("within its limits");
+        shown(&mut reply)
+    });
+    assert_eq!(v1, v2);
+    v2
+}
+
+fn load(code: &str) -> Result<Library, String> {
+    let [v1, v2] = RUNTIMES.map(|runtime| load_library(runtime, code.as_bytes()));
+    assert_eq!(v1.as_ref().map(|library| &library.functions), v2.as_ref().map(|library| &library.functions));
+    v2
 }
 
 const CODE: &str = "#!lua name=mylib
@@ -26,7 +37,7 @@ redis.register_function{function_name='two', callback=function() return redis.ca
 
 #[test]
 fn a_library_says_what_it_has() {
-    let library = load_library(CODE.as_bytes()).expect("a good library");
+    let library = load(CODE).expect("a good library");
     assert_eq!(library.name, "mylib");
     let names: Vec<&str> = library.functions.iter().map(|function| function.name.as_str()).collect();
     assert_eq!(names, ["one", "two"]);
@@ -76,7 +87,7 @@ fn what_is_no_library_is_told() {
         ),
         ("#!lua name=a\nwhile true do end", "Error registering functions: FUNCTION LOAD timeout"),
     ] {
-        let told = load_library(code.as_bytes()).expect_err(code);
+        let told = load(code).expect_err(code);
         assert!(told.replace("ERR ", "") == error, "{code}: {told}");
     }
 }

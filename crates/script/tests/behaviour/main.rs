@@ -1,20 +1,26 @@
 //! What scripts see, from outside the crate: each file one topic.
+//!
+//! `bounds`, `counts` and `world` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2. The others test both.
 
 mod abuse;
 mod bounds;
 mod calls;
 mod counts;
 mod functions;
+mod garbage;
+mod globals;
+mod growth;
 mod libraries;
+mod limits;
 mod sameness;
 mod world;
 
 use bytes::{Bytes, BytesMut};
 use quorate_resp::{Protocol, ProtocolError, Reply, Value};
-use quorate_script::{Call, Host, Limits, LogLevel, eval, sha1_hex};
+use quorate_script::{Abort, Call, Host, Limits, LogLevel, Runtime, eval, sha1_hex};
 
 /// A host with a few commands of its own, which notes what it was asked.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Echo {
     pub(crate) asked: Vec<Vec<Vec<u8>>>,
     pub(crate) lines: Vec<String>,
@@ -35,7 +41,7 @@ impl Host for Echo {
             b"ECHO" => bulk(&args[1]),
             b"OK" => Value::Simple(Bytes::from_static(b"OK")),
             b"COUNT" => Value::Integer(self.asked.len() as i64),
-            b"NIL" => Value::Null,
+            b"ABORT" | b"NIL" => Value::Null,
             b"FILL" => {
                 self.stored_bytes += 500_000_000;
                 Value::Integer(0)
@@ -47,6 +53,10 @@ impl Host for Echo {
             b"BIG" => bulk(&vec![b'x'; 20_000_000]),
             _ => Value::Error(Bytes::from_static(b"ERR no such command")),
         }
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.asked.last().is_some_and(|args| args[0] == b"ABORT")
     }
 
     fn stored_bytes(&self) -> usize {
@@ -74,9 +84,39 @@ impl Host for Echo {
 pub(crate) const LIMITS: Limits =
     Limits { steps_max: 2_000_000, memory_bytes_max: 64 * 1024 * 1024, ..Limits::RUN };
 
-/// Runs a script; its reply in RESP3, line ends as spaces.
+pub(crate) const V2: Runtime = Runtime::V2 { redis_version: "7.4.0" };
+pub(crate) const RUNTIMES: [Runtime; 2] = [Runtime::V1, V2];
+
+/// Runs a script on both runtimes, which must agree; its reply in RESP3, line ends as spaces.
 pub(crate) fn run_on(host: &mut Echo, code: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
-    run_within(LIMITS, host, code, keys, args)
+    let mut other = host.clone();
+    let reply = run_within(LIMITS, host, code, keys, args);
+    assert_eq!(
+        run_within(Limits { runtime: V2, ..LIMITS }, &mut other, code, keys, args),
+        reply,
+        "V2: {code}"
+    );
+    assert_eq!(other, *host, "V2: {code}");
+    reply
+}
+
+pub(crate) fn run_v1(code: &str) -> String {
+    run_within(LIMITS, &mut Echo::default(), code, &[], &[])
+}
+
+/// Runs a script on V2, with the default limits.
+pub(crate) fn run_v2(code: &str) -> String {
+    run_within(Limits { runtime: V2, ..Limits::RUN }, &mut Echo::default(), code, &[], &[])
+}
+
+/// Runs a script on V2; why it was aborted, if it was.
+pub(crate) fn abort_of(limits: Limits, host: &mut Echo, code: &str) -> Option<Abort> {
+    let (sha, limits) = (sha1_hex(code.as_bytes()), Limits { runtime: V2, ..limits });
+    let mut reply = Reply::new(Protocol::Resp3);
+    let abort =
+        eval(Call { sha: &sha, code: code.as_bytes(), keys: &[], args: &[], limits }, host, &mut reply).err();
+    assert_eq!(reply.is_empty(), abort.is_some(), "{code}");
+    abort
 }
 
 /// Runs a script that does more than those of most tests.
@@ -116,5 +156,19 @@ pub(crate) fn shown(reply: &mut Reply) -> String {
 pub(crate) fn check(cases: &[(&str, &str)]) {
     for (code, expected) in cases {
         assert_eq!(run(code), *expected, "{code}");
+    }
+}
+
+/// Scripts and their replies on V2.
+pub(crate) fn check_v2(cases: &[(&str, &str)]) {
+    for (code, expected) in cases {
+        assert_eq!(run_v2(code), *expected, "{code}");
+    }
+}
+
+/// Scripts and their replies on V1.
+pub(crate) fn check_v1(cases: &[(&str, &str)]) {
+    for (code, expected) in cases {
+        assert_eq!(run_v1(code), *expected, "{code}");
     }
 }

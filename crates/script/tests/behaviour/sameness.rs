@@ -4,7 +4,14 @@ use std::thread;
 
 use proptest::prelude::*;
 
-use super::run;
+use quorate_script::Limits;
+
+use super::{Echo, LIMITS, RUNTIMES, run_within};
+
+/// The replies of both runtimes.
+fn run(code: &str) -> [String; 2] {
+    RUNTIMES.map(|runtime| run_within(Limits { runtime, ..LIMITS }, &mut Echo::default(), code, &[], &[]))
+}
 
 /// Scripts that would show what others have left behind, or where things lie in memory.
 const SCRIPTS: [&str; 14] = [
@@ -25,7 +32,7 @@ const SCRIPTS: [&str; 14] = [
 ];
 
 /// What a script gives on a machine that nobody used.
-fn fresh(code: &'static str) -> String {
+fn fresh(code: &'static str) -> [String; 2] {
     thread::spawn(move || run(code)).join().expect("scripts do not panic")
 }
 

@@ -1,6 +1,6 @@
-//! What a script can reach and what it cannot change.
+//! What a script can reach and what it cannot change in runtime V1.
 
-use super::{check, run, run_large};
+use super::{check_v1 as check, run_large, run_v1 as run};
 
 #[test]
 fn nothing_shared_can_be_changed() {

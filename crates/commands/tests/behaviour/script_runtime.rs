@@ -1,0 +1,104 @@
+//! The feature level chooses the script runtime, and entries below level 5 replay as they always did.
+
+use quorate_commands::State;
+use quorate_resp::Value;
+
+use crate::node::Node;
+
+const OLD: u32 = State::SCRIPT_RUNTIME_V2 - 1;
+const NEW: u32 = State::SCRIPT_RUNTIME_V2;
+
+fn node_at(level: u32) -> Node {
+    let mut node = Node::new();
+    node.state.feature_level = level;
+    node
+}
+
+fn request(node: &mut Node, words: &[&str]) -> String {
+    let words: Vec<_> = words.iter().map(|word| word.as_bytes()).collect();
+    let (mut reply, _) = node.apply(&words);
+    match Value::decode(&mut reply).expect("a well-formed reply").expect("a whole reply") {
+        Value::Integer(number) => number.to_string(),
+        Value::Bulk(text) | Value::Error(text) => String::from_utf8_lossy(&text).into_owned(),
+        other => format!("{other:?}"),
+    }
+}
+
+fn eval(node: &mut Node, script: &str) -> String {
+    request(node, &["EVAL", script, "0"])
+}
+
+#[test]
+fn old_entries_keep_their_results() {
+    for (script, old, new) in [
+        (
+            "local s = '' for k in next, {d = 1, b = 1, a = 1, c = 1} do s = s .. k end return s",
+            "abcd",
+            "dcab",
+        ),
+        ("return tostring((pcall(next, {[{}] = 1, [{}] = 1})))", "false", "true"),
+        ("return collectgarbage('count') > 0 and 1 or 0", "0", "1"),
+        ("return redis.REDIS_VERSION", "7.2.4", "7.4.0"),
+        ("return type(rawget(_G, 'server'))", "nil", "table"),
+        ("return redis.pcall('LASTSAVE')", "ERR This Redis command is not allowed from script", "1700000000"),
+        (
+            "return redis.pcall('INFO', 'cluster')",
+            "ERR This Redis command is not allowed from script",
+            "# Cluster\r\ncluster_enabled:0\r\n",
+        ),
+    ] {
+        assert_eq!(eval(&mut node_at(OLD), script), old, "{script}");
+        assert_eq!(eval(&mut node_at(NEW), script), new, "{script}");
+    }
+}
+
+#[test]
+fn old_entries_abort_where_they_did() {
+    let script = "local s = ('x'):rep(1e6) for i = 1, 300 do redis.call('INCR', 'rounds') local t = s .. i end return 1";
+    for (level, reply, rounds) in
+        [(OLD, "ERR Script ended: it has used up its memory", "267"), (NEW, "1", "300")]
+    {
+        let mut node = node_at(level);
+        assert_eq!(eval(&mut node, script), reply);
+        assert_eq!(request(&mut node, &["GET", "rounds"]), rounds);
+    }
+}
+
+#[test]
+fn info_shows_replicated_fields() {
+    let mut node = node_at(NEW);
+    node.run("SET a 1 EX 100");
+    let info = eval(&mut node, "redis.call('SET', 'b', 1) return redis.call('INFO')");
+    for line in [
+        "redis_version:7.4.0",
+        "maxmemory_policy:noeviction",
+        "role:master",
+        "db0:keys=2,expires=1,avg_ttl=0",
+    ] {
+        assert!(info.contains(&format!("\n{line}\r\n")), "{line} in {info}");
+    }
+    let some = eval(&mut node, "return redis.call('INFO', 'KEYSPACE', 'cpu', 'cluster')");
+    assert_eq!(
+        some,
+        "# Cluster\r\ncluster_enabled:0\r\n\r\n# Keyspace\r\ndb0:keys=2,expires=1,avg_ttl=0\r\n"
+    );
+    assert_eq!(eval(&mut node, "redis.call('INFO') return redis.call('INCR', 'b')"), "2");
+}
+
+/// A snapshot stores only the code of a library, and this code registers another function on each runtime.
+#[test]
+fn a_snapshot_restores_a_library_on_the_runtime_that_loaded_it() {
+    let library = |name: &str| {
+        format!(
+            "#!lua name={name}\nredis.register_function('{name}' .. redis.REDIS_VERSION_NUM, function() return 1 end)"
+        )
+    };
+    let mut node = node_at(OLD);
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("old")]), "old");
+    node.state.feature_level = NEW;
+    assert_eq!(request(&mut node, &["FUNCTION", "LOAD", &library("new")]), "new");
+    let restored = State::decode(node.state.capture().encode()).expect("a valid snapshot");
+    assert_eq!(restored.scripts, node.state.scripts);
+    let names: Vec<_> = restored.scripts.libraries().map(|library| &*library.functions[0].name).collect();
+    assert_eq!(names, ["new459776", "old459268"]);
+}

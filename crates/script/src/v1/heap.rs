@@ -1,0 +1,90 @@
+//! The limit of the Lua heap during one run, and what the heap counts as against the cluster's memory ceiling.
+//!
+//! The heap's true size is the same on every node only on a fresh machine. So commands are told at least a fixed
+//! allowance, and a run on a used machine is given up before a fresh one could pass that allowance. Either way a command
+//! sees the same number on every node.
+
+use mlua::Lua;
+
+use crate::Abort;
+use crate::Limits;
+
+/// The heap of a fresh machine is reported in multiples of this.
+const GRANULE_BYTES: usize = 1 << 20;
+/// A run on a used machine is not worth trying with less.
+const USED_BYTES_MIN: usize = 64 << 10;
+
+/// What a machine has run before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum History {
+    /// Anything: the run only counts if it stays clear of all limits.
+    Used,
+    /// Nothing: the run is the same on every node.
+    Fresh,
+}
+
+/// The account of one run's heap.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Heap {
+    limits: Limits,
+    history: History,
+    /// The size of the heap before the run.
+    base_bytes: usize,
+}
+
+impl Heap {
+    /// The account of a run that is about to begin.
+    pub(crate) fn new(lua: &Lua, limits: Limits, history: History) -> Heap {
+        Heap { limits, history, base_bytes: lua.used_memory() }
+    }
+
+    /// Whether a used machine would be given up at once, so close to the ceiling.
+    pub(crate) fn needs_fresh_machine(&self) -> bool {
+        self.history == History::Used && self.bytes_max(0) < USED_BYTES_MIN
+    }
+
+    /// Limits the heap, now that commands retain this much memory; false if it is larger already.
+    pub(crate) fn limit(&self, lua: &Lua, retained_bytes: usize) -> bool {
+        let limit = self.base_bytes + self.bytes_max(retained_bytes);
+        let fits = lua.used_memory() <= limit;
+        if fits {
+            let _ = lua.set_memory_limit(limit);
+        }
+        fits
+    }
+
+    fn bytes_max(&self, retained_bytes: usize) -> usize {
+        let by_ceiling = self.free_bytes(retained_bytes) / 2;
+        match self.history {
+            History::Fresh => by_ceiling.min(self.limits.memory_bytes_max),
+            History::Used => {
+                // A fresh machine has to allocate the strings that this one has already.
+                let clear =
+                    (by_ceiling.min(self.limits.free_bytes / 8) / 4 * 3).saturating_sub(self.base_bytes);
+                clear.min(self.limits.clear().memory_bytes_max)
+            }
+        }
+    }
+
+    /// The memory that is left beside what commands retain.
+    pub(crate) fn free_bytes(&self, retained_bytes: usize) -> usize {
+        self.limits.free_bytes.saturating_sub(retained_bytes)
+    }
+
+    /// What the heap counts as for a command, with a quarter more for the allocator's size classes.
+    pub(crate) fn counted_bytes(&self, lua: &Lua) -> usize {
+        let allowance = self.limits.memory_bytes_max.min(self.limits.free_bytes / 8);
+        let used = lua.used_memory().saturating_sub(self.base_bytes);
+        let bytes = match self.history {
+            History::Fresh if used > allowance => used.next_multiple_of(GRANULE_BYTES),
+            History::Fresh | History::Used => allowance,
+        };
+        bytes + bytes / 4
+    }
+
+    /// Which limit a run has reached whose heap is full.
+    pub(crate) fn why_full(&self, retained_bytes: usize) -> Abort {
+        let is_ceiling = self.free_bytes(retained_bytes) / 2 < self.limits.memory_bytes_max;
+        if is_ceiling { Abort::Ceiling } else { Abort::Memory }
+    }
+}

@@ -1,0 +1,95 @@
+//! How much a script may do: instructions and memory, counted the same on every node.
+//!
+//! For: [`Limits`], and the counter that the hook, the libraries and the matcher share.
+//! Leaves to others: raising the error (`raise`), and what happens near a bound (`run`).
+//! Invariant: once a bound is passed the meter stays `ended` until the next run, so that no `pcall` goes on.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use crate::{Abort, Limits};
+
+impl Limits {
+    /// The bounds below which a run on a used machine needs no second opinion.
+    pub(crate) fn clear(self) -> Limits {
+        let (steps_max, memory_bytes_max) = (self.steps_max / 10 * 9, self.memory_bytes_max / 4 * 3);
+        Limits { steps_max, memory_bytes_max, ..self }
+    }
+}
+
+/// The counter of the current run.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    steps: Cell<u64>,
+    steps_max: Cell<u64>,
+    command_steps: Cell<usize>,
+    ended: Cell<Option<Abort>>,
+    /// Bytes that the current library call has copied out of Lua, and their limit.
+    copied_bytes: Cell<usize>,
+    copied_bytes_max: Cell<usize>,
+}
+
+pub(crate) type SharedMeter = Rc<Meter>;
+
+impl Meter {
+    pub(crate) fn begin(&self, limits: Limits) {
+        self.steps.set(0);
+        self.steps_max.set(limits.steps_max);
+        self.command_steps.set(limits.command_steps);
+        self.ended.set(None);
+        self.limit_copies(limits.free_bytes);
+    }
+
+    /// Sets the limit of a library call's copies from the memory that is still free.
+    pub(crate) fn limit_copies(&self, free_bytes: usize) {
+        self.copied_bytes_max.set(free_bytes / 4);
+    }
+
+    /// Begins a library call that copies: the copies of the last one have been freed.
+    pub(crate) fn begin_copies(&self) {
+        self.copied_bytes.set(0);
+    }
+
+    /// Counts bytes that are about to be copied out of the reach of Lua's memory limit; false once there are too many.
+    pub(crate) fn copy(&self, bytes: usize) -> bool {
+        self.copied_bytes.set(self.copied_bytes.get().saturating_add(bytes));
+        if self.copied_bytes.get() > self.copied_bytes_max.get() {
+            self.end(Abort::Ceiling);
+            return false;
+        }
+        true
+    }
+
+    pub(crate) fn copied_bytes(&self) -> usize {
+        self.copied_bytes.get()
+    }
+
+    /// Counts steps; false once there are too many.
+    pub(crate) fn charge(&self, steps: usize) -> bool {
+        let total = self.steps.get().saturating_add(steps as u64);
+        self.steps.set(total);
+        if total > self.steps_max.get() && self.ended.get().is_none() {
+            self.ended.set(Some(Abort::Steps));
+        }
+        self.ended.get().is_none()
+    }
+
+    /// What a command costs by itself.
+    pub(crate) fn command_steps(&self) -> usize {
+        self.command_steps.get()
+    }
+
+    pub(crate) fn steps(&self) -> u64 {
+        self.steps.get()
+    }
+
+    pub(crate) fn end(&self, why: Abort) {
+        if self.ended.get().is_none() {
+            self.ended.set(Some(why));
+        }
+    }
+
+    pub(crate) fn ended(&self) -> Option<Abort> {
+        self.ended.get()
+    }
+}

@@ -1,0 +1,113 @@
+//! Runtime V1, for log entries below feature level 5: Lua through `mlua`, one machine per thread.
+//!
+//! Invariants:
+//! - Its results are frozen, including steps, memory, the order of `next` and error texts, because old entries replay on it
+//!   and nodes of older versions run it. `tests/behaviour/counts.rs` pins them.
+//! - A machine that has run other scripts gives the same results as a fresh one: nothing that a script can reach
+//!   outlives it, and a run that comes near a limit is decided on a fresh machine (see `run`).
+
+mod api;
+mod arguments;
+mod bits;
+mod convert;
+mod heap;
+mod json;
+mod library;
+mod machine;
+mod matching;
+mod mathematics;
+mod meter;
+mod msgpack;
+mod pattern;
+mod raise;
+mod run;
+mod sandbox;
+mod structs;
+mod tables;
+
+use std::cell::RefCell;
+
+use quorate_resp::Reply;
+
+use crate::Abort;
+use crate::Limits;
+use crate::v1::heap::History;
+use crate::v1::machine::{Kind, Machine};
+use crate::v1::run::{Conversation, Job};
+use crate::{Call, Function, Host, sha1_hex};
+
+thread_local! {
+    static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
+}
+
+fn with_machine<R>(work: impl FnOnce(&mut Machine) -> R) -> R {
+    MACHINE.with_borrow_mut(|slot| work(slot.get_or_insert_with(Machine::new)))
+}
+
+/// Whether a script compiles; it is kept for its first run.
+///
+/// # Errors
+/// What the compiler has to say.
+pub(crate) fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
+    with_machine(|machine| machine.function(Kind::Script, sha, code).map(drop))
+}
+
+/// Runs a script, or a function of a library, and writes its reply.
+pub(crate) fn call(
+    call: Call<'_>,
+    function: Option<&str>,
+    host: &mut dyn Host,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
+    let Call { sha, code, keys, args, limits } = call;
+    let (kind, name) = function.map_or((Kind::Script, sha), |name| (Kind::Library, name));
+    decide(&Job { kind, sha, code, name, keys, args }, limits, host, reply)
+}
+
+fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
+    let conversation = Conversation::new(host);
+    let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &conversation, reply));
+    let Err(abort) = first else { return Ok(()) };
+    // Its heap is freed before the second run allocates the same again.
+    MACHINE.set(None);
+    if abort == Abort::Host {
+        return first;
+    }
+    let mut fresh = Machine::new();
+    run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply)?;
+    MACHINE.set(Some(fresh));
+    Ok(())
+}
+
+/// Runs the code of a library, which registers its functions.
+///
+/// # Errors
+/// The text of the error reply, without its code.
+pub(crate) fn registered_functions(code: &[u8]) -> Result<Vec<Function>, String> {
+    let sha = sha1_hex(code);
+    with_machine(|machine| register(machine, &sha, code, History::Used)).unwrap_or_else(|_| {
+        MACHINE.set(None);
+        let verdict = register(&mut Machine::new(), &sha, code, History::Fresh);
+        verdict.map_err(|_| "Error registering functions: FUNCTION LOAD timeout".to_owned())?
+    })
+}
+
+fn register(
+    machine: &mut Machine,
+    sha: &str,
+    code: &[u8],
+    history: History,
+) -> Result<Result<Vec<Function>, String>, Abort> {
+    let function = match machine.function(Kind::Library, sha, code) {
+        Ok(function) => function,
+        Err(why) => return Ok(Err(format!("Error compiling function: {why}"))),
+    };
+    run::begin(machine, 0, Limits::LOAD, history);
+    let result = run::registered(machine, &function);
+    let _ = machine.lua.set_memory_limit(0);
+    if let Some(ended) = machine.shared.meter.ended() {
+        return Err(ended);
+    }
+    machine.tidy();
+    Ok(result)
+}

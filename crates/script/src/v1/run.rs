@@ -1,0 +1,388 @@
+//! One run of a script: its world set up, called, and its result or error made a reply.
+//!
+//! ```text
+//!  used machine, lower bounds ──ended──► fresh machine, the bounds; answers so far are given again ──► the verdict
+//!          └──── not ended ────────────────────────────────────────────────────────────────────────► the verdict
+//! ```
+//!
+//! How much memory a run takes depends a little on what a machine has run before: strings that are there already take
+//! none. So a run that comes near a bound is decided on a fresh machine, where nothing came before it. The commands
+//! that it ran are not run again: their answers were kept.
+//!
+//! Invariant: the host sees each command of a run once, in order.
+
+use std::cell::{Cell, RefCell};
+
+use mlua::{Function, Table, Value};
+use quorate_resp::{Reply, Value as Answer};
+
+use crate::Abort;
+use crate::Limits;
+use crate::host::{Host, LogLevel};
+use crate::v1::arguments::Arguments;
+use crate::v1::convert::{command_arguments, counted_bytes, to_lua, to_reply};
+use crate::v1::heap::{Heap, History};
+use crate::v1::machine::{Kind, Machine, Shared};
+use crate::v1::raise;
+
+/// What is run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Job<'a> {
+    pub(crate) kind: Kind,
+    /// SHA-1 of the code.
+    pub(crate) sha: &'a str,
+    pub(crate) code: &'a [u8],
+    /// The function of a library; of a script, its digest.
+    pub(crate) name: &'a str,
+    pub(crate) keys: &'a [&'a [u8]],
+    pub(crate) args: &'a [&'a [u8]],
+}
+
+/// What the host has answered in this run, across machines.
+pub(crate) struct Conversation<'h> {
+    host: RefCell<&'h mut dyn Host>,
+    seed: u64,
+    answers: RefCell<Vec<Kept>>,
+    lines: Cell<usize>,
+}
+
+/// A command that has run.
+struct Kept {
+    answer: Answer,
+    /// The steps that it has cost by itself.
+    steps: usize,
+    /// [`Host::retained_bytes`] after it.
+    retained_bytes: usize,
+}
+
+impl<'h> Conversation<'h> {
+    pub(crate) fn new(host: &'h mut dyn Host) -> Conversation<'h> {
+        let seed = host.seed();
+        Conversation { host: RefCell::new(host), seed, answers: RefCell::default(), lines: Cell::new(0) }
+    }
+}
+
+/// How far one machine got with the conversation.
+#[derive(Debug)]
+struct Progress {
+    answers: Cell<usize>,
+    lines: Cell<usize>,
+    heap: Heap,
+    retained_bytes: Cell<usize>,
+}
+
+/// Runs a job and writes its reply.
+///
+/// # Errors
+/// The run has used up one of `limits`: nothing is in the reply.
+pub(crate) fn run(
+    machine: &mut Machine,
+    job: &Job<'_>,
+    limits: Limits,
+    history: History,
+    conversation: &Conversation<'_>,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
+    let start = reply.len();
+    let function = match machine.function(job.kind, job.sha, job.code) {
+        Ok(function) => function,
+        Err(why) => {
+            reply.error(&format!("ERR Error compiling script (new function): {why}"));
+            return Ok(());
+        }
+    };
+    if Heap::new(&machine.lua, limits, history).needs_fresh_machine() {
+        return Err(Abort::Ceiling);
+    }
+    let shared = machine.shared.clone();
+    let heap = begin(machine, conversation.seed, limits, history);
+    let progress =
+        Progress { answers: Cell::new(0), lines: Cell::new(0), heap, retained_bytes: Cell::new(0) };
+    let result = call(machine, job, &function, conversation, &progress, reply);
+    // The limit must not strike where nothing expects it.
+    let _ = machine.lua.set_memory_limit(0);
+    shared.registered.replace(None);
+    shared.answers.forget();
+    if let Err(error) = &result
+        && raise::is_out_of_memory(error)
+    {
+        shared.meter.end(Abort::Memory);
+    }
+    if let Some(ended) = shared.meter.ended() {
+        reply.truncate(start);
+        return Err(if ended == Abort::Memory {
+            heap.why_full(progress.retained_bytes.get())
+        } else {
+            ended
+        });
+    }
+    if let Err(error) = result {
+        reply.truncate(start);
+        let text = error.to_string();
+        reply.error(&format!("ERR Error running script {}, {}", job.name, raise::first_line(&text)));
+    }
+    if shared.passes_on.get() {
+        conversation.host.borrow_mut().passes_on();
+    }
+    machine.tidy();
+    Ok(())
+}
+
+/// Forgets the last run, and sets the bounds of this one.
+pub(crate) fn begin(machine: &Machine, seed: u64, limits: Limits, history: History) -> Heap {
+    let shared = &machine.shared;
+    shared.meter.begin(if history == History::Used { limits.clear() } else { limits });
+    machine.count_instructions();
+    shared.chance.seed(seed as u32 ^ (seed >> 32) as u32);
+    shared.switches.set(Default::default());
+    shared.resp3.set(false);
+    shared.passes_on.set(false);
+    let heap = Heap::new(&machine.lua, limits, history);
+    heap.limit(&machine.lua, 0);
+    heap
+}
+
+fn call(
+    machine: &Machine,
+    job: &Job<'_>,
+    function: &Function,
+    conversation: &Conversation<'_>,
+    progress: &Progress,
+    reply: &mut Reply,
+) -> mlua::Result<()> {
+    let Machine { lua, shared, world, .. } = machine;
+    world.reset.call::<()>(())?;
+    lua.scope(|scope| {
+        let ask = |raises: bool| {
+            move |lua: &mlua::Lua, args: Arguments| {
+                command(lua, shared, conversation, progress, &args, raises)
+            }
+        };
+        world.redis.raw_set("call", scope.create_function(ask(true))?)?;
+        world.redis.raw_set("pcall", scope.create_function(ask(false))?)?;
+        let log = |_: &mlua::Lua, args: Arguments| log(shared, conversation, progress, &args);
+        world.redis.raw_set("log", scope.create_function(log)?)?;
+        let check = |_: &mlua::Lua, args: Arguments| may_call(shared, conversation, &args);
+        world.redis.raw_set("acl_check_cmd", scope.create_function(check)?)?;
+        let keys = strings(lua, job.keys)?;
+        let args = strings(lua, job.args)?;
+        let (finished, value): (bool, Value) = match job.kind {
+            Kind::Script => {
+                world.visible.raw_set("KEYS", keys)?;
+                world.visible.raw_set("ARGV", args)?;
+                world.run.call((function, &world.handler))?
+            }
+            Kind::Library => {
+                world.visible.raw_set("KEYS", Value::Nil)?;
+                world.visible.raw_set("ARGV", Value::Nil)?;
+                match callback(machine, function, job.name)? {
+                    Ok(callback) => world.run_function.call((callback, &world.handler, keys, args))?,
+                    Err(described) => (false, described),
+                }
+            }
+        };
+        // Lua calls no handler where memory has run out.
+        if !finished && matches!(value, Value::String(_)) {
+            raise::seen(lua, shared, value.clone())?;
+        }
+        if finished {
+            shared.passes_on.set(shared.answers.has(&value));
+            to_reply(lua, &shared.meter, &value, shared.resp3.get(), reply)
+        } else {
+            reply.error_bytes(&error_text(job.name, &value)?);
+            Ok(())
+        }
+    })
+}
+
+/// Runs a library's code for the functions that it registers.
+///
+/// # Errors
+/// The text of the error reply, without its code.
+pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate::Function>, String> {
+    let Machine { lua, shared, world, .. } = machine;
+    let fail = |what: &str| format!("Error registering functions: {what}");
+    let run = || {
+        world.reset.call::<()>(())?;
+        world.loading.raw_set("log", lua.create_function(|_, _: Arguments| Ok(()))?)?;
+        shared.registered.replace(Some(Vec::new()));
+        world.load_phase.call::<()>(true)?;
+        let result: mlua::Result<(bool, Value)> = world.run.call((code, &world.handler));
+        world.load_phase.call::<()>(false)?;
+        result
+    };
+    let result = run();
+    let registered = shared.registered.take().unwrap_or_default();
+    let described = match result {
+        Ok((true, _)) => return Ok(registered.into_iter().map(|(function, _)| function).collect()),
+        Ok((false, described)) => described,
+        Err(error) if raise::is_out_of_memory(&error) => {
+            shared.meter.end(Abort::Memory);
+            return Err(fail("not enough memory"));
+        }
+        Err(error) => return Err(fail(raise::first_line(&error.to_string()))),
+    };
+    let Value::Table(described) = described else { return Err(fail("execution failure")) };
+    let message: Option<Value> = described.raw_get("err").ok();
+    let text = message.as_ref().and_then(crate::v1::arguments::coerced_bytes).unwrap_or_default();
+    Err(fail(&String::from_utf8_lossy(&text)))
+}
+
+/// Runs a library's code afresh, so that no state of its own outlives a call, and picks the function.
+fn callback(machine: &Machine, code: &Function, name: &str) -> mlua::Result<Result<Function, Value>> {
+    let Machine { shared, world, .. } = machine;
+    shared.registered.replace(Some(Vec::new()));
+    world.load_phase.call::<()>(true)?;
+    let result: mlua::Result<(bool, Value)> = world.run.call((code, &world.handler));
+    world.load_phase.call::<()>(false)?;
+    let registered = shared.registered.take().unwrap_or_default();
+    let (finished, value) = result?;
+    if !finished {
+        return Ok(Err(value));
+    }
+    let found = registered.into_iter().find(|(function, _)| function.name == name);
+    Ok(match found {
+        Some((_, callback)) => Ok(callback),
+        None => Err(Value::Nil),
+    })
+}
+
+fn strings(lua: &mlua::Lua, list: &[&[u8]]) -> mlua::Result<Table> {
+    let table = lua.create_table_with_capacity(list.len(), 0)?;
+    for (i, bytes) in list.iter().enumerate() {
+        table.raw_set(i + 1, lua.create_string(bytes)?)?;
+    }
+    Ok(table)
+}
+
+/// The error reply for what the handler has described.
+fn error_text(name: &str, described: &Value) -> mlua::Result<Vec<u8>> {
+    let Value::Table(described) = described else {
+        return Ok(format!("ERR Error running script {name}, execution failure").into_bytes());
+    };
+    let message: Value = described.raw_get("err")?;
+    let mut text =
+        crate::v1::arguments::coerced_bytes(&message).unwrap_or_else(|| b"ERR unknown error".to_vec());
+    let source: Option<String> = described.raw_get("source")?;
+    let line: Option<u64> = described.raw_get("line")?;
+    if let (Some(source), Some(line)) = (source, line) {
+        text.extend_from_slice(format!(" script: {name}, on {source}:{line}.").as_bytes());
+    }
+    Ok(text)
+}
+
+/// Bytes by which a command lets the data grow in a step: `SETBIT key 4294967295 1` fills 512 MB.
+const ADDED_BYTES_PER_STEP: usize = 256;
+
+/// `redis.call` and `redis.pcall`.
+fn command(
+    lua: &mlua::Lua,
+    shared: &Shared,
+    conversation: &Conversation<'_>,
+    progress: &Progress,
+    args: &Arguments,
+    raises: bool,
+) -> mlua::Result<Value> {
+    let fail = |text: &str| {
+        if raises {
+            Err(raise::reply(text))
+        } else {
+            Ok(Value::Table(raise::error_table(lua, text.as_bytes())?))
+        }
+    };
+    if args.len() == 0 {
+        return fail("ERR Please specify at least one argument for this redis lib call");
+    }
+    raise::charge(&shared.meter, shared.meter.command_steps())?;
+    let Some(arguments) = command_arguments(&shared.meter, args.values())? else {
+        return fail("ERR Lua redis lib command arguments must be strings or integers");
+    };
+    let place = progress.answers.replace(progress.answers.get() + 1);
+    let mut answers = conversation.answers.borrow_mut();
+    if let Some(kept) = answers.get(place) {
+        raise::charge(&shared.meter, kept.steps)?;
+    } else {
+        let mut host = conversation.host.borrow_mut();
+        // What is too much is not begun.
+        let steps = host.steps(&arguments);
+        raise::charge(&shared.meter, steps)?;
+        let before_bytes = host.stored_bytes();
+        // The command may store its arguments, which copies them once more.
+        host.set_heap_bytes(progress.heap.counted_bytes(lua) + 2 * shared.meter.copied_bytes());
+        let answer = host.call(&arguments, shared.resp3.get());
+        let added_steps = host.stored_bytes().saturating_sub(before_bytes) / ADDED_BYTES_PER_STEP;
+        let added_steps = added_steps.saturating_add(host.steps_done());
+        if host.is_aborted() {
+            shared.meter.end(Abort::Host);
+        }
+        answers.push(Kept {
+            answer,
+            steps: steps.saturating_add(added_steps),
+            retained_bytes: host.retained_bytes(),
+        });
+        raise::charge(&shared.meter, added_steps)?;
+    }
+    drop(arguments);
+    let Kept { answer, retained_bytes, .. } = &answers[place];
+    progress.retained_bytes.set(*retained_bytes);
+    shared.meter.limit_copies(progress.heap.free_bytes(*retained_bytes));
+    if !progress.heap.limit(lua, *retained_bytes) {
+        shared.meter.end(Abort::Memory);
+        return Err(raise::ended());
+    }
+    match answer {
+        Answer::Error(text) if raises => Err(raise::answer(text.to_vec())),
+        answer => {
+            let value = to_lua(lua, &shared.meter, answer, shared.resp3.get())?;
+            if let (Answer::Error(_), Value::Table(table)) = (answer, &value) {
+                shared.answers.note(table);
+            }
+            Ok(value)
+        }
+    }
+}
+
+fn log(
+    shared: &Shared,
+    conversation: &Conversation<'_>,
+    progress: &Progress,
+    args: &Arguments,
+) -> mlua::Result<()> {
+    let [level, words @ ..] = args.values() else {
+        return Err(raise::reply("ERR redis.log() requires two arguments or more."));
+    };
+    if words.is_empty() {
+        return Err(raise::reply("ERR redis.log() requires two arguments or more."));
+    }
+    let Some(level) = crate::v1::arguments::number_of(level) else {
+        return Err(raise::reply("ERR First argument must be a number (log level)."));
+    };
+    let Some(level) = LogLevel::from_number(level as i64) else {
+        return Err(raise::reply("ERR Invalid debug level."));
+    };
+    let mut copies = Vec::new();
+    shared.meter.begin_copies();
+    for word in words {
+        copies.extend(counted_bytes(&shared.meter, word)?);
+    }
+    let line = copies.join(&b' ');
+    raise::charge(&shared.meter, 1000 + line.len())?;
+    let place = progress.lines.replace(progress.lines.get() + 1);
+    if place == conversation.lines.get() {
+        conversation.lines.set(place + 1);
+        conversation.host.borrow_mut().log(level, &line);
+    }
+    Ok(())
+}
+
+fn may_call(shared: &Shared, conversation: &Conversation<'_>, args: &Arguments) -> mlua::Result<bool> {
+    if args.len() == 0 {
+        return Err(raise::reply("ERR Please specify at least one argument for this redis lib call"));
+    }
+    raise::charge(&shared.meter, shared.meter.command_steps())?;
+    let Some(arguments) = command_arguments(&shared.meter, args.values())? else {
+        return Err(raise::reply("ERR Lua redis lib command arguments must be strings or integers"));
+    };
+    let allowed = conversation.host.borrow_mut().may_call(&arguments);
+    allowed.ok_or_else(|| raise::reply("ERR Invalid command passed to redis.acl_check_cmd()"))
+}

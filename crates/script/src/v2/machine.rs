@@ -1,0 +1,204 @@
+//! A Lua state with the globals of scripts and a cache of compiled code.
+//!
+//! A run is [`Machine::load`], one of the `run_*` methods, and [`Machine::reset`]. Between them the stack holds the error
+//! handler and one value: first the chunk, then the result.
+
+use std::ffi::CStr;
+
+use quorate_lua::{Aborted, Frame, State, Table, Value};
+use quorate_resp::Reply;
+
+use super::convert;
+use super::globals::{self, Slot};
+use super::run::Run;
+use crate::{Abort, shebang};
+
+/// The cache is emptied when it would exceed this many chunks, or this much source code.
+const CHUNKS_MAX: usize = 2000;
+const CODE_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+const NO_LIMITS: &str = "nothing is limited outside a run";
+
+/// Whether code is a script or a library.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Script,
+    Library,
+}
+
+impl Kind {
+    fn chunk_name(self) -> &'static CStr {
+        match self {
+            Kind::Script => c"@user_script",
+            Kind::Library => c"@user_function",
+        }
+    }
+}
+
+pub(super) struct Machine {
+    state: State,
+    pub(super) redis_version: &'static str,
+    chunks: usize,
+    code_bytes: usize,
+}
+
+impl Machine {
+    pub(super) fn new(redis_version: &'static str) -> Machine {
+        extern "C" fn power(base: f64, exponent: f64) -> f64 {
+            libm::pow(base, exponent)
+        }
+        let mut state = State::new(power);
+        state.with(|frame| globals::build(frame, redis_version)).expect(NO_LIMITS);
+        state.seal();
+        Machine { state, redis_version, chunks: 0, code_bytes: 0 }
+    }
+
+    /// Puts the compiled code on the stack.
+    ///
+    /// # Errors
+    /// The compiler's message.
+    pub(super) fn load(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<(), String> {
+        let key = [kind.chunk_name().to_bytes(), sha.as_bytes()].concat();
+        let cached = self.state.with(|frame| {
+            frame.push(Slot::ErrorHandler.get(frame))?;
+            let chunk = frame.get(frame.cache(), frame.string(&key)?);
+            if chunk.is_nil() { Ok(false) } else { frame.push(chunk).map(|()| true) }
+        });
+        if cached.expect(NO_LIMITS) {
+            return Ok(());
+        }
+        // The line end of the shebang stays, so that lines keep their numbers.
+        let text = shebang::split(code).map_or(code, |(_, rest)| rest);
+        if !self.state.compile(text, kind.chunk_name()) {
+            return Err(self.state.with(|frame| match top(frame) {
+                Value::String(message) => String::from_utf8_lossy(message.bytes()).into_owned(),
+                other => other.type_name().to_owned(),
+            }));
+        }
+        let is_full = self.chunks >= CHUNKS_MAX || self.code_bytes + code.len() > CODE_BYTES_MAX;
+        if is_full {
+            (self.chunks, self.code_bytes) = (0, 0);
+        }
+        self.chunks += 1;
+        self.code_bytes += code.len();
+        let stored = self.state.with(|frame| {
+            if is_full {
+                frame.set_cache(frame.table(0, 0)?);
+            }
+            frame.set(frame.cache(), frame.string(&key)?, top(frame))
+        });
+        stored.expect(NO_LIMITS);
+        Ok(())
+    }
+
+    /// Runs the loaded script. Returns false if it raised an error.
+    pub(super) fn run_script(
+        &mut self,
+        run: &mut Run<'_>,
+        keys: &[&[u8]],
+        args: &[&[u8]],
+    ) -> Result<bool, Abort> {
+        self.begin(run, Slot::ScriptGlobals)?;
+        self.call(run, |frame| {
+            let globals = frame.globals();
+            frame.set_field(globals, "KEYS", strings(frame, keys)?)?;
+            frame.set_field(globals, "ARGV", strings(frame, args)?)
+        })
+    }
+
+    /// Runs the top level of the loaded library. Every call of a function does this again, so that no local variable
+    /// outlives a call. Returns false if it raised an error.
+    pub(super) fn run_library(&mut self, run: &mut Run<'_>, wanted: Option<&str>) -> Result<bool, Abort> {
+        self.begin(run, Slot::LibraryGlobals)?;
+        run.registration.wanted = wanted.map(str::to_owned);
+        run.registration.is_open = true;
+        let has_returned = self.call(run, |frame| {
+            globals::show_to_libraries(frame, Slot::LoadGlobals)?;
+            Slot::Callee.set(frame, false)
+        })?;
+        run.registration.is_open = false;
+        Ok(has_returned)
+    }
+
+    /// Calls the function that [`Machine::run_library`] has found. Returns false if it raised an error.
+    pub(super) fn run_function(
+        &mut self,
+        run: &mut Run<'_>,
+        keys: &[&[u8]],
+        args: &[&[u8]],
+    ) -> Result<bool, Abort> {
+        if !self.state.with(|frame| Slot::Callee.get(frame).is_function()) {
+            return Ok(false);
+        }
+        self.call(run, |frame| {
+            globals::show_to_libraries(frame, Slot::FunctionGlobals)?;
+            frame.push(strings(frame, keys)?)?;
+            frame.push(strings(frame, args)?)
+        })
+    }
+
+    /// Writes the value that was returned.
+    pub(super) fn write_result(&mut self, run: &mut Run<'_>, reply: &mut Reply) -> Result<(), Abort> {
+        let written = self.state.with(|frame| convert::write_reply(run, frame, top(frame), reply));
+        self.check(run, written)
+    }
+
+    /// Drops all references to the objects of the last run.
+    pub(super) fn reset(&mut self) {
+        self.state.end();
+        let cleared = self.state.with(|frame| {
+            let globals = Slot::ScriptGlobals.table(frame);
+            frame.set_globals(globals);
+            frame.set_field(globals, "KEYS", false)?;
+            frame.set_field(globals, "ARGV", false)?;
+            Slot::Callee.set(frame, false)
+        });
+        cleared.expect(NO_LIMITS);
+    }
+
+    /// Starts counting, and makes a new instance of the loaded chunk the callee.
+    fn begin(&mut self, run: &Run<'_>, globals: Slot) -> Result<(), Abort> {
+        self.state.begin(run.limits.steps_max, run.heap_bytes_max());
+        let prepared = self.state.with(|frame| {
+            let globals = globals.table(frame);
+            frame.set_globals(globals);
+            Slot::Callee.set(frame, frame.instantiate(top(frame), globals)?)
+        });
+        self.check(run, prepared)
+    }
+
+    /// Calls the callee, with the arguments that `prepare` pushes.
+    fn call(
+        &mut self,
+        run: &mut Run<'_>,
+        prepare: impl FnOnce(Frame<'_>) -> Result<(), Aborted>,
+    ) -> Result<bool, Abort> {
+        self.state.truncate(1);
+        let prepared = self.state.with(|frame| {
+            frame.push(Slot::Callee.get(frame))?;
+            prepare(frame)
+        });
+        self.check(run, prepared)?;
+        let has_returned = self.state.call(run);
+        self.check(run, Ok(())).map(|()| has_returned)
+    }
+
+    fn check(&self, run: &Run<'_>, step: Result<(), Aborted>) -> Result<(), Abort> {
+        match (self.state.exceeded(), step) {
+            (None, Ok(())) => Ok(()),
+            (limit, _) => Err(run.abort_reason(limit)),
+        }
+    }
+}
+
+fn top(frame: Frame<'_>) -> Value<'_> {
+    frame.argument(frame.argument_count()).expect("the stack holds the handler and a value")
+}
+
+fn strings<'f>(frame: Frame<'f>, list: &[&[u8]]) -> Result<Table<'f>, Aborted> {
+    let table = frame.table(list.len(), 0)?;
+    for (i, bytes) in list.iter().enumerate() {
+        frame.set(table, i + 1, frame.string(bytes)?)?;
+    }
+    Ok(table)
+}

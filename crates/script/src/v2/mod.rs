@@ -1,0 +1,119 @@
+//! Runtime V2, for log entries from feature level 5: Lua with deterministic garbage collection (decision 0035).
+//!
+//! ```text
+//!  machine (Lua state, globals, compiled code) ──► run (limits, host) ──► native functions ──► reply
+//! ```
+//!
+//! Each thread keeps one machine, and replaces it after an abort. `quorate-lua` counts steps and memory independently of
+//! earlier runs, so each script runs exactly once.
+//!
+//! Invariant: whatever a script can reach at its start is read-only, and a run restores what Rust has changed in it.
+
+mod args;
+mod bit;
+mod convert;
+mod globals;
+mod json;
+mod json_decode;
+mod json_encode;
+mod machine;
+mod math;
+mod msgpack;
+mod output;
+mod redis;
+mod register;
+mod run;
+mod structs;
+
+use std::cell::RefCell;
+
+use quorate_resp::Reply;
+
+use self::machine::{Kind, Machine};
+use self::run::Run;
+use crate::{Abort, Call, Function, Host, Limits, sha1_hex};
+
+thread_local! {
+    static MACHINE: RefCell<Option<Machine>> = const { RefCell::new(None) };
+}
+
+/// Takes the thread's machine, and puts it back unless `work` is aborted or panics.
+fn with_machine<R>(
+    redis_version: &'static str,
+    work: impl FnOnce(&mut Machine) -> Result<R, Abort>,
+) -> Result<R, Abort> {
+    let kept = MACHINE.take().filter(|machine| machine.redis_version == redis_version);
+    let mut machine = kept.unwrap_or_else(|| Machine::new(redis_version));
+    let result = work(&mut machine)?;
+    machine.reset();
+    MACHINE.set(Some(machine));
+    Ok(result)
+}
+
+pub(crate) fn check_script(redis_version: &'static str, sha: &str, code: &[u8]) -> Result<(), String> {
+    with_machine(redis_version, |machine| Ok(machine.load(Kind::Script, sha, code)))
+        .expect("compiling has no limits")
+}
+
+/// Runs a script, or a function of a library, and writes its reply.
+pub(crate) fn call(
+    redis_version: &'static str,
+    call: Call<'_>,
+    function: Option<&str>,
+    host: &mut dyn Host,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
+    let start = reply.len();
+    let mut run = Run::new(call.limits, Some(host));
+    let kind = if function.is_some() { Kind::Library } else { Kind::Script };
+    let result = with_machine(redis_version, |machine| {
+        if let Err(why) = machine.load(kind, call.sha, call.code) {
+            reply.error(&format!("ERR Error compiling script (new function): {why}"));
+            return Ok(());
+        }
+        let has_returned = match function {
+            None => machine.run_script(&mut run, call.keys, call.args)?,
+            Some(name) => {
+                machine.run_library(&mut run, Some(name))?
+                    && machine.run_function(&mut run, call.keys, call.args)?
+            }
+        };
+        if has_returned {
+            machine.write_result(&mut run, reply)?;
+        } else {
+            reply.error_bytes(&run.failure_reply(function.unwrap_or(call.sha)));
+        }
+        run.finish();
+        Ok(())
+    });
+    result.inspect_err(|_| reply.truncate(start))
+}
+
+/// Runs the code of a library for the functions that it registers.
+pub(crate) fn registered_functions(
+    redis_version: &'static str,
+    code: &[u8],
+) -> Result<Vec<Function>, String> {
+    let failed = |why: &str| format!("Error registering functions: {why}");
+    let mut run = Run::new(Limits::LOAD, None);
+    let result = with_machine(redis_version, |machine| {
+        if let Err(why) = machine.load(Kind::Library, &sha1_hex(code), code) {
+            return Ok(Err(format!("Error compiling function: {why}")));
+        }
+        if machine.run_library(&mut run, None)? {
+            return Ok(Ok(std::mem::take(&mut run.registration.functions).into_values().collect()));
+        }
+        let message = run.failure.as_ref().map_or(&b"execution failure"[..], |failure| &failure.message);
+        Ok(Err(failed(&String::from_utf8_lossy(message))))
+    });
+    result.unwrap_or_else(|abort| {
+        Err(match abort {
+            Abort::Memory => failed(&format!(
+                "the library needs more than {} MiB of memory while it loads",
+                Limits::LOAD.memory_bytes_max >> 20
+            )),
+            Abort::Depth => failed("a pattern is too complex"),
+            _ => failed("FUNCTION LOAD timeout"),
+        })
+    })
+}
