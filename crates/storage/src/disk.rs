@@ -17,11 +17,12 @@ use std::{
 };
 
 mod direct;
+pub(crate) mod private;
 mod real;
 pub mod sim;
 
 pub use real::RealDisk;
-pub(crate) use real::free_bytes_at;
+pub(crate) use real::{free_bytes_at, make_folder};
 
 /// A folder that holds a node's data. Calls block; they come from the log's threads, from snapshot tasks, and at start.
 pub trait Disk: Send + Sync + 'static {

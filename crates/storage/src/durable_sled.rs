@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{error::Error, panics};
+use crate::{disk, error::Error, panics};
 
 /// Larger values would end up in blob files, which sled never syncs.
 pub(crate) const VALUE_BYTES_MAX: usize = 4000;
@@ -98,6 +98,8 @@ impl DurableSled {
     pub(crate) fn open(folder: &Path) -> Result<(Self, Found), Error> {
         let name = folder.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let existed = folder.join("db").exists();
+        // sled creates files with the umask, so the directory must be private before it does.
+        let _reported_by_sled = disk::make_folder(folder);
         let config = sled::Config::default()
             .path(folder)
             .mode(sled::Mode::HighThroughput)
@@ -309,6 +311,7 @@ fn guard<T>(call: impl FnOnce() -> Result<T, sled::Error>) -> Result<T, Error> {
 
 /// Syncs all files that sled keeps in a folder, the folder and its parent.
 fn sync_tree(folder: &Path) -> io::Result<()> {
+    disk::private::restrict_tree(folder);
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {

@@ -171,7 +171,7 @@ fn finish_rewrite(folder: &Path) -> io::Result<()> {
 /// Replaces sled's data file by an fsynced copy of what the page cache shows of it.
 fn replace_by_copy(folder: &Path) -> io::Result<()> {
     let (path, temporary) = (folder.join("db"), folder.join("db.copy"));
-    let copied = fs::File::create(&temporary).and_then(|copy| {
+    let copied = crate::disk::private::create_file(&temporary).and_then(|copy| {
         // Not `fs::copy`: the kernel may share the disk's blocks with the copy instead of writing the cached pages.
         let (mut source, mut buffer) = (fs::File::open(&path)?, vec![0; 1 << 20]);
         loop {

@@ -132,7 +132,7 @@ fn lock(root: &Path) -> Result<Option<fs::File>, Error> {
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     let entries = fs::read_dir(from)?;
-    fs::create_dir(to)?;
+    crate::disk::private::create_dir(to)?;
     for entry in entries {
         let entry = entry?;
         let target = to.join(entry.file_name());
@@ -140,7 +140,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             copy_tree(&entry.path(), &target)?;
         } else {
             // Not `fs::copy`: the copy of a read-only file must be writable.
-            io::copy(&mut fs::File::open(entry.path())?, &mut fs::File::create(target)?)?;
+            io::copy(&mut fs::File::open(entry.path())?, &mut crate::disk::private::create_file(&target)?)?;
         }
     }
     Ok(())

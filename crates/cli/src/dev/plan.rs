@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
@@ -180,7 +180,7 @@ impl Plan {
     /// Makes the folders, the nodes' shared secret and the record, where they are missing.
     pub(super) fn prepare_dir(&self) -> anyhow::Result<()> {
         for node in &self.nodes {
-            fs::create_dir_all(&node.dir).with_context(|| format!("cannot create {}", node.dir.display()))?;
+            node.create_dir().with_context(|| format!("cannot create {}", node.dir.display()))?;
         }
         let secret = self.secret_file();
         if !secret.exists() {
@@ -194,13 +194,17 @@ impl Plan {
 }
 
 impl NodePlan {
+    fn create_dir(&self) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
+    }
+
     /// Opens the log to append to; a long one is set aside first.
     pub(super) fn open_log(&self) -> io::Result<fs::File> {
         if fs::metadata(&self.log).is_ok_and(|m| m.len() > LOG_BYTES_MAX) {
             fs::rename(&self.log, self.dir.join("log.1.txt"))?;
         }
         // The folder may be gone: losing a node's disk is one of the things to try.
-        fs::create_dir_all(&self.dir)?;
+        self.create_dir()?;
         fs::OpenOptions::new().create(true).append(true).open(&self.log)
     }
 

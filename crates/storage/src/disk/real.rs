@@ -6,7 +6,7 @@
 use std::{
     fs,
     io::{self, IoSlice, Read, Seek, SeekFrom, Write},
-    os::unix::fs::FileExt,
+    os::unix::fs::{DirBuilderExt, FileExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -16,6 +16,7 @@ use rustix::fs::IFlags;
 use super::{
     Disk, File, LockGuard,
     direct::{Direct, PIECE_BYTES, write_zeros},
+    private::{self, DIRECTORY_MODE},
 };
 
 /// Slices that one `pwritev` call takes at most (Linux' `IOV_MAX`).
@@ -63,16 +64,21 @@ pub(crate) fn free_bytes_at(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Makes a folder and those above it; each new one is made durable in its parent.
-fn make_folder(folder: &Path) -> io::Result<()> {
+/// Makes a private folder and those above it; each new one is made durable in its parent.
+pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
+    make_folder_with(folder, DIRECTORY_MODE)
+}
+
+fn make_folder_with(folder: &Path, mode: u32) -> io::Result<()> {
     if folder.is_dir() {
         return Ok(());
     }
     let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
     if let Some(parent) = parent {
-        make_folder(parent)?;
+        // It holds no data, and the user who is given the data directory later must be able to pass through it.
+        make_folder_with(parent, 0o755)?;
     }
-    match fs::create_dir(folder) {
+    match fs::DirBuilder::new().mode(mode).create(folder) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
@@ -85,7 +91,7 @@ impl Disk for RealDisk {
         if let Some(folder) = path.parent() {
             make_folder(folder)?;
         }
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
+        let file = private::file_options().read(true).write(true).create(true).truncate(true).open(path)?;
         Ok(Arc::new(RealFile::from(file)))
     }
 
@@ -129,7 +135,11 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>> {
-        let mut file = fs::OpenOptions::new()
+        if private::is_open_to_others(&self.root) {
+            let directory = self.root.display();
+            tracing::warn!("other users can read the data directory; run: chmod -R go= {directory}");
+        }
+        let mut file = private::file_options()
             .read(true)
             .write(true)
             .create(true)
