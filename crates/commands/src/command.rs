@@ -41,10 +41,15 @@ pub struct Command {
     pub own_key: Option<fn(Args<'_>) -> Option<KeyPosition>>,
     /// All keys of a request, where the key specifications only tell of some requests.
     pub own_search: Option<fn(Args<'_>) -> KeyPositions>,
+    /// The keys that the command's own parser finds among its options, where a repeated option or a value that looks
+    /// like a keyword misleads the key specifications. ACL checks cover both.
+    pub parsed_keys: Option<fn(Args<'_>) -> KeyPositions>,
     /// What is done with the keys of this very request, where the key specifications cannot tell.
     pub narrow_key_flags: Option<fn(Args<'_>) -> KeyFlags>,
     /// Which arguments are shown to nobody else.
     pub hidden: Hidden,
+    /// Its arguments are ACL rules, whose passwords are hashed before they enter the log.
+    pub has_acl_rules: bool,
     /// What it may do depends on more than its arguments: it has to know who asks.
     pub asks_user: bool,
     /// It runs a script or a function, whose own commands decide what it does.
@@ -199,8 +204,10 @@ impl Command {
         keys: &[],
         own_key: None,
         own_search: None,
+        parsed_keys: None,
         narrow_key_flags: None,
         hidden: Hidden::None,
+        has_acl_rules: false,
         asks_user: false,
         runs_script: false,
         in_multi: InMulti::Queued,

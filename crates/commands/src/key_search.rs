@@ -88,6 +88,49 @@ pub(crate) fn options_of_migrate(args: Args<'_>) -> impl Iterator<Item = (usize,
     })
 }
 
+/// The key after each `STORE` and `STOREDIST` of `GEORADIUS`, whose options begin at `first`.
+pub(crate) fn destinations_of_georadius(args: Args<'_>, first: usize) -> KeyPositions {
+    let options = options(args, first, &[("COUNT", 1), ("STORE", 1), ("STOREDIST", 1)]);
+    destinations(args, options.filter(|at| args.is(*at, "STORE") || args.is(*at, "STOREDIST")))
+}
+
+/// The key after the last `STORE` of `SORT`.
+pub(crate) fn destination_of_sort(args: Args<'_>) -> KeyPositions {
+    let options = options(args, 2, &[("LIMIT", 2), ("BY", 1), ("GET", 1), ("STORE", 1)]);
+    destinations(args, options.filter(|at| args.is(*at, "STORE")).last().into_iter())
+}
+
+/// The streams of `XREADGROUP`, whose group or consumer may itself be called `STREAMS`.
+pub(crate) fn keys_of_xreadgroup(args: Args<'_>) -> KeyPositions {
+    let mut options = options(args, 1, &[("GROUP", 2), ("COUNT", 1), ("BLOCK", 1), ("CLAIM", 1)]);
+    let first = options.find(|at| args.is(*at, "STREAMS")).map_or(args.len(), |at| at + 1);
+    let flags = KeyFlags::of(&[KeyFlag::Ro, KeyFlag::Access]);
+    (first..first + (args.len() - first) / 2).map(|index| KeyPosition { index, flags }).collect()
+}
+
+/// The positions of the options from `first` on. `values` has the number of values of those that take any.
+fn options(
+    args: Args<'_>,
+    first: usize,
+    values: &'static [(&'static str, usize)],
+) -> impl Iterator<Item = usize> {
+    let next = move |at: &usize| {
+        let option = values.iter().find(|(name, _)| *at < args.len() && args.is(*at, name));
+        Some(at + 1 + option.map_or(0, |(_, count)| *count))
+    };
+    std::iter::successors(Some(first), next).take_while(move |at| *at < args.len())
+}
+
+/// The keys that follow these options and are overwritten.
+fn destinations(args: Args<'_>, options: impl Iterator<Item = usize>) -> KeyPositions {
+    let flags = KeyFlags::of(&[KeyFlag::Ow, KeyFlag::Update]);
+    options
+        .map(|at| at + 1)
+        .filter(|index| *index < args.len())
+        .map(|index| KeyPosition { index, flags })
+        .collect()
+}
+
 /// Where the search begins; nothing if a keyword is not there or only the command knows.
 fn begin(spec: &KeySpec, args: Args<'_>) -> Option<usize> {
     match spec.begin {

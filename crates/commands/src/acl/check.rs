@@ -8,7 +8,12 @@ use super::selector::{Access, Selector};
 use super::user::User;
 use crate::glob;
 use crate::key_search::{KeyPositions, all_keys};
-use crate::{Args, Command, Flag, KeyFlag, KeyFlags, Route, SessionCommand, SubscriptionKind};
+use crate::{Args, Command, Flag, KeyFlag, KeyFlags, Route, SessionCommand, State, SubscriptionKind};
+
+impl State {
+    /// The feature level from which ACL checks at apply also cover [`Command::parsed_keys`].
+    pub const PARSED_KEYS: u32 = 5;
+}
 
 /// What a user may not do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,14 +78,22 @@ impl User {
     /// # Errors
     /// Why not.
     pub fn check(&self, command: &Command, args: Args<'_>) -> Result<(), Denied> {
+        self.check_at(State::PARSED_KEYS, command, args)
+    }
+
+    /// [`User::check`] for a script's command, which every node must decide alike at this feature level.
+    ///
+    /// # Errors
+    /// The reason for the denial.
+    pub fn check_at(&self, level: u32, command: &Command, args: Args<'_>) -> Result<(), Denied> {
         if self.is_unrestricted() {
             return Ok(());
         }
-        self.check_selectors(command, args, |_| true)
+        self.check_selectors(level, command, args, |_| true)
     }
 
     /// Whether this request may be made by one who may read every key, as it reads some that its arguments do not tell.
-    pub(crate) fn may_read_all(&self, command: &Command, args: Args<'_>) -> bool {
+    pub(crate) fn may_read_all(&self, level: u32, command: &Command, args: Args<'_>) -> bool {
         let reads_all = |selector: &Selector| {
             let reading = Access { read: true, write: false };
             let all = |pattern: &super::selector::KeyPattern| {
@@ -88,7 +101,7 @@ impl User {
             };
             selector.all_keys || selector.patterns.iter().any(all)
         };
-        self.check_selectors(command, args, reads_all).is_ok()
+        self.check_selectors(level, command, args, reads_all).is_ok()
     }
 
     /// Whether it may listen to a channel, or to all that match a pattern.
@@ -111,6 +124,7 @@ impl User {
 
     fn check_selectors(
         &self,
+        level: u32,
         command: &Command,
         args: Args<'_>,
         fits: impl Fn(&Selector) -> bool,
@@ -118,7 +132,7 @@ impl User {
         let mut keys = None;
         let mut worst = Denied { denial: Denial::Command, at: 0 };
         for selector in &self.selectors {
-            match selector.check(command, args, &mut keys) {
+            match selector.check(level, command, args, &mut keys) {
                 Ok(()) if fits(selector) => return Ok(()),
                 Ok(()) => {}
                 Err(denied) if (denied.denial, denied.at) > (worst.denial, worst.at) => worst = denied,
@@ -133,6 +147,7 @@ impl Selector {
     /// `keys` are looked for once, whatever the number of selectors.
     fn check(
         &self,
+        level: u32,
         command: &Command,
         args: Args<'_>,
         keys: &mut Option<KeyPositions>,
@@ -143,7 +158,7 @@ impl Selector {
             return Err(Denied { denial: Denial::Command, at: 0 });
         }
         if !self.all_keys && has_keys(command) {
-            let keys = keys.get_or_insert_with(|| all_keys(command, args));
+            let keys = keys.get_or_insert_with(|| keys_to_check(level, command, args));
             for key in keys.iter() {
                 if !self.permits_key(args.at(key.index), needed(key.flags)) {
                     return Err(Denied { denial: Denial::Key, at: key.index });
@@ -171,6 +186,14 @@ impl Selector {
         let fits = |known: &Vec<u8>| if is_pattern { known == name } else { glob::matches(known, name) };
         self.all_channels || self.channels.iter().any(fits)
     }
+}
+
+fn keys_to_check(level: u32, command: &Command, args: Args<'_>) -> KeyPositions {
+    let mut keys = all_keys(command, args);
+    if let Some(parsed_keys) = command.parsed_keys.filter(|_| level >= State::PARSED_KEYS) {
+        keys.extend(parsed_keys(args));
+    }
+    keys
 }
 
 fn has_keys(command: &Command) -> bool {

@@ -11,6 +11,7 @@
 
 mod check;
 pub(crate) mod commands;
+mod hashing;
 mod password;
 mod permitted;
 mod rule;

@@ -169,7 +169,7 @@ impl Host for Writing<'_, '_> {
                 return refusal;
             }
         };
-        if let Err(denied) = permitted(self.write.user, command, args) {
+        if let Err(denied) = permitted(self.write.state, self.write.user, command, args) {
             return self.tally.denied(self.write.user, denied, command, args);
         }
         self.rules.may_add |= command.flags.has(Flag::Write);
@@ -227,7 +227,7 @@ impl Host for Writing<'_, '_> {
     }
 
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
-        may_call(self.write.user, args)
+        may_call(self.write.state, self.write.user, args)
     }
 
     fn log(&mut self, level: LogLevel, line: &[u8]) {
@@ -257,7 +257,7 @@ impl Host for Reading<'_> {
             Ok(command) => command,
             Err((command, error)) => return tally.refused(command, &error),
         };
-        if let Err(denied) = permitted(read.user, command, args) {
+        if let Err(denied) = permitted(read.state, read.user, command, args) {
             return tally.denied(read.user, denied, command, args);
         }
         let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
@@ -295,7 +295,7 @@ impl Host for Reading<'_> {
     }
 
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
-        may_call(self.read.user, args)
+        may_call(self.read.state, self.read.user, args)
     }
 
     fn log(&mut self, level: LogLevel, line: &[u8]) {
@@ -389,17 +389,17 @@ fn of_the_session(
 }
 
 /// Whether a script's user may run a command. Nobody to ask about: one who may run everything.
-fn permitted(user: Option<&User>, command: &Command, args: Args<'_>) -> Result<(), Denied> {
-    user.map_or(Ok(()), |user| user.check(command, args))
+fn permitted(state: &State, user: Option<&User>, command: &Command, args: Args<'_>) -> Result<(), Denied> {
+    user.map_or(Ok(()), |user| user.check_at(state.feature_level, command, args))
 }
 
 /// Whether there is such a command, and the script's user may run it.
-fn may_call(user: Option<&User>, args: &[Vec<u8>]) -> Option<bool> {
+fn may_call(state: &State, user: Option<&User>, args: &[Vec<u8>]) -> Option<bool> {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let args = Args::new(&slices);
     match resolve(args) {
         Err(Error::UnknownCommand { .. } | Error::UnknownSubcommand { .. }) => None,
-        Ok(command) => Some(permitted(user, command, args).is_ok()),
+        Ok(command) => Some(permitted(state, user, command, args).is_ok()),
         Err(_) => Some(user.is_none()),
     }
 }

@@ -19,7 +19,7 @@ use crate::{Args, Error, EventClass, KeyPosition, Read, State, User, Write, look
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
 pub(crate) fn sort(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let options = Options::parse(args, true, write.user)?;
+    let options = Options::parse(args, true, write.user, write.state.feature_level)?;
     let result = options.run(&write.as_read(), &args[1])?;
     let Some(destination) = options.store else {
         write_result(&result, reply);
@@ -43,7 +43,7 @@ pub(crate) fn sort(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 
 /// `SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA]`
 pub(crate) fn sort_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let result = Options::parse(args, false, read.user)?.run(read, &args[1])?;
+    let result = Options::parse(args, false, read.user, read.state.feature_level)?.run(read, &args[1])?;
     write_result(&result, reply);
     Ok(())
 }
@@ -136,10 +136,10 @@ enum By<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: Args<'a>, may_store: bool, user: Option<&User>) -> Result<Options<'a>, Error> {
+    fn parse(args: Args<'a>, may_store: bool, user: Option<&User>, level: u32) -> Result<Options<'a>, Error> {
         // Which keys patterns lead to is not known before.
         let may_look_up = match (user, lookup(args.at(0))) {
-            (Some(user), Some(command)) => user.may_read_all(command, args),
+            (Some(user), Some(command)) => user.may_read_all(level, command, args),
             _ => user.is_none(),
         };
         let denied = |option: &str| {

@@ -144,6 +144,7 @@ const ACL: &[Command] = &[
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
         hidden: Hidden::From(2),
+        has_acl_rules: true,
         since: "6.0.0",
         summary: "Creates or modifies a user on all nodes.",
         arguments: &[Argument::new("username", String), Argument::new("rule", String).optional().multiple()],

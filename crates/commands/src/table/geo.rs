@@ -5,6 +5,7 @@ use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, String};
 use crate::geo::{places, search};
+use crate::key_search::destinations_of_georadius;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -137,6 +138,7 @@ pub(super) const COMMANDS: &[Command] = &[
             KeySpec::after("STORE", 6, 0, 1, 0, &[Ow, Update]),
             KeySpec::after("STOREDIST", 6, 0, 1, 0, &[Ow, Update]),
         ],
+        parsed_keys: Some(|args| destinations_of_georadius(args, 6)),
         since: "3.2.0",
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))
@@ -199,6 +201,7 @@ pub(super) const COMMANDS: &[Command] = &[
             KeySpec::after("STORE", 5, 0, 1, 0, &[Ow, Update]),
             KeySpec::after("STOREDIST", 5, 0, 1, 0, &[Ow, Update]),
         ],
+        parsed_keys: Some(|args| destinations_of_georadius(args, 5)),
         since: "3.2.0",
         deprecated: Some(("6.2.0", "GEOSEARCH and GEOSEARCHSTORE")),
         cost: Cost::of(Sum(&[Found("members around the area"), Log("members of the index")]))

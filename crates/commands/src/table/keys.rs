@@ -6,7 +6,7 @@ use crate::KeyFlag::{Access, Delete, Incomplete, Insert, Ow, Rm, Ro, Rw, Update}
 use crate::SessionCommand::{Migrate, Wait, Waitaof};
 use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
 use crate::duration::{has_few_expiries, has_no_blocked_clients};
-use crate::key_search::keys_of_migrate;
+use crate::key_search::{destination_of_sort, keys_of_migrate};
 use crate::keys::{dump, existence, expire, naming, object, ttl, walk};
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, Hidden, KeySpec, Route, Waits, Work,
@@ -399,6 +399,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::key("destination").spec(2).token("STORE").optional(),
         ],
         own_key: Some(sort::destination),
+        parsed_keys: Some(destination_of_sort),
         route: Route::Write(sort::sort),
         ..ROW
     },

@@ -108,6 +108,14 @@ pub fn resolve(args: Args<'_>) -> Result<&'static Command, Error> {
     Ok(command)
 }
 
+impl Args<'_> {
+    /// Whether this is a line of an HTTP request, which a web page can make a browser send to any port. Every RESP
+    /// port closes such a connection before the request's body is executed.
+    pub fn is_http(self) -> bool {
+        self.is(0, "POST") || self.is(0, "HOST:")
+    }
+}
+
 /// Redis quotes at most this many bytes of what it does not know.
 const QUOTED_BYTES_MAX: usize = 128;
 

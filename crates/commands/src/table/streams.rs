@@ -5,6 +5,7 @@ use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, String, UnixTime};
 use crate::duration::has_no_blocked_clients;
+use crate::key_search::keys_of_xreadgroup;
 use crate::streams::{add, claim, group, info, pending, producers, range, read, references, removal};
 use crate::{
     Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Waits, Work,
@@ -289,6 +290,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -7,
         flags: Flags::of(&[Write, Blocking, MovableKeys]),
         keys: &[KeySpec::after("STREAMS", 4, -1, 1, 2, &[Ro, Access])],
+        parsed_keys: Some(keys_of_xreadgroup),
         since: "5.0.0",
         cost: Cost::of(Sum(&[
             Product(&[Given("streams"), Log("entries of the stream")]),

@@ -23,6 +23,7 @@
 //! | 5 | reworded errors that scripts can see (`SORT`, `ZUNION` and related commands) |
 //! | 5 | Redis 7.4: the reported version, `CLIENT KILL MAXAGE`, blocking commands in scripts |
 //! | 5 | the settings `databases` and `blocking-pop-delivery` |
+//! | 5 | ACL checks in scripts cover the keys of repeated options (`GEORADIUS`, `SORT`, `XREADGROUP`) |
 //!
 //! To add a feature that older programs cannot apply: a row here, one more in [`LEVEL`], and a look at
 //! the replicated level where the feature would first be used: commands find it in [`quorate_commands::State`], and the

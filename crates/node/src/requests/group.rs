@@ -93,9 +93,13 @@ impl Slot {
     /// Writes into a batch what of it goes through the log.
     pub(crate) fn seal(&self, batch: &mut BatchBuilder) {
         match self {
-            Slot::Write { db, request, caller: None, .. } => batch.push(*db, request.args()),
-            Slot::Write { db, request, caller: Some(caller), .. } => {
-                batch.push_as(*db, caller.name(), request.args());
+            Slot::Write { db, command, request, caller, .. } => {
+                let hashed = command.with_hashed_passwords(request);
+                let args = hashed.as_ref().unwrap_or(request).args();
+                match caller {
+                    None => batch.push(*db, args),
+                    Some(caller) => batch.push_as(*db, caller.name(), args),
+                }
             }
             Slot::Wait { db, request, seat, .. } => match seat.deadline {
                 None => batch.push(*db, request.args()),

@@ -83,11 +83,13 @@ impl Transaction {
     /// Writes into a batch what of it goes through the log.
     pub(crate) fn seal(&self, batch: &mut BatchBuilder) {
         let writes = self.commands.iter().filter(|queued| queued.command.is_write());
-        let writes = writes.map(|queued| {
+        let writes: Vec<_> =
+            writes.map(|queued| (queued, queued.command.with_hashed_passwords(&queued.request))).collect();
+        let writes = writes.iter().map(|(queued, hashed)| {
             let user = self.user_of(queued).map(|user| &user.name()[..]);
-            (queued.db, user, queued.request.args())
+            (queued.db, user, hashed.as_ref().unwrap_or(&queued.request).args())
         });
-        batch.push_transaction(&self.watched, writes.collect::<Vec<_>>().into_iter());
+        batch.push_transaction(&self.watched, writes);
     }
 
     /// Writes the reply: nothing has run where a watched key has changed; else what `run` writes for each command.
@@ -104,7 +106,9 @@ impl Transaction {
             for queued in &self.commands {
                 let args: RequestArgs<'_> = queued.request.args().collect();
                 reply.set_protocol(queued.protocol);
+                let element = reply.len();
                 run(queued, Args::new(&args), reply);
+                queued.command.restore_passwords(&queued.request, reply, element);
             }
         } else {
             reply.null_array();

@@ -20,7 +20,7 @@ impl<B: Backend> Session<B> {
         let unauthenticated = self.must_authenticate();
         let command = match quorate_commands::resolve(args) {
             Ok(command) => command,
-            Err(Error::UnknownCommand { .. }) if is_http(&args[0]) => return Err(None),
+            Err(Error::UnknownCommand { .. }) if args.is_http() => return Err(None),
             Err(Error::Unsupported(_)) if unauthenticated => return Err(Some(no_auth())),
             Err(error) => return Err(Some(error)),
         };
@@ -124,9 +124,4 @@ pub(super) fn is_exec(command: &Command) -> bool {
 
 fn no_auth() -> Error {
     Error::text("NOAUTH Authentication required.")
-}
-
-/// The first word of an HTTP request, sent by a browser that was lured into it.
-fn is_http(name: &[u8]) -> bool {
-    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }

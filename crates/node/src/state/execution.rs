@@ -209,10 +209,12 @@ impl<'d> Run<'_, 'd> {
         let is_answered = slot.is_some();
         match (item, slot) {
             (BatchItem::Request(request, deadline), slot) => {
+                let (start, mut sent) = (reply.len(), None);
                 let seat = match slot {
                     None => None,
-                    Some(Slot::Write { style, .. }) => {
+                    Some(Slot::Write { style, command, request, .. }) => {
                         reply.set_protocol(style.protocol);
+                        sent = Some((command, request));
                         None
                     }
                     Some(Slot::Wait { style, seat, .. }) => {
@@ -222,6 +224,9 @@ impl<'d> Run<'_, 'd> {
                     Some(_) => return false,
                 };
                 self.request(&request, deadline, seat, is_answered, reply);
+                if let Some((command, sent)) = sent {
+                    command.restore_passwords(&sent, reply, start);
+                }
             }
             (BatchItem::Unblock { ticket, how }, None) => {
                 self.collect();

@@ -251,3 +251,21 @@ async fn clients_are_known_by_their_users() {
     .await;
     assert!(talk.session.client().is_killed());
 }
+
+#[tokio::test]
+async fn hashed_passwords_work_and_errors_quote_them_as_typed() {
+    let mut talk = Talk::to(&Arc::default());
+    let missing = "-ERR Error in ACL SETUSER modifier '<three': The password you are trying to remove from the user \
+                   does not exist|";
+    let cases = [
+        ("ACL SETUSER ann on >one >two <one", "+OK|"),
+        ("ACL SETUSER ann <three", missing),
+        (
+            "MULTI\nACL SETUSER ann <three\nACL SETUSER ann >four\nEXEC",
+            &format!("+OK|+QUEUED|+QUEUED|*2|{missing}+OK|"),
+        ),
+        ("AUTH ann one", "-WRONGPASS invalid username-password pair or user is disabled.|"),
+        ("AUTH ann two\nAUTH ann four", "+OK|+OK|"),
+    ];
+    check(&mut talk, &cases).await;
+}
