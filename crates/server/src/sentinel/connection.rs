@@ -132,6 +132,9 @@ impl<B: Backend> Connection<B> {
             match self.decoder.decode(&mut self.input) {
                 Ok(Some(request)) => {
                     let args: Vec<&[u8]> = request.args().collect();
+                    if Args::new(&args).is_http() {
+                        return false;
+                    }
                     // Before the users are looked at: those of a settled node are as they are.
                     self.client.refusal = self.facade.backend.admission().refusal();
                     let tunables = self.facade.backend.front().tunables();

@@ -229,3 +229,17 @@ async fn where_the_default_user_is_off_everybody_has_to_log_in() {
         ])
         .await;
 }
+
+#[tokio::test]
+async fn an_http_request_closes_the_connection_before_its_body_runs() {
+    let served = serve(Roles::Leader, false).await;
+    for method in ["POST", "PUT"] {
+        let mut browser = served.connect().await.stream;
+        let request = format!("{method} / HTTP/1.1\r\nhost: a\r\n\r\nSENTINEL FAILOVER mymaster\r\nQUIT\r\n");
+        browser.write_all(request.as_bytes()).await.expect("it reads");
+        let mut replies = String::new();
+        browser.read_to_string(&mut replies).await.expect("it closes the connection");
+        assert!(!replies.contains("+OK"), "{replies}");
+    }
+    assert_eq!(served.failovers.load(SeqCst), 0);
+}
