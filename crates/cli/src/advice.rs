@@ -5,6 +5,7 @@
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Command, Parser};
+use quorate_settings::printable;
 
 /// Commands that people expect, and what does that here.
 const COMMANDS: &[(&[&str], &str)] = &[
@@ -50,6 +51,13 @@ pub(crate) fn parse<P: Parser>() -> P {
         let line: Vec<_> =
             std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
         advise(P::command(), &line, &mut error);
+        // clap quotes an invalid value verbatim.
+        let is_unprintable =
+            |value: &ContextValue| matches!(value, ContextValue::String(text) if printable(text) != *text);
+        if error.context().any(|(_, value)| is_unprintable(value)) {
+            crate::output::note(&error.render().to_string());
+            std::process::exit(error.exit_code());
+        }
         error.exit()
     })
 }

@@ -15,6 +15,7 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate_chaos::{Cluster, Faults, Layout, Live, Load, Login, Need, Options, Sentinels, Target, Trick};
 use quorate_history::{History, Rules, Verdict};
+use quorate_settings::HostPort;
 
 use crate::exit::{Code, Failure};
 use crate::http::AdminClient;
@@ -122,15 +123,13 @@ struct Tricks(Option<Trick>);
 
 fn sentinels(text: &str) -> Result<Found, String> {
     let (name, addresses) = text.split_once('@').ok_or("expected NAME@HOST:PORT,…")?;
-    let addresses: Vec<String> = addresses.split(',').map(str::to_owned).collect();
-    if name.is_empty() || !addresses.iter().all(|address| is_address(address)) {
+    let address = |text: &str| HostPort::parse(text.trim()).map(|address| address.to_string());
+    let addresses =
+        addresses.split(',').map(address).collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+    if name.trim().is_empty() {
         return Err("expected NAME@HOST:PORT,…".into());
     }
-    Ok(Found(Sentinels { name: name.to_owned(), addresses }))
-}
-
-fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+    Ok(Found(Sentinels { name: name.trim().to_owned(), addresses }))
 }
 
 fn command(text: &str) -> Result<Command, String> {
@@ -143,6 +142,7 @@ fn command(text: &str) -> Result<Command, String> {
 }
 
 fn trick(text: &str) -> Result<Tricks, String> {
+    let text = text.trim();
     if text == "none" {
         return Ok(Tricks(None));
     }
@@ -154,7 +154,7 @@ fn trick(text: &str) -> Result<Tricks, String> {
 }
 
 fn load(text: &str) -> Result<Load, String> {
-    let found = Load::ALL.iter().find(|(name, _)| *name == text);
+    let found = Load::ALL.iter().find(|(name, _)| *name == text.trim());
     let names: Vec<_> = Load::ALL.iter().map(|(name, _)| *name).collect();
     found.map(|(_, load)| *load).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }

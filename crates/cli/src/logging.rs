@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use quorate_server::{LOG_LINES_DROPPED, Log};
-use quorate_settings::LogFormat;
+use quorate_settings::{LogFormat, printable};
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
@@ -201,15 +201,16 @@ impl Queue {
 impl Write for &Lines {
     /// Takes one line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let (taken, line) = (line.len(), escaped(line));
         let mut state = self.0.state.lock();
         if state.waiting_bytes + line.len() > WAITING_BYTES_MAX {
             LOG_LINES_DROPPED.fetch_add(1, Relaxed);
         } else {
             state.waiting_bytes += line.len();
-            state.waiting.push_back(line.to_vec());
+            state.waiting.push_back(line);
             self.0.changed.notify_all();
         }
-        Ok(line.len())
+        Ok(taken)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -223,6 +224,24 @@ impl<'a> MakeWriter<'a> for Lines {
     fn make_writer(&'a self) -> &'a Lines {
         self
     }
+}
+
+/// Escapes the control characters that a client or a peer put into a field, and keeps the formatter's own styles.
+fn escaped(line: &[u8]) -> Vec<u8> {
+    const STYLES: [&str; 9] = ["[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m"];
+    let line = String::from_utf8_lossy(line);
+    let mut escaped = String::with_capacity(line.len());
+    for (at, part) in line.split('\x1b').enumerate() {
+        if at > 0 {
+            escaped.push_str(if STYLES.iter().any(|style| part.starts_with(style)) {
+                "\x1b"
+            } else {
+                "\\u001b"
+            });
+        }
+        escaped.push_str(&printable(part));
+    }
+    escaped.into_bytes()
 }
 
 /// As [`Write::write_all`], for a file that may be non-blocking because it is shared with who made it so.
@@ -244,6 +263,14 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[test]
+    fn a_field_cannot_control_the_terminal() {
+        assert_eq!(
+            escaped(b"\x1b[32mINFO\x1b[0m name=\x1b[2J\r\n"),
+            b"\x1b[32mINFO\x1b[0m name=\\u001b[2J\\u000d\n"
+        );
+    }
 
     /// A reader that takes a line, or refuses one, when the test says so.
     struct Reader {

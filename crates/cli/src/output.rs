@@ -1,11 +1,18 @@
 //! Standard output and standard error that do not mind a reader that has gone (`quorate … 2>&1 | head`).
 //!
 //! The macros of this name in Rust's own library panic then. Here they write what can be written.
+//!
+//! Invariant: text may come from files and servers, so its control characters are escaped. Only [`bytes`] is verbatim.
 
 use std::fmt;
 use std::io::Write;
 use std::sync::mpsc;
 use std::time::Duration;
+
+use quorate_settings::printable;
+
+/// Returns to the start of the line and clears it. A progress line begins with this, or with its first character.
+const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// How long the last word of a program waits for a reader.
 const LAST_WORD_MAX: Duration = Duration::from_secs(1);
@@ -17,7 +24,13 @@ macro_rules! eprintln {
 
 /// Writes to standard error, if anybody reads it.
 pub(crate) fn say(text: fmt::Arguments<'_>) {
-    let _nobody_reads = std::io::stderr().lock().write_all(text.to_string().as_bytes());
+    let _nobody_reads = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
+}
+
+/// Escapes all control characters except those that begin a progress line.
+pub(crate) fn escaped(text: &str) -> String {
+    let start = [CLEAR_LINE, "\r"].into_iter().find(|start| text.starts_with(start)).unwrap_or_default();
+    format!("{start}{}", printable(&text[start.len()..]))
 }
 
 /// Writes a line to standard error before the program ends, which must not hang on a reader that sleeps.
@@ -30,17 +43,17 @@ pub(crate) fn last_word(line: String) {
     let _in_time = is_said.recv_timeout(LAST_WORD_MAX);
 }
 
-/// Writes text as it is.
+/// Writes text.
 pub(crate) fn text(text: &str) {
-    bytes(text.as_bytes());
+    bytes(printable(text).as_bytes());
 }
 
 /// Writes a line.
 pub(crate) fn line(line: &str) {
-    bytes(format!("{line}\n").as_bytes());
+    text(&format!("{line}\n"));
 }
 
-/// Writes to standard error, as it is. What a command does, and its exit status, do not depend on who reads it.
+/// Writes to standard error. What a command does, and its exit status, do not depend on who reads it.
 pub(crate) fn note(text: &str) {
     say(format_args!("{text}"));
 }
@@ -50,5 +63,16 @@ pub(crate) fn bytes(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     if out.write_all(bytes).and_then(|()| out.flush()).is_err() {
         std::process::exit(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_progress_line_keeps_its_control_characters() {
+        assert_eq!(escaped("\r\x1b[Kkey \x1b]0;a\x07"), "\r\x1b[Kkey \\u001b]0;a\\u0007");
+        assert_eq!(escaped("a\r\x1b[K\n"), "a\\u000d\\u001b[K\n");
     }
 }

@@ -27,8 +27,9 @@ impl Servers {
         password: &PasswordArgs,
         tls: &TlsArgs,
     ) -> Result<Self, Failure> {
-        let is_all_empty = texts.iter().all(String::is_empty);
-        let all = texts.iter().filter(|text| is_all_empty || !text.is_empty());
+        let texts = texts.iter().map(|text| text.trim());
+        let is_all_empty = texts.clone().all(str::is_empty);
+        let all = texts.filter(|text| is_all_empty || !text.is_empty());
         let all = all.map(|text| Address::parse(&bracketed(text)).map_err(|error| usage(error.to_string())));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let is_secure = tls.tls || all.iter().any(|address| address.tls);

@@ -2,11 +2,12 @@
 //!
 //! Left to others: what is asked there ([`crate::http`]), and whether with TLS ([`crate::tls`]).
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_settings::HostPort;
 use ureq::http::Uri;
 
 use crate::exit::Failure;
@@ -105,21 +106,15 @@ fn read(text: &str) -> Result<String, String> {
 }
 
 fn host_and_port(text: &str) -> Result<(String, Option<u16>), String> {
-    let number = |port: &str| match port.parse::<u16>() {
-        Ok(port) if port > 0 => Ok(Some(port)),
-        _ => Err(format!("invalid port {port:?}: expected a number from 1 to 65535")),
-    };
-    let here = || Ipv4Addr::LOCALHOST.to_string();
-    if text.parse::<Ipv6Addr>().is_ok() {
-        return Ok((format!("[{text}]"), None));
-    }
-    match text.rsplit_once(':') {
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-            Ok((if host.is_empty() { here() } else { host.to_owned() }, number(port)?))
+    let invalid = |cause: &str| format!("{cause}; expected HOST:PORT or http://HOST:PORT");
+    // The credentials of a proxy's URL are passed on.
+    let (credentials, address) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
+    match HostPort::parse_partial(address).map_err(|error| invalid(error.cause()))? {
+        (_, Some(0)) => Err(invalid("the port must not be 0")),
+        (host, port) if host.contains(':') || address.contains('[') => {
+            Ok((format!("{credentials}[{host}]"), port))
         }
-        _ if text.is_empty() => Err("expected HOST:PORT or http://HOST:PORT".into()),
-        _ if text.bytes().all(|byte| byte.is_ascii_digit()) => Ok((here(), number(text)?)),
-        _ => Ok((text.to_owned(), None)),
+        (host, port) => Ok((format!("{credentials}{host}"), port)),
     }
 }
 
@@ -157,9 +152,9 @@ mod tests {
         for (text, why) in [
             ("redis://a.example:6379", "not a Redis URL"),
             ("ftp://a.example", "http or https"),
-            ("a.example:port", "invalid port \"port\""),
-            ("a.example:0", "invalid port"),
-            (":70000", "invalid port"),
+            ("a.example:port", "the port must be a number"),
+            ("a.example:0", "must not be 0"),
+            (":70000", "the port must be a number"),
             ("http://", "expected HOST:PORT"),
             ("a b", "expected HOST:PORT"),
             ("/", "expected HOST:PORT"),

@@ -124,7 +124,7 @@ impl FromStr for Sizes {
             _ => Err(format!("invalid size '{text}': expected 0 to {VALUE_BYTES_MAX} bytes")),
         };
         let (mut sizes, mut sum) = (Vec::new(), 0);
-        for part in text.split(',') {
+        for part in text.split(',').map(str::trim) {
             let (range, weight) = part.split_once(':').unwrap_or((part, "1"));
             let weight: u32 = weight
                 .parse()

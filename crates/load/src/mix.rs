@@ -169,7 +169,7 @@ impl Mix {
             Ok(weight) if weight > 0 => Ok(u64::from(weight)),
             _ => Err(format!("invalid weight '{text}': expected a positive integer")),
         };
-        for part in names.into_iter().flat_map(|names| names.split(',')) {
+        for part in names.into_iter().flat_map(|names| names.split(',')).map(str::trim) {
             let (name, share) = part.split_once('=').unwrap_or((part, "1"));
             let known = KNOWN.iter().find(|(known, _)| *known == name);
             let Some((_, line)) = known else {

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-/// Escapes control characters, and the invisible characters that reorder text. Line feeds and tabs are kept.
+/// Escapes control characters, and the invisible characters that reorder text. Line feeds and tabs are kept. The escapes
+/// have the form `\u001b`, so JSON and TOML stay valid.
 #[must_use]
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
@@ -11,7 +12,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         if needs_escape(c) {
-            escaped.extend(c.escape_default());
+            escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             escaped.push(c);
         }
@@ -30,7 +31,7 @@ mod tests {
 
     #[test]
     fn escape_sequences_are_shown_instead_of_executed() {
-        assert_eq!(printable("a\u{1b}[2J\r\u{9b}\u{202e}"), r"a\u{1b}[2J\r\u{9b}\u{202e}");
+        assert_eq!(printable("a\u{1b}[2J\r\u{9b}\u{202e}"), r"a\u001b[2J\u000d\u009b\u202e");
         assert_eq!(printable("größe\t\"x\"\n"), "größe\t\"x\"\n");
     }
 }

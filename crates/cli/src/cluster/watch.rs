@@ -24,8 +24,10 @@ pub(super) fn run(client: &AdminClient, pause: Duration, json: bool) -> Result<(
                     Err(error) => format!("{}\n", Failure::from(error)),
                 };
                 // From the top left, and the rest of the screen cleared after, so that it does not flicker.
+                let text = quorate_settings::printable(&text);
                 let lines = text.replace('\n', "\x1b[K\n");
-                output::text(&if terminal { format!("\x1b[H{lines}\x1b[J") } else { format!("{text}\n") });
+                let screen = if terminal { format!("\x1b[H{lines}\x1b[J") } else { format!("{text}\n") };
+                output::bytes(screen.as_bytes());
             }
         }
         std::thread::sleep(pause);

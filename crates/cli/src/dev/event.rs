@@ -238,6 +238,7 @@ impl Screen {
 
     /// A reader that has gone must not take the cluster with it.
     fn write(&mut self, text: &str) {
+        let text = crate::output::escaped(text);
         let _ = self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush());
     }
 }

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_server::{Binds, HostPort};
 use quorate_settings::{Allowed, Choice, Number, Setting};
-use tracing_subscriber::filter::LevelFilter;
 
 /// A kind of value: its place-holder in help, and its text.
 pub(crate) trait Kind {
@@ -19,7 +18,13 @@ pub(crate) trait Kind {
     fn allowed(&self) -> Option<Allowed> {
         None
     }
-    fn parse(&self, text: &str) -> Result<Self::Value, String>;
+    fn parse_trimmed(&self, text: &str) -> Result<Self::Value, String>;
+    /// Parses a value as it was given, without the whitespace around it, such as the CR of an environment file.
+    fn parse(&self, text: &str) -> Result<Self::Value, String> {
+        // A data directory whose name does end with a space must not be replaced by an empty one.
+        let is_exact_path = text.trim() != text && Path::new(text).exists();
+        self.parse_trimmed(if is_exact_path { text } else { text.trim() })
+    }
     /// The text, or `None` if the value is not set.
     fn show(&self, value: &Self::Value) -> Option<String>;
 }
@@ -32,7 +37,7 @@ impl Kind for Number {
     fn allowed(&self) -> Option<Allowed> {
         Some(self.allowed)
     }
-    fn parse(&self, text: &str) -> Result<u64, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<u64, String> {
         self.allowed.unit.parse(text)
     }
     fn show(&self, value: &u64) -> Option<String> {
@@ -45,7 +50,7 @@ impl<C: Choice> Kind for Setting<C> {
     fn placeholder(&self) -> &'static str {
         C::NAMES
     }
-    fn parse(&self, text: &str) -> Result<C, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<C, String> {
         C::named(text)
             .ok_or_else(|| format!("invalid value {text:?}: expected one of {}", C::NAMES.replace('|', ", ")))
     }
@@ -62,7 +67,7 @@ impl Kind for Bind {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT ..."
     }
-    fn parse(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
         Binds::parse(text).map_err(|e| e.to_string())?;
         Ok(text.to_owned())
     }
@@ -79,7 +84,7 @@ impl Kind for Port {
     fn placeholder(&self) -> &'static str {
         "PORT|HOST:PORT"
     }
-    fn parse(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
         let text = text.trim();
         if text.contains(':') {
             return Bind.parse(text);
@@ -104,7 +109,7 @@ impl Kind for Announced {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT"
     }
-    fn parse(&self, text: &str) -> Result<Option<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, String> {
         if text.is_empty() {
             return Ok(None);
         }
@@ -124,7 +129,7 @@ impl Kind for Host {
     fn placeholder(&self) -> &'static str {
         "HOST"
     }
-    fn parse(&self, text: &str) -> Result<Option<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<String>, String> {
         if text.is_empty() {
             return Ok(None);
         }
@@ -147,7 +152,7 @@ impl Kind for Address {
     fn placeholder(&self) -> &'static str {
         "IP"
     }
-    fn parse(&self, text: &str) -> Result<Option<IpAddr>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<IpAddr>, String> {
         if text.is_empty() {
             return Ok(None);
         }
@@ -168,7 +173,7 @@ impl Kind for Directory {
     fn placeholder(&self) -> &'static str {
         "DIR"
     }
-    fn parse(&self, text: &str) -> Result<PathBuf, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<PathBuf, String> {
         if text.is_empty() { Err("the path is empty; expected a directory".into()) } else { Ok(text.into()) }
     }
     fn show(&self, value: &PathBuf) -> Option<String> {
@@ -184,7 +189,7 @@ impl Kind for File {
     fn placeholder(&self) -> &'static str {
         "FILE"
     }
-    fn parse(&self, text: &str) -> Result<Option<PathBuf>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<PathBuf>, String> {
         Ok(Some(text).filter(|t| !t.is_empty()).map(PathBuf::from))
     }
     fn show(&self, value: &Option<PathBuf>) -> Option<String> {
@@ -200,7 +205,7 @@ impl Kind for FileMode {
     fn placeholder(&self) -> &'static str {
         "OCTAL"
     }
-    fn parse(&self, text: &str) -> Result<u32, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<u32, String> {
         let mode = u32::from_str_radix(text.trim(), 8).ok().filter(|mode| *mode <= 0o777);
         mode.ok_or_else(|| {
             format!("invalid permissions {text:?}: expected octal digits from 0 to 777, such as 770")
@@ -219,7 +224,7 @@ impl Kind for NodeNumber {
     fn placeholder(&self) -> &'static str {
         "N"
     }
-    fn parse(&self, text: &str) -> Result<Option<u32>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Option<u32>, String> {
         if text.is_empty() { Ok(None) } else { node_number(text).map(Some) }
     }
     fn show(&self, value: &Option<u32>) -> Option<String> {
@@ -242,7 +247,7 @@ impl Kind for Peers {
     fn placeholder(&self) -> &'static str {
         "N=HOST:PORT,..."
     }
-    fn parse(&self, text: &str) -> Result<BTreeMap<u32, String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<BTreeMap<u32, String>, String> {
         let mut peers = BTreeMap::new();
         for part in parts(text) {
             let (number, address) =
@@ -271,7 +276,7 @@ impl Kind for Addresses {
     fn placeholder(&self) -> &'static str {
         "HOST:PORT,..."
     }
-    fn parse(&self, text: &str) -> Result<Vec<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, String> {
         parts(text)
             .map(|part| HostPort::parse(part).map(|_| part.to_owned()).map_err(|e| e.to_string()))
             .collect()
@@ -289,7 +294,7 @@ impl Kind for Names {
     fn placeholder(&self) -> &'static str {
         "NAME,..."
     }
-    fn parse(&self, text: &str) -> Result<Vec<String>, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<Vec<String>, String> {
         Ok(parts(text).map(str::to_owned).collect())
     }
     fn show(&self, value: &Vec<String>) -> Option<String> {
@@ -309,7 +314,7 @@ impl Kind for TlsVersions {
     fn placeholder(&self) -> &'static str {
         "VERSIONS"
     }
-    fn parse(&self, text: &str) -> Result<String, String> {
+    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
         // Which there are is the server's to say.
         Ok(text.trim().to_owned())
     }
@@ -321,36 +326,13 @@ impl Kind for TlsVersions {
 /// A log level, or directives as of `tracing`.
 pub(crate) struct Filter;
 
-/// Redis' words for levels, and ours.
-const REDIS_LEVELS: [(&str, &str); 4] =
-    [("verbose", "debug"), ("notice", "info"), ("warning", "warn"), ("nothing", "off")];
-/// Parts of the program that may be logged alone and whose names could be taken for a level.
-const PARTS: [&str; 3] = ["openraft", "quorate", "script"];
-
 impl Kind for Filter {
     type Value = String;
     fn placeholder(&self) -> &'static str {
         "LEVEL"
     }
-    fn parse(&self, text: &str) -> Result<String, String> {
-        let wrong = || {
-            format!(
-                "invalid log level {text:?}: expected error, warn, info, debug, or a filter such as \
-                 info,quorate_raft=warn"
-            )
-        };
-        let ours = |part: &str| {
-            let known = REDIS_LEVELS.iter().find(|(redis, _)| part.trim().eq_ignore_ascii_case(redis));
-            known.map_or_else(|| part.to_owned(), |(_, ours)| (*ours).to_owned())
-        };
-        let filter = text.split(',').map(ours).collect::<Vec<_>>().join(",");
-        // Any other word is the name of a part of the program: it alone would be logged, and no warning of the rest.
-        let is_word = filter.trim().chars().all(char::is_alphanumeric) && !PARTS.contains(&filter.trim());
-        if is_word && filter.trim().parse::<LevelFilter>().is_err() {
-            return Err(wrong());
-        }
-        tracing_subscriber::EnvFilter::builder().parse(&filter).map_err(|_| wrong())?;
-        Ok(filter)
+    fn parse_trimmed(&self, text: &str) -> Result<String, String> {
+        super::log_filter::parse(text)
     }
     fn show(&self, value: &String) -> Option<String> {
         Some(value.clone())
@@ -373,13 +355,23 @@ mod tests {
             ("info,openraft=error", "info,openraft=error"),
             ("quorate_raft", "quorate_raft"),
             ("script", "script"),
-            ("", ""),
+            ("", quorate_settings::LOG_LEVEL.default),
         ] {
             assert_eq!(Filter.parse(text).as_deref(), Ok(expected));
         }
         for wrong in ["chatty", "a=b=c"] {
             assert!(Filter.parse(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn whitespace_around_a_value_is_ignored_unless_such_a_path_exists() {
+        assert_eq!(Announced.parse(" a:1\r"), Ok(Some("a:1".to_owned())));
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        let text = format!("{}/data\r", parent.path().display());
+        assert_eq!(Directory.parse(&text), Ok(parent.path().join("data")));
+        std::fs::create_dir(&text).expect("created");
+        assert_eq!(Directory.parse(&text), Ok(PathBuf::from(&text)));
     }
 
     #[test]

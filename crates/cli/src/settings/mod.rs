@@ -12,6 +12,7 @@ mod document;
 mod flags;
 mod kind;
 mod load;
+mod log_filter;
 mod redis;
 mod table;
 

@@ -7,3 +7,4 @@
 pub mod admin;
 pub mod level;
 pub(crate) mod rules;
+pub(crate) mod validation;

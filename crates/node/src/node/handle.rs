@@ -34,6 +34,7 @@ use crate::cluster::formation::FormRequest;
 use crate::cluster::{Cluster, Local};
 use crate::host::clock::SharedClock;
 use crate::membership::admin::{Addresses, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use crate::membership::validation::with_valid_addresses;
 use crate::node::binding::{self, Unbound};
 use crate::node::error::Error;
 use crate::node::options::{Components, NodeOptions};
@@ -310,7 +311,7 @@ impl Node {
             Some(_) if self.inner.is_removed() => {
                 Err(Refusal { kind: RefusalKind::Unavailable, detail: REMOVED.into() })
             }
-            Some(running) => running.cluster.call(call).await,
+            Some(running) => running.cluster.call(with_valid_addresses(call)?).await,
             None => Err(Refusal { kind: RefusalKind::Unavailable, detail: "the node is starting".into() }),
         }
     }
