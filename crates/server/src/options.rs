@@ -11,13 +11,12 @@
 //! Called once at the start, by the task that calls [`crate::serve`].
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use quorate::admin::Addresses;
 use quorate_settings as settings;
-pub use quorate_settings::{DebugAccess, LogEngine, PeerTls, ReadMode, Roles, TlsAuthClients};
+pub use quorate_settings::{DebugAccess, HostPort, LogEngine, PeerTls, ReadMode, Roles, TlsAuthClients};
 use serde::{Deserialize, Serialize};
 
 mod binds;
@@ -244,73 +243,9 @@ impl Default for ServeOptions {
 #[error("{0}")]
 pub struct OptionsError(pub String);
 
-/// A `host:port` that is split and has both parts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HostPort<'a> {
-    /// The host without brackets.
-    pub host: &'a str,
-    /// The port; 0 only in a bind address, where the system chooses.
-    pub port: u16,
-}
-
-impl<'a> HostPort<'a> {
-    /// Splits `host:port` or `[v6]:port`.
-    ///
-    /// # Errors
-    /// With a sentence that says what is wrong, for a person.
-    pub fn parse(text: &'a str) -> Result<Self, OptionsError> {
-        let wrong = |why: &str| OptionsError(format!("invalid address {text:?}, expected HOST:PORT: {why}"));
-        if text.contains(',') {
-            return Err(wrong("only one address is allowed here"));
-        }
-        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Err(wrong(&format!("the host is missing; use 0.0.0.0:{text} for all interfaces")));
-        }
-        let no_port = || wrong(&format!("the port is missing; use {text}:PORT"));
-        let (host, port) = text.rsplit_once(':').ok_or_else(no_port)?;
-        let port = port.parse().map_err(|_| wrong("the port must be a number from 0 to 65535"))?;
-        let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        let host = match bracketed {
-            Some(inner) => inner,
-            None if host.contains(':') => {
-                return Err(wrong("an IPv6 host must be in brackets, as in [::1]:6379"));
-            }
-            None => host,
-        };
-        if host.is_empty() {
-            return Err(wrong("the host is missing"));
-        }
-        if host == "*" {
-            return Err(wrong(&format!(
-                "use 0.0.0.0:{port} for all IPv4 interfaces, or [::]:{port} for all IPv6 interfaces"
-            )));
-        }
-        if host.chars().any(|c| c.is_whitespace() || c == '/') {
-            return Err(wrong("the host must not contain whitespace or a slash"));
-        }
-        Ok(Self { host, port })
-    }
-
-    /// Whether the host is the unspecified address, which nobody can connect to.
-    #[must_use]
-    pub fn is_unspecified(&self) -> bool {
-        self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
-    }
-
-    /// Whether only this machine can connect to it.
-    #[must_use]
-    pub fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-    }
-}
-
-impl fmt::Display for HostPort<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
+impl From<settings::AddressError> for OptionsError {
+    fn from(error: settings::AddressError) -> Self {
+        Self(error.to_string())
     }
 }
 
