@@ -141,7 +141,7 @@ def main() -> int:
     parser.add_argument("--redis-rs", type=pathlib.Path, required=True)
     parser.add_argument("--go-redis", type=pathlib.Path, required=True)
     parser.add_argument("--base-port", type=int, required=True)
-    parser.add_argument("--way", choices=WAYS, help="run only the cluster that this way uses")
+    parser.add_argument("--way", choices=WAYS, help="run only this way's cluster; cluster mode runs only then")
     parser.add_argument("libraries", nargs="*")
     args = parser.parse_args()
     found = libraries(args.work, args.redis_rs, args.go_redis)
@@ -152,7 +152,7 @@ def main() -> int:
     failed: dict[str, str] = {}
     count = 0
     for number, (ways, flags) in enumerate(SETUPS):
-        if args.way and args.way not in ways:
+        if (args.way not in ways) if args.way else "cluster" in ways:
             continue
         with (
             tempfile.TemporaryDirectory(dir=args.work) as data,
