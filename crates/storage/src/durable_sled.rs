@@ -41,6 +41,7 @@ pub(crate) enum Found {
 }
 
 /// A key and its value.
+#[cfg(test)]
 pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 
 /// An open database. Every commit is durable when it returns.
@@ -189,6 +190,7 @@ impl DurableSled {
     }
 
     /// All pairs whose key begins with `prefix`, in order.
+    #[cfg(test)]
     pub(crate) fn scan(&self, prefix: &[u8]) -> Result<Vec<Pair>, Error> {
         self.collect(self.db.scan_prefix(prefix))
     }
@@ -212,20 +214,13 @@ impl DurableSled {
     }
 
     /// A value that was set with [`Changes::set_split`].
+    #[cfg(test)]
     pub(crate) fn get_split(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let pieces = self.scan(key)?;
         if pieces.is_empty() {
             return Ok(None);
         }
         Ok(Some(pieces.into_iter().flat_map(|(_, piece)| piece).collect()))
-    }
-
-    /// Removes the pieces of a split value with the next commit.
-    pub(crate) fn remove_split(&self, key: &[u8], changes: &mut Changes) -> Result<(), Error> {
-        for (key, _) in self.scan(key)? {
-            changes.remove(&key);
-        }
-        Ok(())
     }
 
     /// How often this database was synced.
@@ -262,6 +257,7 @@ impl DurableSled {
         guard(|| Ok(self.db.is_empty()))
     }
 
+    #[cfg(test)]
     fn collect(&self, pairs: sled::Iter) -> Result<Vec<Pair>, Error> {
         guard(|| pairs.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec()))).collect())
     }

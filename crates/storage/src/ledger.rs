@@ -2,7 +2,7 @@
 //!
 //! It mirrors the identity, each saved vote and, now and then, a committed position of the log; at start the log is
 //! compared with it. A log that is *older* was rolled back (a restored image, a lost disk), and its node must not vote
-//! with a forgotten vote. It also keeps what people ask for later: snapshots, memberships, an audit trail.
+//! with a forgotten vote.
 //!
 //! It lives in sled, through [`SledStore`], and may be lost: a ledger that is missing, corrupt or behind is recreated.
 //! After an I/O error, the next write reopens the database.
@@ -17,8 +17,6 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
-
 use crate::{
     codec::{self, Kind, LogIdV1, VoteV1},
     durable_sled::{Changes, DurableSled, Found},
@@ -27,15 +25,8 @@ use crate::{
     identity::Identity,
     log::Recovered,
     sled_store::{SledStore, remove_folder},
-    snapshot::{SnapshotId, SnapshotInfo},
 };
 
-/// Lines that the audit trail keeps.
-pub const AUDIT_LINES_MAX: usize = 10_000;
-/// Longer lines are cut to this many bytes.
-const AUDIT_LINE_BYTES_MAX: usize = 2000;
-/// Memberships that the history keeps.
-const MEMBERSHIPS_MAX: usize = 1000;
 /// A larger database is rewritten at open, since sled gives no room back.
 const DATABASE_BYTES_MAX: u64 = 64 << 20;
 
@@ -43,9 +34,6 @@ const LEDGER: Kind = Kind { magic: b"QRLEDGER", version: 1 };
 const KEY_IDENTITY: &[u8] = b"I";
 const KEY_VOTE: &[u8] = b"V";
 const KEY_POSITION: &[u8] = b"P";
-const PREFIX_SNAPSHOT: &[u8] = b"s";
-const PREFIX_MEMBERSHIP: &[u8] = b"m";
-const PREFIX_AUDIT: &[u8] = b"a";
 
 /// What the comparison of log and ledger said.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,21 +61,14 @@ pub enum LedgerVerdict {
 /// The node's ledger. A cheap handle; calls block for some milliseconds.
 #[derive(Clone, Debug)]
 pub struct Ledger {
-    shared: Option<Arc<Shared>>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    store: SledStore,
-    /// Number of the next line of the audit trail.
-    next_line: Mutex<u64>,
+    store: Option<Arc<SledStore>>,
 }
 
 impl Ledger {
     /// A ledger that remembers nothing, for simulation.
     #[must_use]
     pub fn off() -> Self {
-        Self { shared: None }
+        Self { store: None }
     }
 
     /// Opens the ledger in the folder `ledger` of the data directory; the text says why it had to begin anew.
@@ -115,12 +96,7 @@ impl Ledger {
     }
 
     fn with(store: SledStore, reason: Option<String>) -> (Self, Option<String>) {
-        let last = store
-            .read(|db| db.scan(PREFIX_AUDIT))
-            .ok()
-            .and_then(|lines| lines.last().and_then(|(key, _)| line_number(key)));
-        let next_line = Mutex::new(last.map_or(0, |last| last.saturating_add(1)));
-        (Self { shared: Some(Arc::new(Shared { store, next_line })) }, reason)
+        (Self { store: Some(Arc::new(store)) }, reason)
     }
 
     /// Compares the recovered log with the ledger. What the newest snapshot covers is not missed in the log: a crash may
@@ -152,20 +128,16 @@ impl Ledger {
 
     /// The identity that the ledger remembers.
     pub fn identity(&self) -> Result<Option<Identity>, Error> {
-        let Some(shared) = &self.shared else { return Ok(None) };
-        shared
-            .store
-            .read(|db| db.get(KEY_IDENTITY))?
-            .map(|bytes| Identity::decode(&bytes, "ledger"))
-            .transpose()
+        let Some(store) = &self.store else { return Ok(None) };
+        store.read(|db| db.get(KEY_IDENTITY))?.map(|bytes| Identity::decode(&bytes, "ledger")).transpose()
     }
 
     /// Mirrors the identity.
     pub fn record_identity(&self, identity: &Identity) -> Result<(), Error> {
-        let Some(shared) = &self.shared else { return Ok(()) };
+        let Some(store) = &self.store else { return Ok(()) };
         let mut changes = Changes::new();
         changes.set(KEY_IDENTITY, &identity.encode()?);
-        shared.store.commit(changes)
+        store.commit(changes)
     }
 
     /// Remembers a vote that the log has made durable.
@@ -179,102 +151,16 @@ impl Ledger {
         self.set(KEY_POSITION, &codec::log_id_to_v1(position))
     }
 
-    /// Adds a finished snapshot to the catalogue.
-    pub fn record_snapshot(&self, snapshot: &SnapshotInfo) -> Result<(), Error> {
-        let last = snapshot.manifest.last_log_id.map(codec::log_id_to_v1);
-        let value = (last, snapshot.file_bytes, snapshot.manifest.created_ms);
-        self.set(&snapshot_key(&snapshot.id), &value)
-    }
-
-    /// Takes a deleted snapshot from the catalogue.
-    pub fn forget_snapshot(&self, id: &SnapshotId) -> Result<(), Error> {
-        let Some(shared) = &self.shared else { return Ok(()) };
-        let mut changes = Changes::new();
-        changes.remove(&snapshot_key(id));
-        shared.store.commit(changes)
-    }
-
-    /// Names of the snapshots in the catalogue, oldest first.
-    pub fn snapshots(&self) -> Result<Vec<SnapshotId>, Error> {
-        let Some(shared) = &self.shared else { return Ok(Vec::new()) };
-        let names = shared.store.read(|db| db.scan(PREFIX_SNAPSHOT))?.into_iter();
-        names
-            .map(|(key, _)| SnapshotId::parse(&String::from_utf8_lossy(key.get(1..).unwrap_or_default())))
-            .collect()
-    }
-
-    /// Adds a membership to the history.
-    pub fn record_membership(&self, at: LogId, membership: &[u8]) -> Result<(), Error> {
-        let Some(shared) = &self.shared else { return Ok(()) };
-        shared.store.repair()?;
-        let known = shared.membership_keys()?;
-        let mut changes = Changes::new();
-        for old in known.iter().take((known.len() + 1).saturating_sub(MEMBERSHIPS_MAX)) {
-            shared.store.read(|db| db.remove_split(old, &mut changes))?;
-        }
-        let value = codec::encode(LEDGER, &(codec::log_id_to_v1(at), membership.to_vec()))?;
-        changes.set_split(&membership_key(at), &value);
-        shared.store.commit(changes)
-    }
-
-    /// The history of the membership, oldest first.
-    pub fn memberships(&self) -> Result<Vec<(LogId, Vec<u8>)>, Error> {
-        let Some(shared) = &self.shared else { return Ok(Vec::new()) };
-        let mut memberships = Vec::new();
-        for key in shared.membership_keys()? {
-            let value = shared.store.read(|db| db.get_split(&key))?.unwrap_or_default();
-            let (at, membership): (LogIdV1, Vec<u8>) = codec::decode(LEDGER, &value, "ledger")?;
-            memberships.push((codec::log_id_from_v1(at), membership));
-        }
-        Ok(memberships)
-    }
-
-    /// Adds a line to the audit trail, which keeps the newest [`AUDIT_LINES_MAX`].
-    pub fn audit(&self, now_ms: u64, text: &str) -> Result<(), Error> {
-        let Some(shared) = &self.shared else { return Ok(()) };
-        let text = text.get(..text.floor_char_boundary(AUDIT_LINE_BYTES_MAX)).unwrap_or_default();
-        let value = codec::encode(LEDGER, &(now_ms, text.to_owned()))?;
-        // Held over the commit, so that lines become durable in their order.
-        let mut next_line = shared.next_line.lock();
-        let mut changes = Changes::new();
-        changes.set(&line_key(*next_line), &value);
-        if let Some(oldest) = next_line.checked_sub(AUDIT_LINES_MAX as u64) {
-            changes.remove(&line_key(oldest));
-        }
-        shared.store.commit(changes)?;
-        *next_line += 1;
-        Ok(())
-    }
-
-    /// The audit trail, oldest first: milliseconds and text.
-    pub fn audit_trail(&self) -> Result<Vec<(u64, String)>, Error> {
-        let Some(shared) = &self.shared else { return Ok(Vec::new()) };
-        let lines = shared.store.read(|db| db.scan(PREFIX_AUDIT))?;
-        lines.iter().map(|(_, value)| codec::decode(LEDGER, value, "ledger")).collect()
-    }
-
     fn get<T: bincode::Decode<()>>(&self, key: &[u8]) -> Result<Option<T>, Error> {
-        let Some(shared) = &self.shared else { return Ok(None) };
-        shared.store.read(|db| db.get(key))?.map(|bytes| codec::decode(LEDGER, &bytes, "ledger")).transpose()
+        let Some(store) = &self.store else { return Ok(None) };
+        store.read(|db| db.get(key))?.map(|bytes| codec::decode(LEDGER, &bytes, "ledger")).transpose()
     }
 
     fn set<T: bincode::Encode>(&self, key: &[u8], value: &T) -> Result<(), Error> {
-        let Some(shared) = &self.shared else { return Ok(()) };
+        let Some(store) = &self.store else { return Ok(()) };
         let mut changes = Changes::new();
         changes.set(key, &codec::encode(LEDGER, value)?);
-        shared.store.commit(changes)
-    }
-}
-
-impl Shared {
-    /// Keys of the memberships, without the number of the piece, oldest first.
-    fn membership_keys(&self) -> Result<Vec<Vec<u8>>, Error> {
-        let length = membership_key(LogId::default()).len();
-        let mut keys: Vec<Vec<u8>> =
-            self.store.read(|db| db.scan(PREFIX_MEMBERSHIP))?.into_iter().map(|(key, _)| key).collect();
-        keys.iter_mut().for_each(|key| key.truncate(length));
-        keys.dedup();
-        Ok(keys)
+        store.commit(changes)
     }
 }
 
@@ -297,20 +183,4 @@ fn set_aside(folder: &Path) -> Result<(), Error> {
     remove_folder(&aside)
         .and_then(|()| fs::rename(folder, &aside))
         .map_err(|error| Error::io("quarantine", "ledger", error))
-}
-
-fn snapshot_key(id: &SnapshotId) -> Vec<u8> {
-    [PREFIX_SNAPSHOT, id.as_str().as_bytes()].concat()
-}
-
-fn membership_key(at: LogId) -> Vec<u8> {
-    [PREFIX_MEMBERSHIP, &at.index.to_be_bytes(), &at.leader.term.to_be_bytes()].concat()
-}
-
-fn line_key(number: u64) -> Vec<u8> {
-    [PREFIX_AUDIT, &number.to_be_bytes()].concat()
-}
-
-fn line_number(key: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(*key.get(1..)?.first_chunk()?))
 }

@@ -41,7 +41,7 @@ pub use disk::{Disk, File, RealDisk};
 pub use error::{Error, ErrorKind};
 pub use id::{ENTRY_OVERHEAD_BYTES, Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 pub use identity::Identity;
-pub use ledger::{AUDIT_LINES_MAX, Ledger, LedgerVerdict};
+pub use ledger::{Ledger, LedgerVerdict};
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,

@@ -6,8 +6,7 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use quorate_storage::{
-    AUDIT_LINES_MAX, DataDir, DataDirOptions, Error, Executor, Identity, LedgerVerdict, NodeId, RealDisk,
-    disk::sim::SimDisk,
+    DataDir, DataDirOptions, Error, Executor, Identity, LedgerVerdict, NodeId, RealDisk, disk::sim::SimDisk,
 };
 use support::*;
 
@@ -260,30 +259,4 @@ fn a_purged_log_without_its_snapshot_is_noticed() {
     fs::remove_file(folder.path().join(format!("snapshots/{}.snap", info.id))).unwrap();
     let verdict = open(folder.path()).unwrap().verdict;
     assert_eq!(verdict, LedgerVerdict::SnapshotLost { purged: id(1, 12), snapshot: None });
-}
-
-#[test]
-fn the_ledger_keeps_history() {
-    let folder = used_folder();
-    let dir = open(folder.path()).unwrap();
-    let large = vec![9; 10_000];
-    dir.ledger.record_membership(id(1, 3), b"one").unwrap();
-    dir.ledger.record_membership(id(1, 300), &large).unwrap();
-    let info = dir.snapshots.create().unwrap().finish(Some(id(1, 5)), Bytes::new(), 4).unwrap();
-    dir.ledger.record_snapshot(&info).unwrap();
-    for line in 0..30 {
-        dir.ledger.audit(line, &format!("line {line}")).unwrap();
-    }
-    dir.ledger.audit(30, &"é".repeat(5000)).unwrap();
-    drop(dir);
-    let dir = open(folder.path()).unwrap();
-    dir.ledger.audit(31, "after").unwrap();
-    assert_eq!(dir.ledger.memberships().unwrap(), [(id(1, 3), b"one".to_vec()), (id(1, 300), large)]);
-    let trail = dir.ledger.audit_trail().unwrap();
-    assert_eq!((trail.len(), trail[7].clone()), (32, (7, "line 7".to_owned())));
-    assert_eq!((trail[30].1.len(), trail[31].1.as_str()), (2000, "after"));
-    assert!(trail.len() < AUDIT_LINES_MAX);
-    assert_eq!(dir.ledger.snapshots().unwrap(), std::slice::from_ref(&info.id));
-    dir.ledger.forget_snapshot(&info.id).unwrap();
-    assert!(dir.ledger.snapshots().unwrap().is_empty());
 }
