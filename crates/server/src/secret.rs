@@ -35,30 +35,49 @@ impl Secret {
 
     /// Reads the secrets of the file that the setting `name` gives, one on each line, without the white space around them.
     ///
+    /// Lines that start with `#` are comments. If there is no other line, the one that looks like a secret is the secret.
+    ///
     /// # Errors
     /// If the file cannot be read, or holds no secret, or something that is none: shorter than [`SECRET_BYTES_MIN`],
     /// longer than [`SECRET_BYTES_MAX`], or not visible ASCII.
     pub fn read_all(name: &'static str, path: &Path) -> Result<Vec<Self>, ServeError> {
+        Self::read_with_warning(name, path).map(|(secrets, _)| secrets)
+    }
+
+    /// As [`Secret::read_all`], with a warning if a line could be either a comment or a secret.
+    pub(crate) fn read_with_warning(
+        name: &'static str,
+        path: &Path,
+    ) -> Result<(Vec<Self>, Option<&'static str>), ServeError> {
         let bytes = contents(name, path)?;
         let wrong = |detail: &str| wrong(name, path, detail);
-        let too_short = || {
-            wrong(&format!(
-                "the secret is too short: expected at least {SECRET_BYTES_MIN} characters on each line"
-            ))
-        };
         let lines =
             bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
-        let mut all = Vec::new();
-        for line in lines {
-            if line.len() < SECRET_BYTES_MIN {
-                return Err(too_short());
+        let (mut comments, mut lines): (Vec<_>, Vec<_>) = lines.partition(|line| is_comment(line));
+        comments.retain(|line| check(line).is_ok());
+        let mut warning = (!comments.is_empty()).then_some(
+            "lines that start with # are comments and are not accepted as secrets; version 0.2.0 accepts them, and \
+             its CLI sends the first line",
+        );
+        if lines.is_empty() {
+            if comments.len() > 1 {
+                comments.retain(|line| !is_decoration(line));
+                comments.dedup();
             }
-            if !line.iter().all(u8::is_ascii_graphic) {
-                return Err(wrong("the secret must be printable ASCII without spaces"));
+            if comments.len() != 1 {
+                return Err(wrong(&format!(
+                    "the file holds no secret: expected a line of at least {SECRET_BYTES_MIN} characters that does \
+                     not start with #, or only one such line that does"
+                )));
             }
-            all.push(Self(String::from_utf8_lossy(line).into_owned()));
+            lines = comments;
+            warning = Some(
+                "the only secret starts with #; it is accepted, but becomes a comment once the file has another secret",
+            );
         }
-        if all.is_empty() { Err(too_short()) } else { Ok(all) }
+        let secret = |line: &[u8]| check(line).map(|()| Self(String::from_utf8_lossy(line).into_owned()));
+        let secrets: Result<_, _> = lines.into_iter().map(secret).collect();
+        Ok((secrets.map_err(|detail| wrong(&detail))?, warning))
     }
 
     /// The secret itself, for those who prove that they know it.
@@ -80,7 +99,32 @@ impl Secret {
     }
 }
 
-/// The password on the first line of the file that the setting `name` gives.
+fn check(secret: &[u8]) -> Result<(), String> {
+    if secret.len() < SECRET_BYTES_MIN {
+        return Err(format!(
+            "the secret is too short: expected at least {SECRET_BYTES_MIN} characters on each line"
+        ));
+    }
+    if !secret.iter().all(u8::is_ascii_graphic) {
+        return Err("the secret must be printable ASCII without spaces".into());
+    }
+    Ok(())
+}
+
+fn is_comment(line: &[u8]) -> bool {
+    line.trim_ascii_start().starts_with(b"#")
+}
+
+/// Whether a line that starts with `#` is a ruler or prose, rather than a secret.
+fn is_decoration(line: &[u8]) -> bool {
+    let text = line.trim_ascii();
+    let after_marks = text.iter().find(|byte| **byte != b'#');
+    text.iter().all(u8::is_ascii_punctuation) || after_marks.is_some_and(u8::is_ascii_whitespace)
+}
+
+/// The password in the file that the setting `name` gives: its first line, after any comments.
+///
+/// If every line starts with `#`, so does the password: it is the first line that is not a ruler or prose.
 ///
 /// # Errors
 /// If the file cannot be read, or its first line is empty, no text, or longer than [`SECRET_BYTES_MAX`].
@@ -88,10 +132,14 @@ pub fn password(name: &'static str, path: &Path) -> Result<String, ServeError> {
     let bytes = contents(name, path)?;
     let wrong = |detail: &str| wrong(name, path, detail);
     let text = std::str::from_utf8(&bytes).map_err(|_| wrong("the file is not valid UTF-8"))?;
-    match text.lines().next() {
-        Some(line) if !line.is_empty() => Ok(line.to_owned()),
-        _ => Err(wrong("the first line is empty: expected the password")),
+    let first = text.lines().next().filter(|line| !line.is_empty());
+    let first = first.ok_or_else(|| wrong("the first line is empty: expected the password"))?;
+    if !is_comment(first.as_bytes()) {
+        return Ok(first.to_owned());
     }
+    let lines = || text.lines().filter(|line| !line.trim_ascii().is_empty());
+    let password = lines().find(|line| !is_comment(line.as_bytes()));
+    Ok(password.or_else(|| lines().find(|line| !is_decoration(line.as_bytes()))).unwrap_or(first).to_owned())
 }
 
 /// Where containers are given their secrets, readable for all in them: nobody there can or need change that.
@@ -148,13 +196,46 @@ mod tests {
             assert_eq!(read(text).expect("a secret").expose(), "0123456789abcdef");
         }
         for wrong in
-            ["", "short\n", "two words are no secret", "line-one-is-long\nline-two", "é23456789abcdef0123"]
+            ["", "tiny\n", "two words are no secret", "line-one-is-long\nline-two", "é23456789abcdef0123"]
         {
             let error = read(wrong).expect_err("refused").to_string();
             assert!(error.starts_with("admin-token-file: ") && error.contains("token"), "{error}");
             assert!(wrong.is_empty() || !error.contains(wrong.trim()), "{error}");
         }
         assert!(read(&"x".repeat(SECRET_BYTES_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn comments_are_not_secrets() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("token");
+        let (ruler, retired, token) = ("################", "#0123456789abcdef", "fedcba9876543210");
+        let cases: [(&[&str], Option<&str>, bool); 9] = [
+            (&[ruler, retired, token], Some(token), true),
+            (&["# clé, rotated in May", "  #x", token, "#"], Some(token), false),
+            (&[retired], Some(retired), true),
+            (&[ruler], Some(ruler), true),
+            (&[ruler, "# the token", retired, ruler], Some(retired), true),
+            (&[retired, "#fedcba9876543210"], None, false),
+            (&[ruler, "# no token yet", ruler], None, false),
+            (&["# no token yet"], None, false),
+            (&[retired, "short"], None, false),
+        ];
+        for (lines, expected, warns) in cases {
+            std::fs::write(&path, lines.join("\r\n")).expect("writes");
+            let read = Secret::read_with_warning("admin-token-file", &path).ok();
+            let read = read.map(|(secrets, warning)| (secrets, warning.is_some()));
+            assert_eq!(read, expected.map(|secret| (vec![Secret::new(secret)], warns)), "{lines:?}");
+        }
+        for (text, expected) in [
+            ("# the password\n#old\n\nnew one\n", "new one"),
+            ("#password\n\n", "#password"),
+            ("# pass word\n", "# pass word"),
+            ("####\n# the password\n#password\n", "#password"),
+        ] {
+            std::fs::write(&path, text).expect("writes");
+            assert_eq!(password("requirepass-file", &path).expect("a password"), expected);
+        }
     }
 
     #[test]

@@ -51,7 +51,8 @@ impl SecretFile {
     /// # Errors
     /// It cannot be used.
     pub(crate) fn open(name: &'static str, path: PathBuf, used_by: Use) -> Result<SecretFile, ServeError> {
-        let known = Secret::read_all(name, &path)?;
+        let (known, warning) = Secret::read_with_warning(name, &path)?;
+        warn(name, warning);
         used_by(&known);
         Ok(SecretFile { name, path, known, trouble: String::new(), used_by })
     }
@@ -68,9 +69,10 @@ impl SecretFile {
     }
 
     fn look(&mut self) {
-        match Secret::read_all(self.name, &self.path) {
-            Ok(known) if known == self.known => self.trouble.clear(),
-            Ok(known) => {
+        match Secret::read_with_warning(self.name, &self.path) {
+            Ok((known, _)) if known == self.known => self.trouble.clear(),
+            Ok((known, warning)) => {
+                warn(self.name, warning);
                 tracing::info!(secrets = known.len(), "{}: the file has changed and was reloaded", self.name);
                 (self.used_by)(&known);
                 self.known = known;
@@ -84,6 +86,12 @@ impl SecretFile {
                 }
             }
         }
+    }
+}
+
+fn warn(name: &str, warning: Option<&str>) {
+    if let Some(warning) = warning {
+        tracing::warn!("{name}: {warning}");
     }
 }
 
