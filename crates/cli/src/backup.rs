@@ -15,9 +15,10 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use quorate::admin::Backup;
 use quorate::backup::{self, BackupError, Contents, Restore};
-use quorate_server::{LogEngine, Secret};
+use quorate_server::LogEngine;
 use serde_json::{Value, json};
 
+use crate::credentials::CredentialArgs;
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
 use crate::settings::{ServeArgs, environment, load};
@@ -43,9 +44,8 @@ pub(crate) struct BackupArgs {
     file: PathBuf,
     #[command(flatten)]
     url: UrlArgs,
-    /// File with the bearer token of the admin API.
-    #[arg(long, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     #[command(flatten)]
     tls: TlsArgs,
     /// Replace the file if it exists.
@@ -100,13 +100,12 @@ fn cluster_id(text: &str) -> Result<u128, String> {
 /// Makes a backup and checks it.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
-    let token = args.token_file.as_deref().map(|path| Secret::read("token-file", path)).transpose();
-    let token = token.map_err(|error| usage(error.to_string()))?;
+    let credentials = args.credentials.read()?;
     let part = with_ending(&args.file, ".part");
     let found = args.url.found(|note| output::note(&format!("quorate: {note}\n")))?;
     let (urls, tls) = args.tls.urls(&found)?;
     let client = |url: &String, time_max| {
-        AdminClient::with_tls(std::slice::from_ref(url), token.clone(), time_max, tls.clone())
+        AdminClient::with_tls(std::slice::from_ref(url), credentials.clone(), time_max, tls.clone())
     };
     let fetched = fetch(&urls, client, &part);
     let checked = fetched.and_then(|()| backup::verify(&part, true).map_err(|e| unusable(&part, e)));

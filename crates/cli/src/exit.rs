@@ -24,7 +24,7 @@ Exit status:
   0  success
   1  failure
   2  invalid command line or settings
-  3  rejected by the cluster (unsafe without --force, unknown node, invalid token)
+  3  rejected by the cluster (unsafe without --force, unknown node, invalid credentials)
   4  unavailable (no node reachable, no leader or quorum, busy); retry later
   5  timed out; check the cluster status to see whether the operation took effect";
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use quorate::admin::ClusterStatus;
-use quorate_server::Secret;
 use quorate_server::admin::{PROBLEM_JSON, Problem, ProblemKind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +14,7 @@ use ureq::http::{Request, Response, header};
 use ureq::tls::TlsConfig;
 use ureq::{Agent, Body};
 
+use crate::credentials::Credentials;
 use crate::exit::{Code, Failure};
 
 /// The largest answer that is read, in bytes.
@@ -27,7 +27,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct AdminClient {
     agent: Agent,
     urls: Vec<String>,
-    token: Option<Secret>,
+    credentials: Option<Credentials>,
     time_max: Duration,
 }
 
@@ -44,14 +44,14 @@ pub(crate) enum CallError {
 
 impl AdminClient {
     /// A client of the nodes at `urls`, tried in order.
-    pub(crate) fn new(urls: &[String], token: Option<Secret>, time_max: Duration) -> Self {
-        Self::with_tls(urls, token, time_max, None)
+    pub(crate) fn new(urls: &[String], credentials: Option<Credentials>, time_max: Duration) -> Self {
+        Self::with_tls(urls, credentials, time_max, None)
     }
 
     /// As [`AdminClient::new`], where some URLs may be `https`.
     pub(crate) fn with_tls(
         urls: &[String],
-        token: Option<Secret>,
+        credentials: Option<Credentials>,
         time_max: Duration,
         tls: Option<TlsConfig>,
     ) -> Self {
@@ -67,7 +67,7 @@ impl AdminClient {
             .build()
             .into();
         let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        Self { agent, urls, token, time_max }
+        Self { agent, urls, credentials, time_max }
     }
 
     /// Whether `GET path` answers with success; for health checks.
@@ -158,19 +158,22 @@ impl AdminClient {
         .map_err(CallError::NoAnswer)
     }
 
-    /// Tells how a token is given here, where the API can only tell how it is sent.
+    /// Adds the flags that pass credentials; the API can only name the headers.
     fn explained(&self, mut error: CallError) -> CallError {
         if let CallError::Problem(problem) = &mut error
             && problem.kind == ProblemKind::Unauthorized
         {
-            let detail = match self.token {
-                None => "the admin API requires a token: use --token-file FILE or set QUORATE_TOKEN_FILE",
-                Some(_) => {
+            let advice = match self.credentials {
+                None => "with this command, pass --token-file FILE, or --user NAME with --password-file FILE",
+                Some(Credentials::Token(_)) => {
                     "the admin API rejected the token; check that --token-file matches the node's \
                      admin-token-file"
                 }
+                Some(Credentials::User(_)) => {
+                    "the admin API rejected the login; check --user and its password"
+                }
             };
-            detail.clone_into(&mut problem.detail);
+            problem.detail = format!("{} ({advice})", problem.detail);
         }
         error
     }
@@ -194,8 +197,8 @@ impl AdminClient {
     ) -> anyhow::Result<Request<Vec<u8>>> {
         let mut request =
             Request::builder().method(method).uri(url).header(header::ACCEPT, "application/json");
-        if let Some(token) = &self.token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
+        if let Some(credentials) = &self.credentials {
+            request = request.header(header::AUTHORIZATION, credentials.header());
         }
         let bytes = match body {
             Some(body) => {

@@ -14,6 +14,7 @@ mod backup;
 mod bench;
 mod chaos;
 mod cluster;
+mod credentials;
 mod dev;
 mod exit;
 mod export;

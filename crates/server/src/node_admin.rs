@@ -5,17 +5,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate::session::{Backend as _, ReadMode};
 use quorate::{Client, ClientError, Node, Phase};
+use quorate_commands::Users;
 use quorate_commands::settings::{Scope, Setting, settings};
 use quorate_resp::Value;
 use quorate_tls::Reload;
 
 use crate::Hooks;
-use crate::admin::{AdminBackend, BackupPart};
+use crate::admin::{AdminBackend, BackupPart, is_open};
 use crate::metrics;
 
 /// Settings whose values are secrets.
@@ -23,6 +26,8 @@ const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
 const MASK: &str = "(hidden)";
 /// What is read of a backup's file at once.
 const BACKUP_READ_BYTES: usize = 1 << 20;
+/// How long a login waits for user changes made on other nodes. After that, the last known users apply.
+const USERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether `CONFIG SET` changes a setting of this name, for all nodes at once.
 #[must_use]
@@ -104,6 +109,31 @@ impl AdminBackend for NodeAdmin {
                 (name, if secret { MASK.to_owned() } else { value })
             };
             Ok(pairs.iter().map(shown).collect())
+        }
+        .boxed()
+    }
+
+    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
+        async {
+            let unknown = || Refusal {
+                kind: RefusalKind::Unavailable,
+                detail: "this node cannot check the cluster's password until it has caught up with a leader; try \
+                         again, use another node, or send the admin token. Without a token, root and the node's \
+                         own user need no password"
+                    .into(),
+            };
+            if self.node.admission().is_unsettled() {
+                return Err(unknown());
+            }
+            let users = || self.node.with_state(|state| state.users.clone());
+            let barrier = self.node.barrier(ReadMode::Index);
+            if is_open(&users()) {
+                // A lagging or partitioned node may have missed the first password.
+                barrier.await.map_err(|_| unknown())?;
+            } else {
+                let _no_quorum = tokio::time::timeout(USERS_TIMEOUT, barrier).await;
+            }
+            Ok(users())
         }
         .boxed()
     }

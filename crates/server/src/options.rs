@@ -73,8 +73,12 @@ pub struct ServeOptions {
     pub secret_file: Option<PathBuf>,
     /// A file with the password of the default user that a new cluster begins with.
     pub requirepass_file: Option<PathBuf>,
-    /// A file with the bearer token of the admin API; `None` asks for none.
+    /// A file with the admin token of the admin API.
     pub admin_token_file: Option<PathBuf>,
+    /// A file with the read-only token of the admin API.
+    pub admin_read_token_file: Option<PathBuf>,
+    /// Whether the admin API ignores the cluster's password and users.
+    pub admin_open: bool,
     /// Whether `/metrics` needs no token.
     pub metrics_open: bool,
     /// Whether clients from other hosts are refused while no password is set, as in Redis.
@@ -197,6 +201,8 @@ impl Default for ServeOptions {
             secret_file: None,
             requirepass_file: None,
             admin_token_file: None,
+            admin_read_token_file: None,
+            admin_open: settings::ADMIN_OPEN.default,
             metrics_open: settings::METRICS_OPEN.default,
             protected_mode: settings::PROTECTED_MODE.default,
             tls_port: settings::TLS_PORT.default.into(),

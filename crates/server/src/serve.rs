@@ -155,15 +155,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let announce = ports.announce(&options)?;
     let cluster_tls = cluster_tls_port(&options, &ports, &announce);
     let mut secret_files = Vec::new();
-    let token = match options.admin_token_file.clone() {
-        Some(path) => {
-            let (file, token) = SecretFile::of("admin-token-file", path)?;
-            secret_files.push(file);
-            Some(token)
-        }
-        None => None,
-    };
-    let admin_options = AdminOptions { token, metrics_open: options.metrics_open, ..AdminOptions::default() };
+    let admin_options = admin_options(&options, &mut secret_files)?;
     let shared = quorate::Secrets::default();
     if let Some(path) = options.secret_file.clone() {
         let nodes = shared.clone();
@@ -242,6 +234,23 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         tracing::warn!("graceful shutdown timed out");
     }
     outcome
+}
+
+/// The options of the admin API. Its token files are added to `watched`.
+fn admin_options(options: &ServeOptions, watched: &mut Vec<SecretFile>) -> Result<AdminOptions, ServeError> {
+    let mut tokens = |name, path: &Option<PathBuf>| -> Result<_, ServeError> {
+        let Some(path) = path else { return Ok(None) };
+        let (file, tokens) = SecretFile::of(name, path.clone())?;
+        watched.push(file);
+        Ok(Some(tokens))
+    };
+    Ok(AdminOptions {
+        token: tokens("admin-token-file", &options.admin_token_file)?,
+        read_token: tokens("admin-read-token-file", &options.admin_read_token_file)?,
+        open: options.admin_open,
+        metrics_open: options.metrics_open,
+        ..AdminOptions::default()
+    })
 }
 
 /// Tasks of a node's ports that end together.
@@ -351,6 +360,7 @@ fn warn_of_open_files(options: &ServeOptions) {
         ("secret-file", &options.secret_file),
         ("requirepass-file", &options.requirepass_file),
         ("admin-token-file", &options.admin_token_file),
+        ("admin-read-token-file", &options.admin_read_token_file),
         ("tls-key-file", &options.tls_key_file),
         ("peer-tls-key-file", &options.peer_tls_key_file),
     ];

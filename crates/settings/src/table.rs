@@ -84,9 +84,16 @@ settings! {
         /// File whose first line is the initial password of a new cluster. It is applied once, and does not
         /// override later changes by CONFIG SET requirepass or ACL SETUSER.
         REQUIREPASS_FILE: Unset = "requirepass-file", ();
-        /// File with the bearer token of the admin API, at least 16 characters long. If unset, no token is
-        /// required.
+        /// File with the bearer token of the admin API, at least 16 characters long. If it is set, local
+        /// users need credentials too. Otherwise, once the cluster has a password, only root and the node's
+        /// own user can make changes or backups without logging in.
         ADMIN_TOKEN_FILE: Unset = "admin-token-file", ();
+        /// File with a read-only token for the admin API. It gives access to status, metrics and settings,
+        /// but not to changes or backups.
+        ADMIN_READ_TOKEN_FILE: Unset = "admin-read-token-file", ();
+        /// Make the admin API ignore the cluster's password and users, as in version 0.2.0. Without
+        /// admin-token-file, every local user then has full access.
+        ADMIN_OPEN: Switch = "admin-open", false;
         /// Serve /metrics without a token.
         METRICS_OPEN: Switch = "metrics-open", false;
         /// Reject clients from other hosts while no password is set, as Redis does.

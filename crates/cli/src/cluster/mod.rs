@@ -6,23 +6,22 @@ mod table;
 mod watch;
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use quorate::admin::{Addresses, Done};
-use quorate_server::Secret;
 use quorate_server::admin::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::credentials::CredentialArgs;
 use crate::exit::{Code, Failure};
 use crate::http::{AdminClient, CallError};
+use crate::output;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
-use crate::{output, usage};
 
 /// Between two tries of a call that is too early.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -32,9 +31,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// File with the bearer token of the admin API.
-    #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     #[command(flatten)]
     tls: TlsArgs,
     /// Timeout for each request.
@@ -138,10 +136,7 @@ struct How {
 
 /// Carries the command out and prints what it did.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
-    let token = match &args.token_file {
-        Some(path) => Some(Secret::read("token-file", path).map_err(|e| usage(e.to_string()))?),
-        None => None,
-    };
+    let credentials = args.credentials.read()?;
     let found = args.url.found(|note| {
         // Scripts read what is on standard error as JSON.
         if !args.json {
@@ -149,7 +144,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         }
     })?;
     let (urls, tls) = args.tls.urls(&found)?;
-    let client = AdminClient::with_tls(&urls, token, args.timeout, tls);
+    let client = AdminClient::with_tls(&urls, credentials, args.timeout, tls);
     let result = match &args.action {
         Action::Status { watch: None } => status(&client, args.json),
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),

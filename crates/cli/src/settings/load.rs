@@ -296,6 +296,7 @@ mod tests {
             unixsocket: Some("f".into()),
             requirepass_file: Some("f".into()),
             admin_token_file: Some("f".into()),
+            admin_read_token_file: Some("f".into()),
             tls_cert_file: Some("f".into()),
             tls_key_file: Some("f".into()),
             tls_ca_cert_file: Some("f".into()),

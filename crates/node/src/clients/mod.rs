@@ -7,6 +7,7 @@
 
 pub(crate) mod acl_log;
 pub(crate) mod answering;
+pub(crate) mod audit;
 mod buffer_limits;
 pub(crate) mod front;
 pub(crate) mod latency;

@@ -8,6 +8,7 @@ use quorate_commands::{Args, Error, Settings};
 
 use super::Session;
 use super::backend::Backend;
+use crate::clients::audit;
 
 impl<B: Backend> Session<B> {
     /// `CONFIG SET loglevel level`
@@ -23,7 +24,16 @@ impl<B: Backend> Session<B> {
         let Some(log) = self.backend.front().log() else {
             return Err(refused("logging is controlled by the application that embeds this node"));
         };
+        // Either the old or the new level may hide the audit trail.
+        let (action, is_audited) =
+            (format!("CONFIG SET loglevel {}", wanted.loglevel()), audit::is_enabled());
+        if is_audited {
+            audit::accepted(&self.client, &action);
+        }
         log.set_level(wanted.loglevel()).map_err(|why| refused(&why))?;
+        if !is_audited {
+            audit::accepted(&self.client, &action);
+        }
         self.reply.ok();
         Ok(())
     }

@@ -11,6 +11,7 @@ use quorate_commands::{Args, Error};
 use super::Session;
 use super::backend::{Backend, ReadMode};
 use super::replica_feed::{Wish, feed};
+use crate::clients::audit;
 use crate::clients::replicas::{Parts, Replica};
 use crate::requests::group::Failure;
 
@@ -97,6 +98,7 @@ impl<B: Backend> Session<B> {
             Err(Failure::Refused(text)) => return Err(Error::text(text)),
             Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
         }
+        audit::accepted(&self.client, if place.is_some() { "PSYNC" } else { "SYNC" });
         let host = self.following.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);
             host.to_owned()

@@ -17,6 +17,7 @@ use quorate_storage::{Disk, RealDisk};
 
 use super::Session;
 use super::backend::{Backend, NodeFacts, ReadMode};
+use crate::clients::audit;
 use crate::clients::replicas::{Copier, Moment, Parts};
 use crate::clients::saves::Saves;
 use crate::host::clock::unix_time;
@@ -59,6 +60,7 @@ impl<B: Backend> Session<B> {
     /// `SAVE`
     pub(super) async fn save(&mut self) -> Result<(), Error> {
         let running = self.begin_to_save("ERR Background save already in progress")?;
+        audit::accepted(&self.client, "SAVE");
         write_file(&running.0).await?;
         running.0.snapshot().await.map_err(|reason| Error::text(format!("ERR {reason}")))?;
         self.reply.ok();
@@ -71,6 +73,7 @@ impl<B: Backend> Session<B> {
             return Err(Error::Syntax);
         }
         let running = self.begin_to_save("ERR Background save already in progress")?;
+        audit::accepted(&self.client, "BGSAVE");
         let has_file = running.0.front().saves.file.is_some();
         tokio::spawn(async move {
             if let Err(error) = write_file(&running.0).await {

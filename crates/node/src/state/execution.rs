@@ -28,6 +28,7 @@ use quorate_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 
 use crate::clients::answering::Asked;
+use crate::clients::audit;
 use crate::clients::front::Front;
 use crate::clients::notifications::{Effect, report};
 use crate::clients::waiting::{Serving, receipts};
@@ -412,6 +413,7 @@ impl<'d> Run<'_, 'd> {
         if command.changes_settings() {
             // It may be the very request that changed what counts as slow, which holds for itself.
             self.here.front.refresh(self.state);
+            audit::change(self.asked.client.as_deref(), command, args, reply);
         }
         self.asked.ran(command, args, reply);
     }
@@ -470,6 +472,9 @@ impl<'d> Run<'_, 'd> {
             reply.error(&error.to_string());
             return None;
         };
+        if self.is_own && !is_answered && command.changes_settings() {
+            audit::change(None, command, &request.args, &[]);
+        }
         let may_allocate_much =
             !command.is_bounded() && work_bytes(self.state, request.db, command, args) > SHORT_WORK_BYTES_MAX;
         if may_allocate_much {

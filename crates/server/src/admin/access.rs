@@ -1,72 +1,228 @@
-//! Who may use the admin API: the bearer token, and a guard against browsers that other sites have sent.
+//! Authentication and authorization of the admin API, and its guard against cross-site requests.
 //!
-//! Without a token the API is meant for loopback. There a web page that the administrator visits could
-//! still reach it through their browser: by a plain cross-site POST, or by a name of the attacker's that
-//! resolves to 127.0.0.1. The first shows in `Origin`, the second in `Host`; both are refused.
+//! A route needs a [`Level`], and a caller has one:
 //!
-//! Invariant: no handler but `/`, `/livez`, `/readyz` (and `/metrics` if it is declared open) runs without
-//! the token when one is configured.
+//! | caller | level |
+//! |---|---|
+//! | the admin token | `Admin` |
+//! | the read-only token | `Read` |
+//! | a Redis user with admin rights, once the cluster has a password | `Admin` |
+//! | anyone else, if there is an admin token | `Public` |
+//! | root or the node's own user, on loopback | `Admin` |
+//! | anyone else, while the cluster has no password or with `admin-open` | `Admin` |
+//! | anyone else | `Status` |
+//!
+//! Without a token the API listens on loopback only. A web page could still reach it through the administrator's
+//! browser: by a cross-site POST, or by DNS rebinding. The first shows in `Origin`, the second in `Host`.
+//!
+//! Invariant: a route that [`required_level`] does not list needs `Admin`.
 
 use std::net::IpAddr;
 
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_commands::{Args, User, Users};
 
+use super::audit::Audit;
+use super::owner::{Connection, Owner};
 use super::problem::{Problem, ProblemKind};
+use super::{AdminOptions, SharedBackend};
 use crate::Secrets;
 
-/// What a request must show.
-#[derive(Debug, Clone, Default)]
+/// A user has admin rights if it may run all of these. The API then gives it no data or setting that RESP does not.
+const ADMIN_COMMANDS: [&[&[u8]]; 3] =
+    [&[b"acl", b"setuser", b"name"], &[b"config", b"set", b"name", b"value"], &[b"psync", b"?", b"-1"]];
+
+/// Headers that reverse proxies add. The owner of such a connection is the proxy, not the caller.
+const PROXY_HEADERS: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+
+/// What a route needs or a caller may do. Each level includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Level {
+    /// Health checks, and the status page, which holds no data itself.
+    Public,
+    /// Status, metrics and the OpenAPI document.
+    Status,
+    /// The settings, without their secrets.
+    Read,
+    /// Backups, and every change.
+    Admin,
+}
+
+/// The level that a route needs. `path` is the route's pattern.
+pub(super) fn required_level(method: &Method, path: &str, metrics_open: bool) -> Level {
+    match path {
+        _ if !is_read(method) => Level::Admin,
+        "/" | "/livez" | "/readyz" => Level::Public,
+        "/metrics" if metrics_open => Level::Public,
+        "/metrics" | "/openapi.json" | "/v1/cluster" | "/v1/node" => Level::Status,
+        "/v1/settings" => Level::Read,
+        _ => Level::Admin,
+    }
+}
+
+pub(super) fn is_read(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
+}
+
+/// Whether Redis clients have admin rights without a password.
+pub(crate) fn is_open(users: &Users) -> bool {
+    let default = users.default_user();
+    default.is_enabled() && default.needs_no_password() && is_admin(default)
+}
+
+fn is_admin(user: &User) -> bool {
+    ADMIN_COMMANDS.iter().all(|request| {
+        let args = Args::new(request);
+        quorate_commands::resolve(args).is_ok_and(|command| user.check(command, args).is_ok())
+    })
+}
+
+/// The state of [`guard`].
+#[derive(Clone)]
 pub(super) struct Access {
-    pub(super) token: Option<Secrets>,
-    pub(super) metrics_open: bool,
+    pub(super) options: AdminOptions,
+    pub(super) backend: SharedBackend,
 }
 
-/// Paths that need no token: health for the supervisor, and a page that holds no data itself.
-const OPEN: [&str; 3] = ["/", "/livez", "/readyz"];
-
-/// The layer that lets a request through or answers it.
+/// The layer that passes a request on or rejects it.
 pub(super) async fn guard(State(access): State<Access>, request: Request, next: Next) -> Response {
-    if let Err(detail) = check_site(&access, &request) {
-        return Problem::new(ProblemKind::Forbidden, detail).into_response();
-    }
-    let path = request.uri().path();
-    let open = OPEN.contains(&path) || (access.metrics_open && path == "/metrics");
-    if let (Some(token), false) = (&access.token, open)
-        && !bearer(&request).is_some_and(|offered| token.matches(offered))
-    {
-        let problem = Problem::new(
-            ProblemKind::Unauthorized,
-            "missing or invalid token; send the header Authorization: Bearer TOKEN",
-        );
-        let mut response = problem.into_response();
+    let (head, body) = request.into_parts();
+    let Err(problem) = access.authorize(&head).await else {
+        return next.run(Request::from_parts(head, body)).await;
+    };
+    let is_challenge = problem.kind == ProblemKind::Unauthorized;
+    let mut response = problem.into_response();
+    if is_challenge {
+        // Not Basic: a browser would prompt for a password, and then send it with every request.
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-        return response;
     }
-    next.run(request).await
+    response
 }
 
-fn bearer(request: &Request) -> Option<&[u8]> {
-    let value = request.headers().get(AUTHORIZATION)?.as_bytes();
-    let (scheme, token) = value.split_at_checked(7)?;
-    scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii())
+impl Access {
+    async fn authorize(&self, head: &Parts) -> Result<(), Problem> {
+        let AdminOptions { token, read_token, metrics_open, open, .. } = &self.options;
+        check_site(token.is_some(), head).map_err(|detail| Problem::new(ProblemKind::Forbidden, detail))?;
+        // An unknown path reaches no handler.
+        let route = head.extensions.get::<MatchedPath>();
+        let needed =
+            route.map_or(Level::Status, |path| required_level(&head.method, path.as_str(), *metrics_open));
+        if needed == Level::Public || needed == Level::Status && token.is_none() {
+            return Ok(());
+        }
+        let identify = |auth, user: &str| {
+            if let Some(audit) = head.extensions.get::<Audit>() {
+                audit.identify(auth, user);
+            }
+        };
+        let bearer = credentials(head, "bearer");
+        let is_sent = |known: &Option<Secrets>| {
+            known.as_ref().zip(bearer).is_some_and(|(known, offered)| known.matches(offered))
+        };
+        if is_sent(token) {
+            identify("admin-token", "");
+            return Ok(());
+        }
+        if is_sent(read_token) {
+            identify("read-token", "");
+            let detail = "the read-only token cannot make changes or download backups; use the token in \
+                          admin-token-file, or a Redis user with admin rights";
+            return permit(needed <= Level::Read, detail);
+        }
+
+        let login = credentials(head, "basic").and_then(|encoded| STANDARD.decode(encoded).ok());
+        let login = login.filter(|login| !open && login.contains(&b':'));
+        let mut users = None;
+        if let Some(login) = &login {
+            let known = users.insert(self.backend.users().await);
+            if let Some(user) = known.as_ref().ok().and_then(|users| authenticate(users, login)) {
+                identify("redis-user", &String::from_utf8_lossy(user.name()));
+                let detail = "this Redis user has no admin rights: it must be allowed to run ACL SETUSER, \
+                              CONFIG SET and PSYNC (+@admin)";
+                return permit(is_admin(user), detail);
+            }
+        }
+        if token.is_some() {
+            return Err(match users {
+                Some(Err(unavailable)) => unavailable.into(),
+                _ => Problem::new(ProblemKind::Unauthorized, token_required(bearer)),
+            });
+        }
+
+        // Invalid credentials count as none: scripts send the same header to nodes with and without a token.
+        let is_proxied = PROXY_HEADERS.iter().any(|name| head.headers.contains_key(*name));
+        let owner = match head.extensions.get::<Connection>().filter(|_| !is_proxied) {
+            Some(connection) => connection.owner().await,
+            None => Owner::Unknown,
+        };
+        if let Owner::Trusted(uid) | Owner::Other(uid) = owner {
+            identify("local-user", &format!("uid {uid}"));
+        }
+        if *open || matches!(owner, Owner::Trusted(_)) {
+            return Ok(());
+        }
+        let users = match users {
+            Some(users) => users,
+            None => self.backend.users().await,
+        };
+        if is_open(&users?) {
+            return Ok(());
+        }
+        Err(Problem::new(
+            ProblemKind::Unauthorized,
+            "the cluster has a password, so this request needs valid credentials: log in as a Redis user with \
+             admin rights (HTTP Basic), or set admin-token-file and send the token. Root and the node's own user \
+             need none on a direct loopback connection; admin-open = \"yes\" extends that to every local user",
+        ))
+    }
 }
 
-fn check_site(access: &Access, request: &Request) -> Result<(), &'static str> {
-    let host = request.headers().get(HOST).and_then(|h| h.to_str().ok());
-    if let (None, Some(host)) = (&access.token, host)
-        && !is_address_or_localhost(host)
-    {
+fn permit(is_allowed: bool, detail: &str) -> Result<(), Problem> {
+    if is_allowed { Ok(()) } else { Err(Problem::new(ProblemKind::Forbidden, detail)) }
+}
+
+fn token_required(offered: Option<&[u8]>) -> &'static str {
+    if offered.is_some_and(|token| token.starts_with(b"#")) {
+        "invalid token: lines of a token file that start with # are comments; send the token itself, or move it to \
+         the first line of the file"
+    } else {
+        "missing or invalid credentials; send the header Authorization: Bearer TOKEN or, if the cluster has a \
+         password, log in as a Redis user with admin rights (HTTP Basic)"
+    }
+}
+
+/// The user that `name:password` identifies. An empty name is `default`, as in a `redis://` URL.
+fn authenticate<'a>(users: &'a Users, login: &[u8]) -> Option<&'a User> {
+    let colon = login.iter().position(|byte| *byte == b':')?;
+    let name = if colon == 0 { quorate_commands::DEFAULT_USER } else { &login[..colon] };
+    let user = users.authenticate(name, &login[colon + 1..])?;
+    // Anyone can log in as a user without a password, or create a user on an open cluster. Neither may bypass a token.
+    (!user.needs_no_password() && !is_open(users)).then_some(&**user)
+}
+
+/// The value of the `Authorization` header, if it uses this scheme.
+fn credentials<'a>(head: &'a Parts, scheme: &str) -> Option<&'a [u8]> {
+    let (name, value) = head.headers.get(AUTHORIZATION)?.as_bytes().split_at_checked(scheme.len())?;
+    (name.eq_ignore_ascii_case(scheme.as_bytes()) && value.starts_with(b" ")).then(|| value.trim_ascii())
+}
+
+fn check_site(has_token: bool, head: &Parts) -> Result<(), &'static str> {
+    let host = head.headers.get(HOST).and_then(|h| h.to_str().ok());
+    if !has_token && host.is_some_and(|host| !is_address_or_localhost(host)) {
         return Err(
             "without a token, the Host header must be localhost or an IP address; set admin-token-file to \
              use host names",
         );
     }
-    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-    if let Some(origin) = request.headers().get(ORIGIN).filter(|_| !reads) {
+    if let Some(origin) = head.headers.get(ORIGIN).filter(|_| !is_read(&head.method)) {
         let authority =
             origin.to_str().ok().and_then(|o| o.split_once("://")).map(|(_, authority)| authority);
         if authority.is_none() || authority != host {

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal};
+use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
+use quorate_commands::Users;
 
 /// A node, as its administrators see it.
 pub trait AdminBackend: Send + Sync + 'static {
@@ -67,6 +68,15 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// [`Invalid`](quorate::admin::RefusalKind::Invalid) for an unknown name or a wrong value, and as
     /// for [`Self::call`].
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>>;
+
+    /// The cluster's Redis users, which decide who may use the API without a token.
+    ///
+    /// # Errors
+    /// [`Unavailable`](RefusalKind::Unavailable) if this node cannot rule out a password that it has not seen yet.
+    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
+        let detail = "this node does not know the cluster's users".to_owned();
+        Box::pin(async { Err(Refusal { kind: RefusalKind::Unavailable, detail }) })
+    }
 }
 
 /// A backup's file from an offset to its end.

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use quorate_tls::Server;
@@ -22,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Limits;
+use super::owner::Connection;
 use crate::listening::Listening;
 use crate::resp::secure::TlsAcceptor;
 
@@ -53,8 +56,9 @@ pub(crate) async fn run_port(
     while let Some((stream, from, place)) = next(&listener, &places, &shutdown).await {
         let (acceptor, router, shutdown) = (acceptor.clone(), router.clone(), shutdown.clone());
         connections.spawn(async move {
+            let connection = Connection::new(&stream, from);
             match acceptor {
-                None => serve(stream, router, limits, shutdown).await,
+                None => serve(stream, connection, router, limits, shutdown).await,
                 Some(acceptor) => {
                     let accepting = async { acceptor.accept(stream, from, acceptor.permit()?).await };
                     let entered = tokio::select! {
@@ -62,7 +66,7 @@ pub(crate) async fn run_port(
                         () = shutdown.cancelled() => None,
                     };
                     if let Some(stream) = entered {
-                        serve(stream, router, limits, shutdown).await;
+                        serve(stream, connection, router, limits, shutdown).await;
                     }
                 }
             }
@@ -99,14 +103,20 @@ async fn next(
 
 async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
+    accepted: Connection,
     router: Router,
     limits: Limits,
     shutdown: CancellationToken,
 ) {
+    let routes = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(accepted.clone());
+        routes.call(request)
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head_time_max)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+        .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let result = tokio::select! {
         result = connection.as_mut() => result,

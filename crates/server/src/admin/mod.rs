@@ -12,20 +12,23 @@
 //! client requests.
 //!
 //! ```text
-//! connection ─► problem::ensure ─► record ─► time limit ─► access::guard ─► routes ─► AdminBackend
+//! connection ─► problem::ensure ─► audit ─► time limit ─► access ─► input ─► routes ─► AdminBackend
 //! ```
 
 mod access;
+mod audit;
 mod backend;
 mod connections;
+mod input;
 mod openapi;
+mod owner;
 mod problem;
 mod routes;
 mod schema;
 #[cfg(test)]
 mod tests;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
@@ -37,6 +40,7 @@ use axum::response::{IntoResponse, Response};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+pub(crate) use self::access::is_open;
 pub use self::backend::{AdminBackend, BackupPart, SharedBackend};
 pub use self::connections::run;
 pub(crate) use self::connections::run_port;
@@ -47,8 +51,12 @@ use crate::Secrets;
 /// Who may use the API, and its bounds.
 #[derive(Debug, Clone, Default)]
 pub struct AdminOptions {
-    /// The bearer token; `None` asks for none and answers to `localhost` and IP addresses only.
+    /// The admin token. Without one, the API serves only `localhost` and IP addresses as hosts.
     pub token: Option<Secrets>,
+    /// The read-only token.
+    pub read_token: Option<Secrets>,
+    /// Whether the API ignores the cluster's password and users, so that only tokens restrict it.
+    pub open: bool,
     /// Whether `/metrics` needs no token.
     pub metrics_open: bool,
     /// The bounds.
@@ -94,15 +102,17 @@ pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
         OpenApiRouter::with_openapi(openapi::frame()).merge(routes::all()).merge(document_route());
     openapi::add_problems(described.get_openapi_mut());
     let (router, document) = described.split_for_parts();
+    let inputs = input::Inputs::of(&serde_json::to_value(&document).expect("the document is JSON"));
     let document = Document(document.to_json().expect("the document is strings and maps").into());
 
-    let access = access::Access { token: options.token.clone(), metrics_open: options.metrics_open };
+    let access = access::Access { options: options.clone(), backend: backend.clone() };
     router
         .layer(axum::Extension(document))
+        .layer(from_fn_with_state(inputs, input::check))
         .layer(DefaultBodyLimit::max(options.limits.body_bytes_max))
         .layer(from_fn_with_state(access, access::guard))
         .layer(from_fn_with_state(options.limits, bound_time))
-        .layer(from_fn(record))
+        .layer(from_fn(audit::record))
         .layer(map_response(problem::ensure))
         .layer(map_response(add_headers))
         .with_state(backend)
@@ -117,7 +127,7 @@ fn document_route() -> OpenApiRouter<SharedBackend> {
 
 /// Get this OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", tag = "health",
-    responses((status = 200, body = Object, content_type = "application/json")))]
+    responses((status = 200, description = "The document.", body = Object, content_type = "application/json")))]
 async fn document(axum::Extension(document): axum::Extension<Document>) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], document.0)
 }
@@ -136,20 +146,6 @@ async fn bound_time(State(limits): State<Limits>, request: Request, next: Next) 
         )
         .into_response(),
     }
-}
-
-/// Changes leave a line in the log: who operated this cluster is asked after every incident.
-async fn record(request: Request, next: Next) -> Response {
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    let start = Instant::now();
-    let response = next.run(request).await;
-    let (status, elapsed_ms) = (response.status().as_u16(), start.elapsed().as_millis());
-    if matches!(method, Method::GET | Method::HEAD) {
-        tracing::debug!(%method, path, status, elapsed_ms, "admin request");
-    } else {
-        tracing::info!(%method, path, status, elapsed_ms, "admin request");
-    }
-    response
 }
 
 async fn add_headers(mut response: Response) -> Response {

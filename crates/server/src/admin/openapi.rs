@@ -28,17 +28,26 @@ pub(super) fn frame() -> OpenApi {
         .build();
     let bearer = HttpBuilder::new()
         .scheme(HttpAuthScheme::Bearer)
-        .description(Some("The token in the node's admin-token-file. Not required if none is configured."))
+        .description(Some(
+            "The token in the node's admin-token-file, or the read-only token in its admin-read-token-file. \
+             Without an admin token, status needs no credentials. Neither do other requests if the cluster has \
+             no password, or if they come from root or the node's own user.",
+        ))
+        .build();
+    let basic = HttpBuilder::new()
+        .scheme(HttpAuthScheme::Basic)
+        .description(Some("A Redis user with admin rights, once the cluster has a password."))
         .build();
     let components = ComponentsBuilder::new()
         .security_scheme("bearer", SecurityScheme::Http(bearer))
+        .security_scheme("basic", SecurityScheme::Http(basic))
         .schema(Problem::name(), Problem::schema())
         .schema(ProblemKind::name(), ProblemKind::schema())
         .build();
     OpenApiBuilder::new()
         .info(info)
         .components(Some(components))
-        .security(Some([SecurityRequirement::new("bearer", Vec::<String>::new())]))
+        .security(Some(["bearer", "basic"].map(|name| SecurityRequirement::new(name, Vec::<String>::new()))))
         .build()
 }
 

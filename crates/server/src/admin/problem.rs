@@ -52,9 +52,9 @@ pub enum ProblemKind {
     Timeout,
     /// An internal error on the node.
     Internal,
-    /// The bearer token is missing or invalid.
+    /// The credentials are missing or invalid.
     Unauthorized,
-    /// A cross-site request from a browser was rejected.
+    /// The credentials do not allow this request, or it is a cross-site request from a browser.
     Forbidden,
     /// The resource does not support this method. The `Allow` header lists the supported ones.
     MethodNotAllowed,
@@ -127,8 +127,8 @@ impl ProblemKind {
             Self::Unavailable => "Cluster or node unavailable",
             Self::Timeout => "Request timed out",
             Self::Internal | Self::Other => "Internal error",
-            Self::Unauthorized => "A valid bearer token is required",
-            Self::Forbidden => "Cross-site request rejected",
+            Self::Unauthorized => "Valid credentials are required",
+            Self::Forbidden => "Access denied",
             Self::MethodNotAllowed => "Method not allowed",
             Self::TooLarge => "Request body too large",
             Self::UnsupportedMediaType => "Content-Type must be application/json",

@@ -25,6 +25,8 @@ type Answer<T> = Result<Json<T>, Problem>;
 
 /// Where backups are made.
 pub(super) const BACKUPS: &str = "/v1/backups";
+/// The route whose body may hold secrets.
+pub(super) const SETTINGS: &str = "/v1/settings";
 
 /// All routes with their descriptions.
 pub(super) fn all() -> OpenApiRouter<SharedBackend> {
@@ -61,21 +63,24 @@ fn given<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
 }
 
 /// Get the cluster status as seen by this node. Works without a quorum; `quorum` is then false.
-#[utoipa::path(get, path = "/v1/cluster", tag = "cluster", responses((status = 200, body = doc::ClusterStatus)))]
+#[utoipa::path(get, path = "/v1/cluster", tag = "cluster",
+    responses((status = 200, description = "The cluster status.", body = doc::ClusterStatus)))]
 async fn cluster(State(backend): State<SharedBackend>) -> Json<ClusterStatus> {
     Json(backend.status().await)
 }
 
 /// Get this node's own status, without contacting other nodes.
-#[utoipa::path(get, path = "/v1/node", tag = "cluster", responses((status = 200, body = doc::NodeReport)))]
+#[utoipa::path(get, path = "/v1/node", tag = "cluster",
+    responses((status = 200, description = "The node's status.", body = doc::NodeReport)))]
 async fn node(State(backend): State<SharedBackend>) -> Json<NodeReport> {
     Json(backend.report().await)
 }
 
 /// Add a node as a learner. Idempotent: returns 201 if the node was added, 200 if it was already a member.
 #[utoipa::path(post, path = "/v1/nodes", tag = "membership", request_body = AddNode, responses(
-    (status = 201, body = doc::Done, headers(("Location" = String, description = "The path of the new node"))),
-    (status = 200, body = doc::Done),
+    (status = 201, description = "The node was added.",
+        body = doc::Done, headers(("Location" = String, description = "The path of the new node"))),
+    (status = 200, description = "The result.", body = doc::Done),
 ))]
 async fn add_node(
     State(backend): State<SharedBackend>,
@@ -93,7 +98,7 @@ async fn add_node(
 
 /// Remove several nodes in one change. If the leader is among them, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes", tag = "membership", params(RemoveMany),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn remove_nodes(
     State(backend): State<SharedBackend>,
     Query(RemoveMany { nodes, force }): Query<RemoveMany>,
@@ -108,7 +113,7 @@ async fn remove_nodes(
 
 /// Remove a node. If it is the leader, it transfers leadership first.
 #[utoipa::path(delete, path = "/v1/nodes/{id}", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn remove_node(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -119,7 +124,7 @@ async fn remove_node(
 
 /// Promote a learner to voter. The learner must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/nodes/{id}/promote", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn promote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -130,7 +135,7 @@ async fn promote(
 
 /// Demote a voter to learner.
 #[utoipa::path(post, path = "/v1/nodes/{id}/demote", tag = "membership", params(("id" = u64, Path), Force),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn demote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
@@ -141,7 +146,7 @@ async fn demote(
 
 /// Replace this node with a learner, in one joint-consensus change.
 #[utoipa::path(post, path = "/v1/nodes/{id}/replace", tag = "membership", params(("id" = u64, Path)),
-    request_body = Replacement, responses((status = 200, body = doc::Done)))]
+    request_body = Replacement, responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn replace(
     State(backend): State<SharedBackend>,
     Path(old): Path<u64>,
@@ -154,7 +159,7 @@ async fn replace(
 /// announces the addresses in its settings (`announce-host` and related) again. The leader tracks the peer
 /// address, and records the one at which it reaches the node.
 #[utoipa::path(put, path = "/v1/nodes/{id}/addresses", tag = "membership", params(("id" = u64, Path)),
-    request_body = NewAddresses, responses((status = 200, body = doc::Done)))]
+    request_body = NewAddresses, responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn set_addresses(
     State(backend): State<SharedBackend>,
     Path(node): Path<u64>,
@@ -165,21 +170,21 @@ async fn set_addresses(
 
 /// Drain a node in preparation for a graceful shutdown.
 #[utoipa::path(put, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn drain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
     change(&backend, Call::Drain { node, on: true }).await
 }
 
 /// Return a drained node to service.
 #[utoipa::path(delete, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
     change(&backend, Call::Drain { node, on: false }).await
 }
 
 /// Promote several learners to voters in one change. They must have caught up with the leader.
 #[utoipa::path(post, path = "/v1/voters", tag = "membership", request_body = Nodes,
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn make_voters(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
@@ -189,7 +194,7 @@ async fn make_voters(
 
 /// Demote several voters to learners in one change.
 #[utoipa::path(post, path = "/v1/learners", tag = "membership", request_body = Nodes,
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn make_learners(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
@@ -199,7 +204,7 @@ async fn make_learners(
 
 /// Transfer leadership to another voter.
 #[utoipa::path(post, path = "/v1/leader/transfer", tag = "operation", request_body = Option<Transfer>,
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn transfer(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<Transfer>>>>,
@@ -210,7 +215,7 @@ async fn transfer(
 
 /// Take a snapshot on one node or on all nodes.
 #[utoipa::path(post, path = "/v1/snapshots", tag = "operation", request_body = Option<TakeSnapshot>,
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn take_snapshot(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<TakeSnapshot>>>>,
@@ -221,7 +226,8 @@ async fn take_snapshot(
 
 /// Create a backup: a snapshot that includes every write acknowledged before the request. Download it from
 /// the same node.
-#[utoipa::path(post, path = "/v1/backups", tag = "operation", responses((status = 201, body = doc::Backup,
+#[utoipa::path(post, path = "/v1/backups", tag = "operation",
+    responses((status = 201, description = "The backup was created.", body = doc::Backup,
     headers(("Location" = String, description = "The path of the backup file")))))]
 async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, Problem> {
     let backup = backend.backup().await?;
@@ -231,7 +237,8 @@ async fn make_backup(State(backend): State<SharedBackend>) -> Result<Response, P
 
 /// Download a backup file, for use with `quorate verify` and `quorate restore`.
 #[utoipa::path(get, path = "/v1/backups/{id}", tag = "operation", params(("id" = String, Path), Offset),
-    responses((status = 200, body = Vec<u8>, content_type = "application/octet-stream")))]
+    responses((status = 200, description = "The file, from the offset on.",
+        body = Vec<u8>, content_type = "application/octet-stream")))]
 async fn read_backup(
     State(backend): State<SharedBackend>,
     Path(id): Path<String>,
@@ -245,14 +252,14 @@ async fn read_backup(
 
 /// Get the cluster settings by name. Secrets are masked.
 #[utoipa::path(get, path = "/v1/settings", tag = "settings",
-    responses((status = 200, body = BTreeMap<String, String>)))]
+    responses((status = 200, description = "The settings.", body = BTreeMap<String, String>)))]
 async fn settings(State(backend): State<SharedBackend>) -> Answer<BTreeMap<String, String>> {
     Ok(Json(backend.settings().await?))
 }
 
 /// Change cluster settings atomically.
 #[utoipa::path(patch, path = "/v1/settings", tag = "settings", request_body = SettingChanges,
-    responses((status = 200, body = doc::Done)))]
+    responses((status = 200, description = "The result.", body = doc::Done)))]
 async fn set_settings(
     State(backend): State<SharedBackend>,
     Json(changes): Json<SettingChanges>,
@@ -262,7 +269,7 @@ async fn set_settings(
 
 /// Liveness check. Restart the process if it fails. Requires no token.
 #[utoipa::path(get, path = "/livez", tag = "health", security(()),
-    responses((status = 200, body = String, content_type = "text/plain")))]
+    responses((status = 200, description = "The check passed.", body = String, content_type = "text/plain")))]
 async fn livez(State(backend): State<SharedBackend>) -> Result<&'static str, Problem> {
     if backend.live() {
         Ok("ok\n")
@@ -273,8 +280,9 @@ async fn livez(State(backend): State<SharedBackend>) -> Result<&'static str, Pro
 
 /// Readiness check: whether this node can serve reads and writes now. Requires no token.
 #[utoipa::path(get, path = "/readyz", tag = "health", security(()), responses(
-    (status = 200, body = String, content_type = "text/plain"),
-    (status = 503, body = Problem, content_type = "application/problem+json"),
+    (status = 200, description = "The check passed.", body = String, content_type = "text/plain"),
+    (status = 503, description = "The node is not ready.",
+        body = Problem, content_type = "application/problem+json"),
 ))]
 async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Problem> {
     backend.ready().map(|()| "ok\n").map_err(|why| Problem::new(ProblemKind::Unavailable, why))
@@ -282,7 +290,8 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
 
 /// Get this node's metrics in the Prometheus text format.
 #[utoipa::path(get, path = "/metrics", tag = "health",
-    responses((status = 200, body = String, content_type = "application/openmetrics-text")))]
+    responses((status = 200, description = "The metrics.",
+        body = String, content_type = "application/openmetrics-text")))]
 async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
     // What prometheus-client encodes is OpenMetrics, which Prometheus tells apart by the content type.
     ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], backend.metrics_text())
@@ -290,7 +299,7 @@ async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
 
 /// Status page for browsers. It fetches `/v1/cluster`, and prompts for the token if one is required.
 #[utoipa::path(get, path = "/", tag = "health", security(()),
-    responses((status = 200, body = String, content_type = "text/html")))]
+    responses((status = 200, description = "The page.", body = String, content_type = "text/html")))]
 async fn page() -> impl IntoResponse {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),

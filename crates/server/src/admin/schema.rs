@@ -49,9 +49,9 @@ pub struct AddNode {
     pub addresses: Addresses,
 }
 
-/// A node's addresses, each as `host:port`.
+/// A node's addresses, each as `host:port`. Unknown members are ignored.
 #[derive(Debug, Clone, Default, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub(super) struct NewAddresses {
     /// The address for other nodes.
     peer: String,
@@ -259,7 +259,7 @@ pub(super) mod doc {
         /// How many more voters can fail before the cluster loses its quorum. Only ready voters count.
         pub(crate) failures_tolerated: u32,
         /// The members, by id.
-        pub(crate) nodes: BTreeMap<u64, NodeStatus>,
+        pub(crate) nodes: BTreeMap<String, NodeStatus>,
     }
 
     /// One member of the cluster.

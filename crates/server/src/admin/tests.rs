@@ -13,17 +13,20 @@ use futures_util::{FutureExt, StreamExt, stream};
 use quorate::admin::{
     Addresses, Backup, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
 };
+use quorate_commands::Users;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+use super::owner::{Connection, Owner};
 use super::{
     AdminBackend, AdminOptions, BackupPart, Limits, PROBLEM_JSON, Problem, ProblemKind, router, run,
 };
 use crate::Secret;
 
+mod access;
 mod document;
 
 const TOKEN: &str = "0123456789abcdef";
@@ -35,6 +38,8 @@ struct Fake {
     refuse: Option<RefusalKind>,
     hang: bool,
     trouble: bool,
+    /// `None` while the node starts.
+    users: Option<Users>,
 }
 
 impl Fake {
@@ -92,6 +97,10 @@ impl AdminBackend for Fake {
     }
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.done(serde_json::to_value(changes).expect("JSON"))
+    }
+    fn users(&self) -> BoxFuture<'_, Result<Users, Refusal>> {
+        let starting = Refusal { kind: RefusalKind::Unavailable, detail: "starting".into() };
+        async { self.users.clone().ok_or(starting) }.boxed()
     }
 }
 
@@ -172,15 +181,23 @@ fn api(fake: Fake, options: AdminOptions) -> (Arc<Fake>, Router) {
 }
 
 /// Sends `METHOD path` with headers (`Name: value`) and a body; a body that is JSON is declared as such.
+/// A header without a value is left out.
 async fn ask(api: &Router, line: &str, headers: &[&str], body: &str) -> Answer {
+    ask_as(api, Owner::Trusted(0), line, headers, body).await
+}
+
+/// The same, over a connection of this local user.
+async fn ask_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body: &str) -> Answer {
     let (method, path) = line.split_once(' ').expect("METHOD path");
-    let mut request = Request::builder().method(method).uri(path);
+    let mut request = Request::builder().method(method).uri(path).extension(Connection::owned_by(owner));
     if !body.is_empty() && !headers.iter().any(|h| h.to_lowercase().starts_with("content-type")) {
         request = request.header("content-type", "application/json");
     }
     for header in headers {
         let (name, value) = header.split_once(": ").expect("Name: value");
-        request = request.header(name, value);
+        if !value.is_empty() {
+            request = request.header(name, value);
+        }
     }
     let request = request.body(Body::from(body.to_owned())).expect("a request");
     let response = api.clone().oneshot(request).await.expect("infallible");
@@ -417,6 +434,10 @@ async fn the_document_has_every_route_and_its_errors() {
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("methods") {
             described.insert(format!("{method} {path}"));
+            for (status, response) in operation["responses"].as_object().expect("responses") {
+                let description = response["description"].as_str().unwrap_or_default();
+                assert!(!description.is_empty(), "OpenAPI requires a description: {method} {path} {status}");
+            }
             let problem = &operation["responses"]["default"]["content"][PROBLEM_JSON]["schema"]["$ref"];
             assert_eq!(problem, "#/components/schemas/Problem", "{method} {path}");
             // A described route exists: whatever it answers, it is not "no such path" or "no such method".

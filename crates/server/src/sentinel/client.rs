@@ -236,7 +236,20 @@ impl Client {
         }
         Ok(match lookup::answer(&self.shared, args, reply)? {
             Wish::None => After::Go,
-            Wish::Failover => After::Failover,
+            Wish::Failover => {
+                let user = self.user(tunables).map_or(DEFAULT_USER, |user| user.name().as_ref());
+                tracing::info!(
+                    target: "audit",
+                    port = "sentinel",
+                    client = self.peer.addr.as_str(),
+                    auth = "redis-user",
+                    user = String::from_utf8_lossy(user).as_ref(),
+                    action = "SENTINEL FAILOVER",
+                    result = "ok",
+                    "administrative action"
+                );
+                After::Failover
+            }
         })
     }
 

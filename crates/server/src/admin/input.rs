@@ -1,0 +1,95 @@
+//! Request validation against the OpenAPI document: a change runs with all of its arguments, or not at all.
+//!
+//! axum ignores a query or a body that a handler does not extract, and an optional body without a `Content-Type`. The
+//! request would then run with defaults. This layer closes those gaps for every route that changes something.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest, MatchedPath, Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, Method};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use serde_json::Value;
+
+use super::access::is_read;
+use super::audit::Audit;
+use super::problem::{Problem, ProblemKind};
+
+/// The arguments of each route that changes something, by method and path pattern.
+#[derive(Clone)]
+pub(super) struct Inputs(Arc<HashMap<(Method, String), Input>>);
+
+#[derive(Clone, Copy)]
+struct Input {
+    takes_query: bool,
+    takes_body: bool,
+    needs_body: bool,
+}
+
+impl Inputs {
+    pub(super) fn of(document: &Value) -> Inputs {
+        let mut inputs = HashMap::new();
+        for (path, item) in document["paths"].as_object().into_iter().flatten() {
+            for (method, operation) in item.as_object().into_iter().flatten() {
+                let Ok(method) = method.to_ascii_uppercase().parse::<Method>() else { continue };
+                let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+                let input = Input {
+                    takes_query: parameters.any(|parameter| parameter["in"] == "query"),
+                    takes_body: operation["requestBody"].is_object(),
+                    needs_body: operation["requestBody"]["required"] == true,
+                };
+                if !is_read(&method) {
+                    inputs.insert((method, path.clone()), input);
+                }
+            }
+        }
+        Inputs(Arc::new(inputs))
+    }
+}
+
+/// The layer that passes a request on or rejects it.
+pub(super) async fn check(State(inputs): State<Inputs>, request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    let key = (request.method().clone(), route.to_owned());
+    let Some(input) = inputs.0.get(&key).copied() else { return next.run(request).await };
+    let invalid = |detail: String| Problem::new(ProblemKind::Invalid, detail).into_response();
+    let (method, route) = key;
+
+    let (mut head, body) = request.into_parts();
+    let query = head.uri.query().filter(|query| !query.is_empty());
+    if query.is_some() && !input.takes_query {
+        return invalid(format!(
+            "{method} {route} takes no query parameters; see /openapi.json for its arguments"
+        ));
+    }
+    // The extractor enforces the size limit.
+    let bytes = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
+        Ok(bytes) => bytes,
+        Err(rejection) => return rejection.into_response(),
+    };
+    let json = serde_json::from_slice::<Value>(&bytes).ok();
+    // Many clients send `{}` or `null` with every POST.
+    let is_empty = bytes.trim_ascii().is_empty()
+        || json
+            .as_ref()
+            .is_some_and(|json| json.is_null() || json.as_object().is_some_and(|map| map.is_empty()));
+    if !is_empty && !input.takes_body {
+        return invalid(format!(
+            "{method} {route} takes no request body; see /openapi.json for its arguments"
+        ));
+    }
+    if let Some(audit) = head.extensions.get::<Audit>() {
+        audit.describe(&route, query, json.filter(|_| !is_empty));
+    }
+    if is_empty && !input.needs_body {
+        head.headers.remove(CONTENT_TYPE);
+        return next.run(Request::from_parts(head, Body::empty())).await;
+    }
+    if !bytes.is_empty() {
+        head.headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
+    }
+    next.run(Request::from_parts(head, Body::from(bytes))).await
+}

@@ -1,0 +1,236 @@
+//! Peer credentials of a loopback TCP connection: the local user that owns the client's socket.
+//!
+//! TCP has no `SO_PEERCRED`, so the owner comes from the kernel's socket tables in `/proc`. Netlink would be faster, but
+//! the systemd unit does not allow that address family.
+//!
+//! Invariant: every doubt yields [`Owner::Unknown`], which has no privileges.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio::sync::{OnceCell, Semaphore};
+
+/// An IPv6 socket can connect to an IPv4 address, so the two ends may be in different tables.
+const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
+/// The kernel can skip a row if other sockets close while a table is read.
+const ATTEMPTS_MAX: usize = 3;
+/// The kernel's default for `overflowuid`.
+const OVERFLOW_UID: u32 = 65534;
+
+/// Limits concurrent scans, which any local user can trigger.
+static SCANS: Semaphore = Semaphore::const_new(2);
+
+/// The local user at the other end of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// Root or the node's own user. Both can read the data directory anyway.
+    Trusted(u32),
+    /// Any other user.
+    Other(u32),
+    /// The client is remote or gone, or the kernel does not identify it.
+    Unknown,
+}
+
+/// One accepted connection. Every request on it carries a copy as an extension.
+#[derive(Debug, Clone)]
+pub(super) struct Connection {
+    pub(super) client: SocketAddr,
+    /// The address and inode of the accepted socket, if it is on loopback.
+    server: Option<(SocketAddr, u64)>,
+    owner: Arc<OnceCell<Owner>>,
+}
+
+impl Connection {
+    pub(super) fn new(stream: &TcpStream, client: SocketAddr) -> Connection {
+        let address = stream.local_addr().ok().map(canonical).filter(|address| address.ip().is_loopback());
+        let inode = rustix::fs::fstat(stream).ok().map(|stat| stat.st_ino);
+        Connection { client: canonical(client), server: address.zip(inode), owner: Arc::default() }
+    }
+
+    #[cfg(test)]
+    pub(super) fn owned_by(owner: Owner) -> Connection {
+        let client = SocketAddr::from(([127, 0, 0, 1], 50_000));
+        Connection { client, server: None, owner: Arc::new(OnceCell::new_with(Some(owner))) }
+    }
+
+    /// Looks the owner up on first use. Health checks and metrics never pay for it.
+    pub(super) async fn owner(&self) -> Owner {
+        let look_up = || async {
+            let Some((server, inode)) = self.server else { return Owner::Unknown };
+            let (client, permit) = (self.client, SCANS.acquire().await);
+            let scan = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                let uid = (0..ATTEMPTS_MAX).find_map(|_| client_uid(sockets(), client, server, inode));
+                let own = rustix::process::geteuid().as_raw();
+                uid.map_or(Owner::Unknown, |uid| classify(uid, own, unmapped_uid()))
+            });
+            scan.await.unwrap_or(Owner::Unknown)
+        };
+        *self.owner.get_or_init(look_up).await
+    }
+}
+
+/// One row of a socket table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Socket {
+    local: SocketAddr,
+    remote: SocketAddr,
+    uid: u32,
+    inode: u64,
+}
+
+fn sockets() -> impl Iterator<Item = Socket> {
+    let tables = TABLES.into_iter().filter_map(|path| File::open(path).ok());
+    let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
+    lines.filter_map(|line| parse_row(&line))
+}
+
+/// The uid of the socket at `client`, if it is connected to the accepted socket with this inode.
+fn client_uid(
+    sockets: impl Iterator<Item = Socket>,
+    client: SocketAddr,
+    server: SocketAddr,
+    inode: u64,
+) -> Option<u32> {
+    let (mut uid, mut is_connected) = (None, false);
+    // A socket that its process has closed has no inode, and shows uid 0 whoever owned it.
+    for socket in sockets.filter(|socket| socket.inode != 0) {
+        if (socket.local, socket.remote) == (client, server) {
+            uid = Some(socket.uid);
+        }
+        // After a reset, another user's connection may reuse both addresses.
+        is_connected |= (socket.local, socket.remote, socket.inode) == (server, client, inode);
+        if is_connected && uid.is_some() {
+            return uid;
+        }
+    }
+    None
+}
+
+fn classify(uid: u32, own: u32, unmapped: Option<u32>) -> Owner {
+    if Some(uid) == unmapped {
+        Owner::Unknown
+    } else if uid == 0 || uid == own {
+        Owner::Trusted(uid)
+    } else {
+        Owner::Other(uid)
+    }
+}
+
+/// The uid that stands for every user outside this user namespace. `None` if all users are mapped.
+fn unmapped_uid() -> Option<u32> {
+    let maps_all = match fs::read_to_string("/proc/self/uid_map") {
+        Ok(map) => map.split_whitespace().eq(["0", "0", "4294967295"]),
+        // The kernel has no user namespaces.
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
+    (!maps_all).then(|| {
+        let configured = fs::read_to_string("/proc/sys/kernel/overflowuid").ok();
+        configured.and_then(|text| text.trim().parse().ok()).unwrap_or(OVERFLOW_UID)
+    })
+}
+
+/// Parses `sl local remote st tx:rx tr:when retrnsmt uid timeout inode …`; see `proc_net(5)`.
+fn parse_row(line: &str) -> Option<Socket> {
+    let mut fields = line.split_ascii_whitespace();
+    Some(Socket {
+        local: parse_address(fields.nth(1)?)?,
+        remote: parse_address(fields.next()?)?,
+        uid: fields.nth(4)?.parse().ok()?,
+        inode: fields.nth(1)?.parse().ok()?,
+    })
+}
+
+/// The kernel prints an address as 32-bit words in host byte order.
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.split_once(':')?;
+    let word = |at: usize| u32::from_str_radix(host.get(at * 8..at * 8 + 8)?, 16).ok().map(u32::to_ne_bytes);
+    let ip = match host.len() {
+        8 => IpAddr::V4(Ipv4Addr::from(word(0)?)),
+        32 => {
+            let octets: [u8; 16] = [word(0)?, word(1)?, word(2)?, word(3)?].as_flattened().try_into().ok()?;
+            IpAddr::V6(Ipv6Addr::from(octets))
+        }
+        _ => return None,
+    };
+    Some(canonical(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The client's socket, the accepted socket and its connection. `None` if the host lacks IPv6.
+    async fn connect(bind: &str, host: &str) -> Option<(TcpStream, TcpStream, Connection)> {
+        let listener = TcpListener::bind((bind, 0)).await.ok()?;
+        let client = TcpStream::connect((host, listener.local_addr().expect("bound").port())).await.ok()?;
+        let (accepted, from) = listener.accept().await.expect("a connection");
+        let connection = Connection::new(&accepted, from);
+        Some((client, accepted, connection))
+    }
+
+    #[tokio::test]
+    async fn the_kernel_identifies_our_own_connections() {
+        let own = Owner::Trusted(rustix::process::geteuid().as_raw());
+        let (mut client, _accepted, connection) = connect("127.0.0.1", "127.0.0.1").await.expect("IPv4");
+        // As `nc` does after it has sent the request.
+        client.shutdown().await.expect("half-closes");
+        assert_eq!(connection.owner().await, own);
+        for (bind, host) in
+            [("::1", "::1"), ("127.0.0.1", "::ffff:127.0.0.1"), ("::ffff:127.0.0.1", "127.0.0.1")]
+        {
+            if let Some((_client, _accepted, connection)) = connect(bind, host).await {
+                assert_eq!(connection.owner().await, own, "{host} to {bind}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_closed_socket_is_not_taken_for_root() {
+        let (client, _accepted, connection) = connect("127.0.0.1", "127.0.0.1").await.expect("IPv4");
+        drop(client);
+        assert_eq!(connection.owner().await, Owner::Unknown);
+    }
+
+    #[test]
+    fn a_later_connection_between_the_same_addresses_does_not_count() {
+        let [client, server] = [50_000, 8379].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let table = [
+            Socket { local: client, remote: server, uid: 0, inode: 7 },
+            Socket { local: server, remote: client, uid: 999, inode: 8 },
+        ];
+        assert_eq!(client_uid(table.into_iter(), client, server, 8), Some(0));
+        assert_eq!(client_uid(table.into_iter(), client, server, 6), None);
+    }
+
+    #[test]
+    fn users_outside_the_user_namespace_are_not_the_node_s_user() {
+        assert_eq!(classify(65534, 65534, Some(65534)), Owner::Unknown);
+        assert_eq!(classify(65534, 65534, None), Owner::Trusted(65534));
+        assert_eq!(classify(0, 999, Some(65534)), Owner::Trusted(0));
+        assert_eq!(classify(1000, 999, None), Owner::Other(1000));
+    }
+
+    #[test]
+    fn fuzzing_any_row() {
+        fn parses(line: &[u8]) -> bool {
+            std::str::from_utf8(line).ok().and_then(parse_row).is_some()
+        }
+        let rest = "01 00000000:00000000 00:00000000 00000000  1000 0 293 1";
+        let valid = ["0100007F", "0000000000000000FFFF00000100007F"]
+            .map(|host| format!("  0: {host}:C350 {host}:20BB {rest}").into_bytes());
+        quorate_fuzzing::Parser::new("server-socket-row", parses, valid.into())
+            .words([":", "\u{e9}"])
+            .fuzz(2000);
+    }
+}
