@@ -363,6 +363,6 @@ mod tests {
         db.flush().unwrap();
         drop(db);
         let refused = DurableSled::open(&path).expect_err("its sentinel is gone");
-        assert!(refused.to_string().contains("sentinel"), "{refused}");
+        assert!(refused.to_string().contains("marker key"), "{refused}");
     }
 }
