@@ -133,7 +133,7 @@ impl SettingId {
             }
             i += 1;
         }
-        panic!("no setting of that name")
+        panic!("unknown setting name")
     }
 
     pub(crate) fn find(name: &[u8]) -> Option<SettingId> {
@@ -300,7 +300,7 @@ impl Settings {
     pub fn number(&self, id: SettingId) -> i64 {
         match self.value(id) {
             Value::Number(number) => *number,
-            other => panic!("{} is no number: {other:?}", id.row().name),
+            other => panic!("setting {} is not a number: {other:?}", id.row().name),
         }
     }
 
@@ -311,7 +311,7 @@ impl Settings {
     pub fn text(&self, id: SettingId) -> &str {
         match self.value(id) {
             Value::Text(text) => text,
-            _ => panic!("{} is no text", id.row().name),
+            _ => panic!("setting {} is not a string", id.row().name),
         }
     }
 
@@ -322,7 +322,7 @@ impl Settings {
     pub fn switch(&self, id: SettingId) -> bool {
         match self.value(id) {
             Value::Switch(on) => *on,
-            other => panic!("{} is no switch: {other:?}", id.row().name),
+            other => panic!("setting {} is not a boolean: {other:?}", id.row().name),
         }
     }
 
@@ -335,7 +335,7 @@ impl Settings {
             (Kind::Choice(words), Value::Number(at)) => {
                 usize::try_from(*at).ok().and_then(|at| words.get(at)).copied().unwrap_or_default()
             }
-            (_, other) => panic!("{} is no choice: {other:?}", id.row().name),
+            (_, other) => panic!("setting {} is not an enum: {other:?}", id.row().name),
         }
     }
 

@@ -124,7 +124,7 @@ impl State {
 
     fn set_requirepass(&mut self, password: &str) {
         let set = self.settings.set(&[(b"requirepass", password.as_bytes())]);
-        assert!(set.is_ok(), "a password that was set before, or none, can be set: {set:?}");
+        assert!(set.is_ok(), "restoring the previous password cannot fail: {set:?}");
     }
 
     /// What the memory limit is compared with: the data, as accounted, what is on its way to clients, and
