@@ -77,8 +77,8 @@ mod tests {
         assert_eq!(found.addresses, ["127.0.0.1:7001", "127.0.0.1:7002", "b:1", "c:6379", "[::1]:7"]);
         assert_eq!((found.user.as_deref(), found.password.as_deref()), (Some("ada"), Some("secret")));
         for (texts, user, said) in [
-            (&["redis://:one@a", "redis://:two@b"][..], None, "different passwords"),
-            (&["redis://ada:one@a"], Some("bob"), "different users"),
+            (&["redis://:one@a", "redis://:two@b"][..], None, "conflicting passwords"),
+            (&["redis://ada:one@a"], Some("bob"), "conflicting users"),
             (&["a:b"], None, "give host:port"),
         ] {
             let refused = read(texts, user).err().unwrap().to_string();
