@@ -337,7 +337,7 @@ impl Write<'_> {
     }
 
     /// Changes the string at a key in its place, an empty one if the key does not exist. `edit` may make it longer, and
-    /// overwrites only the bytes in `ranges`.
+    /// overwrites or removes only the bytes in `ranges`.
     ///
     /// # Panics
     /// The key holds another type, which the caller has to have ruled out.

@@ -231,6 +231,27 @@ fn the_error_names_the_setting_and_says_that_nothing_was_changed() {
     assert_eq!(eval(&mut node, "for i = 1, 2000 do redis.call('INCR', 'a') end return 1"), ":1");
 }
 
+/// A sparse HyperLogLog gets shorter when two of its runs merge.
+#[test]
+fn a_string_that_has_shrunk_is_restored() {
+    let (mut ahead, mut node) = (Node::new(), with_small_budget());
+    let mut shrinks = 0;
+    for element in 1..=1500 {
+        let add = format!("PFADD h {element}");
+        ahead.run(&add);
+        let len = |node: &mut Node| node.run("STRLEN h").as_integer().expect("a length");
+        if len(&mut ahead) < len(&mut node) {
+            shrinks += 1;
+            let before = node.run("GET h");
+            let reply = eval(&mut node, &format!("redis.call('PFADD', 'h', {element}) while true do end"));
+            assert!(reply.contains("nothing was changed"), "{reply}");
+            assert_eq!(node.run("GET h"), before);
+        }
+        node.run(&add);
+    }
+    assert!(shrinks > 0, "no element made the sketch shorter");
+}
+
 #[test]
 fn a_scripts_own_error_keeps_its_writes() {
     for end in [

@@ -35,7 +35,7 @@ pub enum Scope<'s, 'e> {
     Value,
     /// The expiry, the version and the access time.
     Metadata,
-    /// These bytes of a string, which may also grow.
+    /// These bytes of a string. The string may also grow, and lose bytes of these ranges at its end.
     Bytes(&'s [Range<usize>]),
     /// These fields of a hash, but not their expiries, or these members of a set or a sorted set.
     Elements(&'s mut dyn Iterator<Item = &'e [u8]>),
@@ -358,7 +358,9 @@ impl Patch {
                 buffer.shrink_to(2 * len);
             }
             (Patch::Bytes { offset, old }, Value::String(string)) => {
-                string.make_raw()[*offset..][..old.len()].copy_from_slice(old);
+                let (buffer, end) = (string.make_raw(), offset + old.len());
+                buffer.resize(end.max(buffer.len()), 0);
+                buffer[*offset..end].copy_from_slice(old);
             }
             (Patch::Field { name, old: Some(old) }, Value::Hash(hash)) => {
                 hash.insert(name, old, HashLimits::default(), seed);
