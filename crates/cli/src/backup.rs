@@ -77,10 +77,10 @@ pub(crate) struct RestoreArgs {
     /// The id of the new cluster, as printed when its first node was restored.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster: Option<u128>,
-    /// Do not restore users and passwords.
+    /// Do not restore users and passwords. The new cluster has no password until you set one.
     #[arg(long)]
     without_users: bool,
-    /// Do not restore settings changed with CONFIG SET, except passwords.
+    /// Do not restore settings changed with CONFIG SET, except requirepass and a raised number of databases.
     #[arg(long)]
     without_settings: bool,
     /// Print the result as JSON.

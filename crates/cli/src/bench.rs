@@ -26,6 +26,7 @@ pub(crate) struct BenchArgs {
     addresses: Vec<String>,
     /// A predefined workload. set, get, incr and hset run that single command. P1 (office), P2 (everything
     /// logged) and P3 (flood of small files) model the state of a file-transfer site with three hosts.
+    /// upkeep runs that site's periodic jobs, such as cleanup.
     #[arg(long, conflicts_with_all = ["mix", "command"])]
     profile: Option<String>,
     /// Built-in commands and their weights, such as set=1,get=10.

@@ -89,6 +89,7 @@ enum Command {
     /// Generate man pages, one per command.
     Man {
         /// The output directory. It is created if missing.
+        #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
     /// Print the version of Quorate and of its data formats.

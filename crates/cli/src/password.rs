@@ -10,7 +10,7 @@ use crate::usage;
 /// Where the password is; the file's, if there is one.
 #[derive(Clone, Default, Args)]
 pub(crate) struct PasswordArgs {
-    /// File whose first line is the password.
+    /// File with the password: its first line, after any comment lines that start with #.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Password for addresses that do not include one. Other users can see command-line arguments, so prefer

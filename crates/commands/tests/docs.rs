@@ -67,7 +67,7 @@ fn commands_page() -> String {
         "# Commands\n\n\
          Quorate implements the commands of Redis 7.4, with the same replies and error texts. \
          [Differences from Redis](differences.md) lists the exceptions.\n\n\
-         Commands marked with a later version behave as in Redis 7.4, Redis 8 or Valkey 9. They are available once every \
+         Commands marked with a later version behave as in Redis 8 or Valkey 9. They are available once every \
          node runs a version that supports them. Where Redis and Valkey have different commands for one purpose, Quorate \
          has both. An unsupported command fails with `ERR command '…' is not supported by Quorate yet` and is absent from \
          `COMMAND`. Such commands are listed under *not supported* at the end of their section.\n\n\

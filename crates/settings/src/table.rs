@@ -81,8 +81,9 @@ settings! {
         ANNOUNCE_PEER: Unset = "announce-peer", ();
     }
     "Access" {
-        /// File whose first line is the initial password of a new cluster. It is applied once, and does not
-        /// override later changes by CONFIG SET requirepass or ACL SETUSER.
+        /// File with the initial password of a new cluster: its first line, after any comment lines that
+        /// start with #. It is applied once, and does not override later changes by CONFIG SET requirepass
+        /// or ACL SETUSER.
         REQUIREPASS_FILE: Unset = "requirepass-file", ();
         /// File with the bearer token of the admin API, at least 16 characters long. If it is set, local
         /// users need credentials too. Otherwise, once the cluster has a password, only root and the node's
@@ -119,8 +120,8 @@ settings! {
         CLUSTER_ANNOUNCE_TLS_PORT: Number = "cluster-announce-tls-port", 0, Count.from(0).to(65_535);
     }
     "TLS" {
-        /// TLS listener for Redis clients: a port on the hosts of resp-bind, or HOST:PORT. 0 disables it. To
-        /// accept only TLS, also set resp-bind to the empty string.
+        /// TLS listener for Redis clients: a port on the hosts of resp-bind, or HOST:PORT. 0 disables it.
+        /// To accept only TLS, use HOST:PORT and set resp-bind to the empty string.
         TLS_PORT: Text = "tls-port", "";
         /// TLS listener for Sentinel clients: a port on the hosts of sentinel-bind, or HOST:PORT. 0 disables
         /// it.
@@ -173,8 +174,8 @@ settings! {
         DRAIN_MAX: Number = "drain-max", 10_000, Millis.from(0);
     }
     "Limits" {
-        /// Maximum total size of requests waiting to be batched. Above it, the node stops reading from
-        /// connections.
+        /// Maximum total size of requests waiting to be batched. Above it, new requests wait, and fail with
+        /// CLUSTERDOWN after hold-max.
         HOLD_BYTES_MAX: Number = "hold-bytes-max", 256 << 20, Bytes.from(0);
         /// Maximum number of requests in a batch. Commands that a connection pipelines together count as one
         /// request.
@@ -187,9 +188,9 @@ settings! {
         /// Number of threads for client connections. 0 means one per CPU core, minus one for the consensus
         /// thread, and at least one.
         THREADS: Number = "threads", 0, Count.from(0);
-        /// Memory limit of the process. 0 derives it from the cgroup limit and the host's memory. Above 90%
-        /// of the limit, commands that add data are rejected. The voters' limits determine the cluster's
-        /// memory ceiling.
+        /// Memory limit of the process. 0 derives it from the cgroup limit and the host's memory. Commands
+        /// that add data are rejected unless a quorum of the voters is below 90% of their limits. The
+        /// voters' limits determine the cluster's memory ceiling.
         PROCESS_MEMORY_MAX: Number = "process-memory-max", 0, Bytes.from(0);
     }
     "Storage" {

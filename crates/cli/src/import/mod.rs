@@ -33,7 +33,7 @@ pub(crate) struct ImportArgs {
     /// --cut-over-when-lag-below. HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "dry_run")]
     from: Option<String>,
-    /// Read the source's password from the first line of this file.
+    /// File with the source's password: its first line, after any comment lines that start with #.
     #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "file")]
     source_password_file: Option<PathBuf>,
     /// The source's password, if its address has none.
@@ -69,7 +69,8 @@ pub(crate) struct ImportArgs {
     password: PasswordArgs,
     #[command(flatten)]
     tls: TlsArgs,
-    /// What to do if a key already exists in the target: fail, replace it, or keep it (skip works with RDB files only).
+    /// What to do if a key already exists in the target: fail, replace it, or keep it (skip works with RDB files
+    /// only). With replace, an AOF is replayed on top of the existing keys, so INCR and RPUSH add to them.
     #[arg(long, value_name = "WHAT", value_enum, default_value = "error")]
     on_conflict: Conflict,
     /// Import only this database, optionally into database TO. Can be repeated.

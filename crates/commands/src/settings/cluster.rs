@@ -237,7 +237,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         Cluster,
         Integer(0, i64::MAX),
         "5000",
-        "Milliseconds after which Redis reports a script as busy. Quorate counts instructions instead.",
+        "Milliseconds after which Redis reports a script as busy. Quorate uses `script-max-steps` instead.",
     )
     .alias("lua-time-limit")
     .kept(),
