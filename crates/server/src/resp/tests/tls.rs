@@ -98,7 +98,7 @@ async fn certificates_are_renewed_while_clients_stay() {
     let mut new = secure.connect("renewed").await;
     exchange(&mut new, b"PING\r\n", b"+PONG\r\n").await;
     let refused = secure.try_connect("localhost").await.expect_err("another name").to_string();
-    assert!(refused.contains("does not name localhost"), "{refused}");
+    assert!(refused.contains("is not valid for localhost"), "{refused}");
     exchange(&mut old, b"PING\r\n", b"+PONG\r\n").await;
     secure.served.stop().await;
 }
@@ -114,7 +114,7 @@ async fn the_wrong_port_says_so() {
     let stream = TcpStream::connect(secure.served.addresses[0]).await.expect("it listens");
     let refused =
         within(secure.client.connect("localhost", stream)).await.expect_err("no TLS there").to_string();
-    assert!(refused.contains("plaintext instead of a TLS handshake"), "{refused}");
+    assert!(refused.contains("sent data that is not TLS"), "{refused}");
     secure.served.stop().await;
 }
 
