@@ -23,7 +23,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::reload::Handle;
 
-use crate::settings::ServeSettings;
+use crate::settings::{ServeSettings, effective_log_filter};
 
 /// Lines that wait to be written, in bytes.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -34,18 +34,19 @@ const END_MAX: Duration = Duration::from_secs(1);
 
 /// Installs the subscriber of the process. Called once, before the first line.
 pub(crate) fn start(settings: &ServeSettings) -> Result<(Lines, Level), String> {
-    let filter = EnvFilter::builder().parse(&settings.log_level).map_err(|e| format!("log-level: {e}"))?;
+    let log_level = effective_log_filter(&settings.log_level);
+    let filter = EnvFilter::builder().parse(&log_level).map_err(|e| format!("log-level: {e}"))?;
     let written = Lines::written_by(io::stderr()).map_err(|e| format!("logging: {e}"))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(written.clone());
     let (installed, level) = match settings.log_format {
         LogFormat::Text => {
             let lines = lines.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
-            let level = Level::new(&settings.log_level, lines.reload_handle());
+            let level = Level::new(&log_level, lines.reload_handle());
             (lines.try_init(), level)
         }
         LogFormat::Json => {
             let lines = lines.json().flatten_event(true).with_current_span(false).with_filter_reloading();
-            let level = Level::new(&settings.log_level, lines.reload_handle());
+            let level = Level::new(&log_level, lines.reload_handle());
             (lines.try_init(), level)
         }
     };

@@ -39,12 +39,14 @@ impl<'a> HostPort<'a> {
         let no_port = || invalid(&format!("the port is missing; use {}:PORT", text.escape_debug()));
         let (host, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).ok_or_else(no_port)?;
         let port = parse_port(port).map_err(invalid)?;
+        // Released versions accept any visible character in a setting; name resolution reports such a host.
+        let host = parse_host(host, |c| c.is_alphanumeric() || c.is_ascii_graphic()).map_err(invalid)?;
         if host == "*" {
             return Err(invalid(&format!(
                 "use 0.0.0.0:{port} for all IPv4 interfaces, or [::]:{port} for all IPv6 interfaces"
             )));
         }
-        Ok(Self { host: parse_host(host).map_err(invalid)?, port })
+        Ok(Self { host, port })
     }
 
     /// Parses the address of a server to connect to: `host:port`, `host`, `:port` or `port`, with any whitespace
@@ -59,7 +61,9 @@ impl<'a> HostPort<'a> {
         if text.contains(char::is_whitespace) {
             return Err(invalid("it contains a space"));
         }
-        if text.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok()) && is_host(text) {
+        if text.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
+            && text.chars().all(is_host_char)
+        {
             return Ok((text, None));
         }
         let (host, port) = match text.rsplit_once(':') {
@@ -69,7 +73,7 @@ impl<'a> HostPort<'a> {
             _ => (text, None),
         };
         let port = port.map(parse_port).transpose().map_err(invalid)?;
-        Ok((parse_host(host).map_err(invalid)?, port))
+        Ok((parse_host(host, is_host_char).map_err(invalid)?, port))
     }
 
     /// Whether the host is the wildcard address, which cannot be connected to.
@@ -133,7 +137,7 @@ fn parse_port(text: &str) -> Result<u16, &'static str> {
     text.parse().map_err(|_| "the port must be a number from 0 to 65535")
 }
 
-fn parse_host(text: &str) -> Result<&str, &'static str> {
+fn parse_host(text: &str, is_allowed: fn(char) -> bool) -> Result<&str, &'static str> {
     let host = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(inner) => inner,
         None if text.contains(':') => return Err("an IPv6 host must be in brackets, as in [::1]:6379"),
@@ -143,16 +147,16 @@ fn parse_host(text: &str) -> Result<&str, &'static str> {
         Err("the host is missing")
     } else if host.contains(|c: char| c.is_whitespace() || c == '/') {
         Err("the host must not contain whitespace or a slash")
-    } else if is_host(host) {
+    } else if host.chars().all(is_allowed) && !host.contains(['[', ']']) {
         Ok(host)
     } else {
         Err("the host contains an invalid character")
     }
 }
 
-/// Whether it has only the characters of DNS names, IP addresses and IPv6 zones.
-fn is_host(text: &str) -> bool {
-    text.chars().all(|c| c.is_alphanumeric() || ".-_:%".contains(c))
+/// Whether it can be part of a DNS name, an IP address or an IPv6 zone.
+fn is_host_char(c: char) -> bool {
+    c.is_alphanumeric() || ".-_:%".contains(c)
 }
 
 #[cfg(test)]
@@ -203,6 +207,7 @@ mod tests {
     #[test]
     fn complete_addresses_name_what_is_wrong() {
         assert_eq!(HostPort::parse("[::1]:7"), Ok(HostPort { host: "::1", port: 7 }));
+        assert_eq!(HostPort::parse("1=a:7"), Ok(HostPort { host: "1=a", port: 7 }));
         for (text, cause) in [
             ("[::1]", "the port is missing"),
             ("http://a:1", "remove the scheme"),

@@ -355,7 +355,7 @@ mod tests {
             ("info,openraft=error", "info,openraft=error"),
             ("quorate_raft", "quorate_raft"),
             ("script", "script"),
-            ("", quorate_settings::LOG_LEVEL.default),
+            ("", ""),
         ] {
             assert_eq!(Filter.parse(text).as_deref(), Ok(expected));
         }

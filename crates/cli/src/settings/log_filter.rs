@@ -3,8 +3,8 @@
 //! `tracing` takes any unknown word for a module name, and logs nothing that no directive names.
 //! Invariant: only an explicit level, or a request for the lines of a known module, turns off the rest of the log.
 
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::filter::LevelFilter;
+use tracing::level_filters::STATIC_MAX_LEVEL;
+use tracing_subscriber::filter::{Directive, LevelFilter};
 
 /// Redis' names of levels, and ours.
 const REDIS_LEVELS: [(&str, &str); 4] =
@@ -21,7 +21,7 @@ const TARGETS: [&str; 8] = [
     "script",
 ];
 
-/// The filter for a level, or for directives separated by commas, semicolons or whitespace.
+/// The value to store for a level, or for directives separated by commas, semicolons or whitespace.
 pub(super) fn parse(text: &str) -> Result<String, String> {
     let invalid = || {
         format!(
@@ -35,18 +35,30 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     let separates = |c: char| c == ',' || !text.contains('[') && (c == ';' || c.is_whitespace());
     let directives = joined.split(separates).map(|directive| directive.trim_matches(is_padding));
     let directives = directives.filter(|directive| !directive.is_empty());
-    let mut directives: Vec<String> = directives.map(with_our_level).collect();
-    match directives.as_slice() {
-        [] => return Ok(quorate_settings::LOG_LEVEL.default.to_owned()),
-        [word] if word.chars().all(char::is_alphanumeric) && !decides_the_rest(word) => return Err(invalid()),
-        all if !all.iter().any(|directive| decides_the_rest(directive)) => {
-            directives.insert(0, "info".to_owned())
-        }
-        _ => {}
+    let directives: Vec<String> = directives.map(with_our_level).collect();
+    let is_unknown_word = |word: &str| word.chars().all(char::is_alphanumeric) && !decides_the_rest(word);
+    let is_unknown_level = matches!(directives.as_slice(), [word] if is_unknown_word(word));
+    if is_unknown_level || directives.iter().any(|directive| directive.parse::<Directive>().is_err()) {
+        return Err(invalid());
     }
-    let filter = directives.join(",");
-    EnvFilter::builder().parse(&filter).map_err(|_| invalid())?;
-    Ok(filter)
+    Ok(directives.join(","))
+}
+
+/// The filter to log with, for a value that [`parse`] returned.
+pub(crate) fn effective(stored: &str) -> String {
+    if stored.is_empty() {
+        return quorate_settings::LOG_LEVEL.default.to_owned();
+    }
+    // A target without a level means `trace`, about which `tracing` prints a warning in builds that omit that level.
+    let with_level = |directive: &str| {
+        if directive.contains('=') || directive.parse::<LevelFilter>().is_ok() {
+            directive.to_owned()
+        } else {
+            format!("{directive}={STATIC_MAX_LEVEL}")
+        }
+    };
+    let filter = stored.split(',').map(with_level).collect::<Vec<_>>().join(",");
+    if stored.split(',').any(decides_the_rest) { filter } else { format!("info,{filter}") }
 }
 
 fn with_our_level(directive: &str) -> String {
@@ -69,20 +81,21 @@ mod tests {
 
     #[test]
     fn stray_characters_and_typos_do_not_silence_the_log() {
+        let mistyped = format!("info,inf={STATIC_MAX_LEVEL},openraft=warn");
         for (text, expected) in [
             ("info ", "info"),
             ("\"debug\"\r", "debug"),
             (" ", quorate_settings::LOG_LEVEL.default),
             ("info openraft=warn", "info,openraft=warn"),
             ("notice, openraft = warning;", "info,openraft=warn"),
-            ("inf,openraft=warn", "info,inf,openraft=warn"),
+            ("inf,openraft=warn", mistyped.as_str()),
             ("openraft=warn", "info,openraft=warn"),
             ("quorat=debug", "info,quorat=debug"),
             ("level=info", "info,level=info"),
             ("quorate_raft::glue=debug", "quorate_raft::glue=debug"),
             ("off,hyper=debug", "off,hyper=debug"),
         ] {
-            assert_eq!(parse(text).as_deref(), Ok(expected), "{text:?}");
+            assert_eq!(effective(&parse(text).expect(text)), expected, "{text:?}");
         }
         for invalid in ["inf ", "quorate=inf"] {
             assert!(parse(invalid).is_err(), "{invalid}");

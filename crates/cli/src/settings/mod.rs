@@ -21,6 +21,7 @@ use quorate_settings::{Allowed, LogFormat, Unit};
 
 pub(crate) use self::flags::ServeArgs;
 pub(crate) use self::load::{Loaded, load};
+pub(crate) use self::log_filter::effective as effective_log_filter;
 pub(crate) use self::table::SETTINGS;
 
 /// What `quorate serve` is told: the server's options, and what the program itself needs.
