@@ -26,6 +26,8 @@ fn main() {
         .warnings(false)
         // A multiplication and an addition are two roundings, on processors that could do with one as well.
         .flag_if_supported("-ffp-contract=off")
+        // Indexes near the limits of `int` overflow in `unpack` and `luaH_getnum` (CVE-2025-46817).
+        .flag("-fwrapv")
         // Tests count in millions of instructions.
         .opt_level(2)
         .cargo_metadata(false);

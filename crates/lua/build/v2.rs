@@ -226,6 +226,26 @@ pub(crate) const CHANGES: &[(&str, &[Edit])] = &[
         ],
     ),
     (
+        "so do the remaining loops whose length a script chooses",
+        &[
+            Once("ltablib.c", "/* remove value */", "\n    spend(L, 2);"),
+            Once("lfunc.c", "    pp = &p->next;\n", "    pp = &p->next;\n    countv2(L, 1);\n"),
+            Once(
+                "lbaselib.c",
+                "    n = (lua_objlen(L, 1)",
+                "    spend(L, lua_objlen(L, 1) / 8);\n    n = (lua_objlen(L, 1)",
+            ),
+            Once("lmathlib.c", "#include \"lualib.h\"", "#include \"lualib.h\"\n#include \"lstate.h\""),
+            // Some C libraries take one iteration for each bit between the two exponents.
+            Once(
+                "lmathlib.c",
+                "static int math_fmod (lua_State *L) {\n",
+                "static int math_fmod (lua_State *L) {\n\
+                 \x20 if (isv2(L) && fabs(lua_tonumber(L, 1)) > 0x1p64 * fabs(lua_tonumber(L, 2))) spend(L, 500);\n",
+            ),
+        ],
+    ),
+    (
         "the pattern matcher counts its work, and its recursion is bounded",
         &[
             Once("lstrlib.c", "} MatchState;", "  int depth;\n} MatchState;\n#include \"c/patterns.h\""),

@@ -99,6 +99,39 @@ static int newproxy (lua_State *L) {
 }
 
 
+/*
+** Reads all pieces before it compiles them. Lua's version calls the reader from inside the compiler, where a collection
+** frees the chunk's name (CVE-2025-49844), and where the reader's errors reach the run's error handler.
+*/
+static int load (lua_State *L) {
+  const char *name = luaL_optstring(L, 2, "=(load)");
+  const char *code;
+  size_t length;
+  luaL_checktype(L, 1, LUA_TFUNCTION);
+  lua_settop(L, 2);
+  for (;;) {
+    luaL_checkstack(L, 4, "too many pieces");
+    lua_pushvalue(L, 1);
+    if (lua_pcall(L, 0, 1, 0) != 0) goto failed;
+    if (!lua_isnil(L, -1) && !lua_isstring(L, -1)) {
+      lua_pushliteral(L, "reader function must return a string");
+      goto failed;
+    }
+    if (lua_objlen(L, -1) == 0) break;  /* it converts a number to a string */
+    /* Each piece stays more than twice as long as the next, so there are few, and a byte is copied only a few times. */
+    while (lua_gettop(L) > 3 && lua_objlen(L, -2) <= 2 * lua_objlen(L, -1)) lua_concat(L, 2);
+  }
+  lua_pop(L, 1);
+  lua_concat(L, lua_gettop(L) - 2);
+  code = lua_tolstring(L, -1, &length);
+  if (luaL_loadbuffer(L, code, length, name) == 0) return 1;
+ failed:
+  lua_pushnil(L);
+  lua_insert(L, -2);
+  return 2;
+}
+
+
 /* Checks the size first, and copies by doubling. */
 static int rep (lua_State *L) {
   size_t length, total, done;
@@ -133,6 +166,7 @@ void luaR_openlibs (lua_State *L) {
   lua_pushcfunction(L, rep);
   lua_setfield(L, -2, "rep");
   lua_settop(L, 0);
+  lua_register(L, "load", load);
   lua_register(L, "pcall", pcall);
   lua_register(L, "tostring", stringof);
   lua_register(L, "gcinfo", gcinfo);

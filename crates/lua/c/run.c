@@ -130,11 +130,15 @@ void quorate_begin (lua_State *L, ptrdiff_t steps, ptrdiff_t bytesmax) {
 }
 
 
-/* Ends a run, and frees the garbage of past runs once there is enough of it. No script can observe this collection. */
 void quorate_end (lua_State *L) {
-  global_State *g = G(L);
   removelimits(L);
   lua_settop(L, 0);
+}
+
+
+/* Frees the garbage of past runs once there is enough of it. No script can observe this collection. */
+void quorate_tidy (lua_State *L) {
+  global_State *g = G(L);
   if (g->totalbytes > g->run.idle + GARBAGE_BYTES) {
     ptrdiff_t traversed;
     resetstacks(L);
@@ -164,4 +168,9 @@ int quorate_call (lua_State *L, Dispatch dispatch, void *context) {
 
 int quorate_aborted (lua_State *L) {
   return G(L)->run.aborted;
+}
+
+
+size_t quorate_allocated (lua_State *L) {
+  return G(L)->totalbytes;
 }

@@ -130,10 +130,22 @@ impl State {
         }
     }
 
-    /// Ends a run: empties the stack, removes the limits, and frees garbage if there is much of it.
-    pub fn end(&mut self) {
+    /// Ends a run: empties the stack, removes the limits, and frees garbage if there is much of it. Before that
+    /// collection, `clear` drops the caller's references to the run's objects.
+    pub fn end<R>(&mut self, clear: impl for<'f> FnOnce(Frame<'f>) -> R) -> R {
         // SAFETY: no frame exists.
-        unsafe { sys::quorate_end(self.lua) }
+        unsafe { sys::quorate_end(self.lua) };
+        let result = self.with(clear);
+        self.assert_idle();
+        // SAFETY: no frame exists, and the stack is small.
+        unsafe { sys::quorate_tidy(self.lua) };
+        result
+    }
+
+    /// The true size of the heap. It differs between nodes, so it must not decide a result.
+    pub fn allocated_bytes(&self) -> usize {
+        // SAFETY: the state is alive.
+        unsafe { sys::quorate_allocated(self.lua) }
     }
 
     fn height(&self) -> c_int {

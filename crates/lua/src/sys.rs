@@ -35,6 +35,8 @@ unsafe extern "C" {
     pub(crate) fn quorate_seal(lua: *mut lua_State);
     pub(crate) fn quorate_begin(lua: *mut lua_State, steps: isize, bytes_max: isize);
     pub(crate) fn quorate_end(lua: *mut lua_State);
+    pub(crate) fn quorate_tidy(lua: *mut lua_State);
+    pub(crate) fn quorate_allocated(lua: *mut lua_State) -> usize;
     pub(crate) fn quorate_compile(
         lua: *mut lua_State,
         code: *const u8,

@@ -145,8 +145,7 @@ impl Machine {
 
     /// Drops all references to the objects of the last run.
     pub(super) fn reset(&mut self) {
-        self.state.end();
-        let cleared = self.state.with(|frame| {
+        let cleared = self.state.end(|frame| {
             let globals = Slot::ScriptGlobals.table(frame);
             frame.set_globals(globals);
             frame.set_field(globals, "KEYS", false)?;
@@ -201,4 +200,24 @@ fn strings<'f>(frame: Frame<'f>, list: &[&[u8]]) -> Result<Table<'f>, Aborted> {
         frame.set(table, i + 1, frame.string(bytes)?)?;
     }
     Ok(table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Limits;
+
+    #[test]
+    fn a_run_leaves_no_large_data_behind() {
+        let mut machine = Machine::new("7.4.0");
+        for code in
+            ["ARGV[1] = ('x'):rep(8e6)", "setfenv(0, {('x'):rep(8e6)})", "setfenv(1, {('x'):rep(8e6)})"]
+        {
+            machine.load(Kind::Script, code, code.as_bytes()).expect("it compiles");
+            assert_eq!(machine.run_script(&mut Run::new(Limits::RUN, None), &[], &[]), Ok(true));
+            assert!(machine.state.allocated_bytes() > 8_000_000, "{code}");
+            machine.reset();
+            assert!(machine.state.allocated_bytes() < 1_000_000, "{code}");
+        }
+    }
 }

@@ -133,6 +133,7 @@ pub(super) fn record_failure(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Ra
         }
         other => error_message(other),
     };
+    args.charge(message.len() / 32)?;
     let location =
         args.location(c"@user").map(|(source, line)| format!("{}:{line}", String::from_utf8_lossy(source)));
     run.failure = Some(Failure { message, location });

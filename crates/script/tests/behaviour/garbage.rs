@@ -86,6 +86,24 @@ fn a_script_can_request_a_collection() {
     ]);
 }
 
+/// CVE-2025-49844: a collection in the reader freed the chunk's name, and another string took its place.
+#[test]
+fn a_collection_in_the_reader_of_load_frees_nothing_of_the_compiler() {
+    let reader = "local n, keep = 0, {}
+        local function reader(pieces) return function()
+          collectgarbage() for i = 1, 2000 do keep[i] = '=k' .. 10000 + i end
+          n = n + 1 return pieces[n]
+        end end";
+    for (code, expected) in [
+        ("return load(reader({'', 'x x'}))()", "_"),
+        ("return select(2, load(reader({'x', ' x'})))", "$31 (load):1: '=' expected near 'x'"),
+        ("return load(reader({'return ', 1, 2, ' +', ' 30', '', 'x'}))()", ":42"),
+        ("return select(2, load(reader({'x', {}})))", "$36 reader function must return a string"),
+    ] {
+        assert_eq!(run_v2(&format!("{reader} {code}")), expected, "{code}");
+    }
+}
+
 /// Shows the exact steps, the heap size, the moments of collection, object identities and the order of `pairs`.
 const OBSERVER: &str = "
     local seen, weak, t = {}, setmetatable({}, {__mode = 'v'}), {}

@@ -177,6 +177,16 @@ fn results_that_c_leaves_to_the_cpu_are_fixed() {
     ]);
 }
 
+/// CVE-2025-46817
+#[test]
+fn indexes_at_the_limits_of_int_do_not_overflow() {
+    check_v2(&[
+        ("return {unpack({[2^31 - 2] = 1, [2^31 - 1] = 2}, 2^31 - 2, 2^31 - 1)}", "*2 :1 :2"),
+        ("return {unpack({7, [-2^31] = 1}, -2^31, -2^31)}", "*1 :1"),
+        ("return (pcall(unpack, {1, 2, 3}, -2^31, 2^31 - 1))", "_"),
+    ]);
+}
+
 #[test]
 fn arrays_are_moved_and_sorted_as_by_lua() {
     check_v2(&[(

@@ -84,6 +84,18 @@ fn long_work_in_few_instructions_counts() {
         let limits = Limits { steps_max: 200_000, ..LIMITS };
         assert_eq!(abort_of(limits, &mut Echo::default(), &code), Some(Abort::Steps), "{work}");
     }
+    // These visit each item of a large table or list once. The calls alone would fit the budget.
+    let captures = format!("local {} = 1", (0..150).map(|i| format!("a{i}")).collect::<Vec<_>>().join(", "));
+    let opened =
+        (1..150).map(|i| format!("do local f = function() return a{i} end end ")).collect::<String>();
+    for code in [
+        "local t = {} for i = 1, 7000 do t[i] = i end for i = 1, 200 do table.maxn(t) end".to_owned(),
+        "for i = 1, 1e4 do math.fmod(1e308, 3e-308) end".to_owned(),
+        "local digits = ('1'):rep(1000) for i = 1, 5e4 do tonumber(digits, 2) end".to_owned(),
+        format!("{captures} {opened} for i = 1, 3e4 do local f = function() return a0 end end"),
+    ] {
+        assert_eq!(abort(&code), Some(Abort::Steps), "{code}");
+    }
     let emptied = "local t = {} for i = 1, 3e4 do t[i + 0.5] = 1 end for i = 1, 3e4 do t[i + 0.5] = nil end";
     for work in ["next(t)", "cjson.encode(t)"] {
         assert_eq!(abort(&format!("{emptied} for i = 1, 1e4 do {work} end")), Some(Abort::Steps), "{work}");
@@ -143,4 +155,15 @@ fn deep_recursion_is_an_error_of_the_script() {
         ("local function h() return (xpcall(string.format, h)) end return xpcall(string.format, h)", "_"),
         ("return #('a'):rep(1500):match(('a?'):rep(1500))", ":1500"),
     ]);
+}
+
+/// The run's error handler copies the message, so it must not run for errors that `load` catches.
+#[test]
+fn the_errors_of_a_reader_stay_inside_load() {
+    check_v2(&[(
+        "local calls = 0
+         local _, _, why = xpcall(function() return load(function() error('x', 0) end) end, function() calls = calls + 1 end)
+         return {calls, why}",
+        "*2 :0 $1 x",
+    )]);
 }
