@@ -102,6 +102,10 @@ pub(crate) async fn feed<B: Backend>(
     }
 }
 
+fn has_keys(moment: &Moment, db: DbIndex) -> bool {
+    moment.keyspace.entries(db).next().is_some()
+}
+
 struct Feed<B> {
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
@@ -120,6 +124,9 @@ impl<B: Backend> Feed<B> {
         let keys = moment.keyspace.len();
         tracing::info!(replica = %self.client.origin.addr, keys, "starting full resync of a replica");
         self.replica.set_progress(Progress::Copies);
+        if let Some(highest) = DbIndex::all().filter(|db| has_keys(&moment, *db)).last() {
+            self.stream.databases = self.stream.databases.max(highest.index() + 1);
+        }
         self.copy(&moment, wish).await?;
         // A Redis finds the mark only where nothing stands behind it, so nothing does until it says that it has.
         // Who wants no more than the copy leaves with it.
@@ -180,7 +187,7 @@ impl<B: Backend> Feed<B> {
             }
             // With the state locked, so that the notes and the capture are of one position.
             let stream = &self.stream;
-            let (messages, changes, moment) = self.backend.with_state(|state| {
+            let (messages, mut changes, moment) = self.backend.with_state(|state| {
                 // A message is noted after what was changed before it was sent.
                 let messages = stream.following.take_messages();
                 let changes = stream.following.take();
@@ -189,6 +196,16 @@ impl<B: Backend> Feed<B> {
                 (messages, changes, moment)
             });
             if let Some(moment) = moment {
+                // A replica that lacks a database rejects its `SELECT`, and applies what follows to another one. Only
+                // loading an RDB file makes it check.
+                let databases = self.stream.databases;
+                changes.retain(|db, _| db.index() < databases || has_keys(&moment, *db));
+                if let Some(db) = changes.keys().map(|db| db.index()).find(|db| *db >= databases) {
+                    let replica = &self.client.origin.addr;
+                    tracing::warn!(%replica, db, "a higher database is now in use; forcing a full resync of a replica");
+                    self.follows = false;
+                    return Gone;
+                }
                 if !moment.scripts.has_same_libraries(&self.stream.scripts) {
                     self.command(&[b"FUNCTION", b"RESTORE", &moment.scripts.dump_libraries(), b"FLUSH"]);
                     self.stream.scripts = moment.scripts.clone();
@@ -424,6 +441,32 @@ mod tests {
             }
         }
         done
+    }
+
+    #[tokio::test]
+    async fn a_database_that_the_replica_may_lack_ends_its_stream() {
+        let solo = Arc::<Solo>::default();
+        solo.configure(&[("databases", "64")]);
+        let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
+        let requests = [vec!["SELECT", "20"], vec!["SET", "a", "1"]];
+        let _flow = session.execute(&mut requests.map(Request::from_args).into()).await;
+
+        let followers = &solo.front().followers;
+        let stream = Stream::new(followers.enter(), solo.with_state(|state| state.scripts.clone()));
+        followers
+            .note(&[(DbIndex::new(20).expect("there are more"), Changes { all: true, keys: Vec::new() })]);
+        let client = solo.front().clients.register(ClientOrigin::default());
+        let mut feed = Feed {
+            backend: Arc::clone(&solo),
+            client: client.handle(),
+            replica: Arc::new(Replica::new("a".to_owned(), 1)),
+            stream,
+            out: Vec::new(),
+            in_transaction: false,
+            follows: true,
+        };
+        let Gone = timeout(PING_PAUSE, feed.follow()).await.expect("the stream ends");
+        assert_eq!((feed.follows, feed.stream.made_bytes()), (false, 0));
     }
 
     #[tokio::test]

@@ -32,13 +32,16 @@ pub(crate) struct Stream {
     pub(crate) scripts: Scripts,
     /// The database that it has selected.
     pub(crate) db: Option<DbIndex>,
+    /// How many databases the replica is known to have: the default, or as many as its full resync needed.
+    pub(crate) databases: usize,
     made_bytes: u64,
     last: VecDeque<u8>,
 }
 
 impl Stream {
     pub(crate) fn new(following: Following, scripts: Scripts) -> Stream {
-        Stream { id: unknown_digits(), following, scripts, db: None, made_bytes: 0, last: VecDeque::new() }
+        let (databases, last) = (quorate_keyspace::DATABASES, VecDeque::new());
+        Stream { id: unknown_digits(), following, scripts, db: None, databases, made_bytes: 0, last }
     }
 
     /// Bytes that were made since the copy.
