@@ -106,9 +106,10 @@ impl State {
         Ok(())
     }
 
-    /// Forgets users and passwords: everybody is `default` again, and needs none.
+    /// Forgets users and passwords: everybody is `default` again, and needs none until `requirepass-file` is applied.
     pub fn forget_users(&mut self) {
         self.users = Users::default();
+        self.settings.set(&[(b"first-auth-placed", b"no")]).expect("the setting is a boolean");
         self.set_requirepass("");
     }
 

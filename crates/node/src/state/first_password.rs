@@ -121,6 +121,15 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_without_users_applies_the_file_again() {
+        let mut state = State::new(Seed([0; 16]));
+        assert!(apply(&mut state, &[NAME, b"old"]));
+        state.forget_users();
+        assert!(apply(&mut state, &[NAME, b"new"]));
+        assert_eq!(differs(&state, &FirstPassword::new("new")), None);
+    }
+
+    #[test]
     fn it_is_put_in_place_once_and_overwrites_nothing() {
         let mut state = State::new(Seed([0; 16]));
         let admits =
