@@ -276,6 +276,7 @@ pub(crate) fn replay(
     let (before, start) = (progress.bytes, commands.offset);
     let mut count = 0;
     let mut db = 0;
+    let mut has_scripts = false;
     // A transaction is sent once it is whole.
     let mut transaction: Option<Vec<Queued>> = None;
     let is_cut = loop {
@@ -291,6 +292,11 @@ pub(crate) fn replay(
         };
         progress.bytes = before + commands.offset - start;
         let is = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
+        if (is("EVAL") || is("EVALSHA")) && !std::mem::replace(&mut has_scripts, true) {
+            let what = "the AOF contains scripts, as Redis before 5.0 writes them; a script that reads or sets TTLs can \
+                        give other results than in Redis. Run BGREWRITEAOF on the source, or import its RDB file";
+            observer.event(Event::Warning(what.into()));
+        }
         if is("SELECT") {
             let number = args.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
             db = number

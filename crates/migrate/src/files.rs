@@ -1,6 +1,6 @@
 //! An import from files: check everything, write it, restore deferred expiries, verify.
 //!
-//! The check and the import are the same pass ([`Input::read`]) with a different [`Sink`].
+//! The check and the import are the same pass (`Input::read`) with a different `Sink`.
 
 use std::io::{Cursor, Read};
 use std::path::Path;

@@ -290,7 +290,8 @@ impl Sink for Check<'_> {
         match self.on_conflict {
             OnConflict::Error if !self.is_target_empty => {
                 let what = "the target is not empty, and the commands of an AOF would modify its keys; empty the target, \
-                            or use --on-conflict replace to replay them on top of the existing data";
+                            or use --on-conflict replace to replay them on top of the existing data, where commands such as INCR \
+                            and RPUSH add to the existing values";
                 return Err(Error::NotEmpty(what.into()));
             }
             OnConflict::Skip => {

@@ -156,6 +156,13 @@ fn what_redis_loads_is_imported() {
 }
 
 #[test]
+fn verbatim_scripts_get_one_warning() {
+    let (result, events) = dry_run(&aof(&["EVAL return(1) 0", "EVAL return(2) 0"]));
+    assert!(result.is_ok(), "{result:?}");
+    assert_eq!(events.iter().filter(|event| event.contains("contains scripts")).count(), 1, "{events:?}");
+}
+
+#[test]
 fn a_failed_replay_restores_the_expiries_that_it_deferred() {
     static HAS_KEYS: AtomicBool = AtomicBool::new(false);
     let reply = |request: &str| match request {
