@@ -244,6 +244,10 @@ async fn read_backup(
     Path(id): Path<String>,
     Query(Offset { offset }): Query<Offset>,
 ) -> Result<Response, Problem> {
+    if i64::try_from(offset).is_err() {
+        let detail = format!("invalid offset {offset}: expected at most {}", i64::MAX);
+        return Err(Problem::new(ProblemKind::Invalid, detail));
+    }
     let part = backend.read_backup(&id, offset)?;
     let headers =
         [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_LENGTH, part.bytes.to_string())];

@@ -513,6 +513,7 @@ async fn a_backup_is_made_and_read_from_any_byte_on() {
     }
     assert_eq!(ask(&api, "GET /v1/backups/00-bb", &[], "").await.status, 404);
     assert_eq!(ask(&api, "GET /v1/backups/00-aa?offset=x", &[], "").await.status, 400);
+    assert_eq!(ask(&api, "GET /v1/backups/00-aa?offset=9223372036854775808", &[], "").await.status, 400);
 }
 
 async fn listening(limits: Limits) -> (std::net::SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {
