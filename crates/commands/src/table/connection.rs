@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -2,
         categories: Categories::NONE,
         since: "2.4.0",
-        summary: "Tells about connections and changes them.",
+        summary: "Inspects and manages client connections.",
         subcommands: CLIENT,
         route: Route::Container,
         ..ROW

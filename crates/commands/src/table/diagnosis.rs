@@ -19,7 +19,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "latency",
         arity: -2,
         since: "2.8.13",
-        summary: "Tells about delays.",
+        summary: "Reports latency events.",
         subcommands: LATENCY,
         route: Route::Container,
         ..ROW
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "memory",
         arity: -2,
         since: "4.0.0",
-        summary: "Tells about memory.",
+        summary: "Reports memory usage.",
         subcommands: MEMORY,
         route: Route::Container,
         ..ROW

@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "pubsub",
         arity: -2,
         since: "2.8.0",
-        summary: "Tells about channels and subscriptions.",
+        summary: "Inspects Pub/Sub channels and subscriptions.",
         subcommands: PUBSUB,
         route: Route::Container,
         ..ROW
