@@ -8,13 +8,26 @@
 #   start_cluster PROGRAM LOG FLAG…       runs `quorate dev` with these flags; returns when all nodes serve
 
 started=()
+declare -A start_times=()
 data=""
 
+# start_time PROCESS: in clock ticks since boot, or nothing if the process has exited.
+start_time() {
+    local stat
+    { read -r stat <"/proc/$1/stat"; } 2>/dev/null || return 0
+    read -ra stat <<<"${stat##*) }"
+    echo "${stat[19]}"
+}
+
 stop_all() {
-    local process
+    local process running=()
+    # The id of a process that has exited may now belong to a process or thread of another suite.
+    for process in "${started[@]}"; do
+        [ "$(start_time "$process")" != "${start_times[$process]:-exited}" ] || running+=("$process")
+    done
     # All together: nodes that stop one after the other look for a leader among those that are left.
-    for process in "${started[@]}"; do kill "$process" 2>/dev/null || true; done
-    for process in "${started[@]}"; do wait "$process" 2>/dev/null || true; done
+    for process in "${running[@]}"; do kill "$process" 2>/dev/null || true; done
+    for process in "${running[@]}"; do wait "$process" 2>/dev/null || true; done
     [ -z "$data" ] || rm -rf "$data"
 }
 trap stop_all EXIT
@@ -26,6 +39,7 @@ make_data() {
 
 at_end_stop() {
     started+=("$1")
+    start_times[$1]=$(start_time "$1")
 }
 
 await_redis() {
