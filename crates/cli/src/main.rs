@@ -42,10 +42,12 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser, Subcommand};
-// Links it.
-use quorate_allocator as _;
 
 use crate::exit::Failure;
+
+/// Under a store's workload, jemalloc fragments less than the system allocator and releases memory sooner.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A highly available, Redis-compatible in-memory store, replicated with Raft.
 #[derive(Debug, Parser)]

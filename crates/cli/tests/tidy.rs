@@ -10,7 +10,6 @@ use std::{
 
 /// Which of our crates each crate may depend on. A new arrow is a decision: it belongs into `docs/architecture.md` too.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("allocator", &[]),
     ("resp", &[]),
     ("keyspace", &[]),
     ("lua", &[]),
@@ -28,10 +27,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("server", &["commands", "node", "resp", "settings", "tls"]),
     ("load", &["resp", "tls"]),
     ("chaos", &["history", "resp", "tls"]),
-    (
-        "cli",
-        &["allocator", "chaos", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"],
-    ),
+    ("cli", &["chaos", "history", "load", "migrate", "node", "resp", "server", "settings", "tls"]),
     ("conformance", &["commands", "keyspace", "resp"]),
     ("testkit", &["cli", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
 ];
@@ -205,11 +201,7 @@ fn imports(text: &str) -> Vec<(usize, String)> {
 /// on that.
 #[test]
 fn no_program_asks_for_mutations() {
-    let plain = [
-        "quorate-mutations.workspace = true",
-        "name = \"quorate-mutations\"",
-        "quorate-mutations.opt-level = 0",
-    ];
+    let plain = ["quorate-mutations.workspace = true", "name = \"quorate-mutations\""];
     let path = "quorate-mutations = { path = \"crates/mutations\", version = ";
     let mut found = Vec::new();
     for manifest in files("crates", "Cargo.toml").into_iter().chain(["Cargo.toml".to_owned()]) {
