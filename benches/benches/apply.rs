@@ -6,7 +6,7 @@ use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use quorate_commands::{
-    Args, EventClasses, Events, Read, Route, Shown, State, WriteContext, read, resolve, write,
+    Args, EventClasses, Events, Read, ReplyTime, Route, State, WriteContext, read, resolve, write,
 };
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
@@ -56,7 +56,7 @@ impl Node {
                 state: &self.state,
                 db,
                 now,
-                shown: Shown::new(now, now),
+                reply_time: ReplyTime::new(now, now),
                 seed: 0,
                 node: None,
                 lookups: None,

@@ -65,12 +65,12 @@ fn requests(c: &mut Criterion) {
         out.freeze()
     };
     group.throughput(Throughput::Bytes(big.len() as u64)).sample_size(10);
-    group.bench_function("decode SET 16 MiB read by 16 KiB", |b| b.iter(|| in_parts(&big)));
+    group.bench_function("decode SET 16 MiB read by 16 KiB", |b| b.iter(|| decode_in_chunks(&big)));
     group.finish();
 }
 
 /// As a socket does it: append what has come, decode, until the request is whole.
-fn in_parts(stream: &Bytes) -> usize {
+fn decode_in_chunks(stream: &Bytes) -> usize {
     let (mut decoder, mut buf) = (Decoder::new(Limits::default()), BytesMut::new());
     for part in stream.chunks(16 * 1024) {
         buf.extend_from_slice(part);

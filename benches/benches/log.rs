@@ -21,7 +21,7 @@ const SEGMENT_BYTES: u64 = 64 << 20;
 const RATIO_ROUNDS: u32 = 5;
 const RATIO_ROUND: Duration = Duration::from_millis(600);
 
-fn folder() -> PathBuf {
+fn bench_dir() -> PathBuf {
     std::env::var_os("QUORATE_BENCH_DIR")
         .map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from)
 }
@@ -33,8 +33,8 @@ struct Appender {
 }
 
 impl Appender {
-    fn open(folder: &std::path::Path) -> Self {
-        let disk = Arc::new(RealDisk::new(folder).expect("the folder can be made"));
+    fn open(dir: &std::path::Path) -> Self {
+        let disk = Arc::new(RealDisk::new(dir).expect("the folder can be made"));
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, ..LogOptions::default() };
         let (log, recovered) =
             Log::open(disk, options, LogEngineKind::Segments, Executor::Thread).expect("the log opens");
@@ -97,11 +97,11 @@ fn per_second(mut append: impl FnMut()) -> f64 {
 }
 
 fn append(criterion: &mut Criterion) {
-    let folder = folder().join("quorate-bench-log");
+    let dir = bench_dir().join("quorate-bench-log");
     // What an earlier run left is of no use.
-    let _ = fs::remove_dir_all(&folder);
-    let mut log = Appender::open(&folder);
-    let mut raw = Raw::open(&folder.join("raw"));
+    let _ = fs::remove_dir_all(&dir);
+    let mut log = Appender::open(&dir);
+    let mut raw = Raw::open(&dir.join("raw"));
     for count in [1, 16, 256] {
         let mut group = criterion.benchmark_group("log_append");
         group.throughput(Throughput::Elements(count));
@@ -122,7 +122,7 @@ fn append(criterion: &mut Criterion) {
         );
     }
     drop(log);
-    let _ = fs::remove_dir_all(&folder);
+    let _ = fs::remove_dir_all(&dir);
 }
 
 criterion_group! {

@@ -73,7 +73,7 @@ fn main() {
     println!("| {elements} elements | capture | writes | 99.9% | longest | off the core | snapshot |");
     println!("|---|---|---|---|---|---|---|");
     for kind in &KINDS {
-        beside_a_snapshot(&mut filled(kind, elements), kind, elements);
+        writes_during_snapshot(&mut filled(kind, elements), kind, elements);
     }
     println!();
     println!(
@@ -104,7 +104,7 @@ fn filled(kind: &Kind, elements: u64) -> Measured {
     node
 }
 
-fn beside_a_snapshot(node: &mut Measured, kind: &Kind, elements: u64) {
+fn writes_during_snapshot(node: &mut Measured, kind: &Kind, elements: u64) {
     let started = Instant::now();
     let snapshot = node.state.capture();
     let capture = started.elapsed();
@@ -151,7 +151,7 @@ fn removals(kind: &Kind, elements: u64) {
     let mut freeing = Duration::ZERO;
     let mut cells = Vec::new();
     for removal in REMOVALS {
-        let (took, garbage) = undisturbed(|| removal(&mut filled(kind, elements)));
+        let (took, garbage) = retry_if_slow(|| removal(&mut filled(kind, elements)));
         cells.push(format!("{took:.1?}"));
         let started = Instant::now();
         drop(garbage);
@@ -170,7 +170,7 @@ const REMOVALS: [Removal; 5] = [
     |node| {
         node.run_line("PEXPIRE big 1");
         let started = Instant::now();
-        assert_eq!(node.state.keyspace.expire_slice(Millis(Measured::NOW.0 + 1), 512).len(), 1);
+        assert_eq!(node.state.keyspace.remove_expired_keys(Millis(Measured::NOW.0 + 1), 512).len(), 1);
         let garbage = node.state.keyspace.take_garbage();
         (started.elapsed(), garbage)
     },
@@ -184,10 +184,10 @@ const REMOVALS: [Removal; 5] = [
 
 /// The first of a few tries that was quick, or the last: a machine that does other work takes the thread off its core,
 /// and a removal that is slow by itself is so in each try.
-fn undisturbed(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duration, Vec<Garbage>) {
+fn retry_if_slow(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duration, Vec<Garbage>) {
     let mut result = once();
     for _ in 1..TRIES_MAX {
-        if result.0 < QUICK {
+        if result.0 < FAST_REMOVAL_MAX {
             break;
         }
         result = once();
@@ -198,7 +198,7 @@ fn undisturbed(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duration,
 /// Tries of a removal that seems disturbed.
 const TRIES_MAX: usize = 3;
 /// A removal that takes longer seems disturbed.
-const QUICK: Duration = Duration::from_micros(200);
+const FAST_REMOVAL_MAX: Duration = Duration::from_micros(200);
 
 /// How often this thread was taken off its core though it wanted to run.
 fn preemptions() -> u64 {

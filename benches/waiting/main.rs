@@ -47,34 +47,34 @@ fn main() {
     let nodes: Vec<Node> =
         std::env::args().skip(1).filter(|arg| arg.contains('@')).map(|arg| Node::parse(&arg)).collect();
     // `cargo test` and `cargo bench` by themselves have no cluster to measure.
-    let [near, .., leader] = nodes.as_slice() else { return println!("run benches/waiting/run") };
+    let [follower, .., leader] = nodes.as_slice() else { return println!("run benches/waiting/run") };
     let clients = setting("CLIENTS", 10_000);
     let mut writer = leader.connect();
     writer.call(&["CONFIG", "SET", "maxclients", &(clients + 100).to_string()]);
     println!("| what | cost |");
     println!("|---|---|");
-    let quiet = single(&mut writer, |writer, i| {
+    let quiet = latencies(&mut writer, |writer, i| {
         writer.call(&["RPUSH", &format!("nobody:{i}"), "x"]);
     });
     row("RPUSH that nobody waits for", &quiet);
-    waiting(near, leader, &mut writer, clients);
-    listening(near, &mut writer, clients);
-    tracking(near, &mut writer, clients);
+    blocked_clients(follower, leader, &mut writer, clients);
+    pubsub(follower, &mut writer, clients);
+    tracking(follower, &mut writer, clients);
 }
 
 /// Clients that wait for an element, each at a list of its own.
-fn waiting(near: &Node, leader: &Node, writer: &mut Client, clients: usize) {
-    let before = [near, leader].map(Node::resident_bytes);
-    let mut idle: Vec<Client> = (0..clients).map(|_| near.connect()).collect();
+fn blocked_clients(follower: &Node, leader: &Node, writer: &mut Client, clients: usize) {
+    let before = [follower, leader].map(Node::resident_bytes);
+    let mut idle: Vec<Client> = (0..clients).map(|_| follower.connect()).collect();
     for client in &mut idle {
         client.call(&["PING"]);
     }
-    let connected = [near, leader].map(Node::resident_bytes);
+    let connected = [follower, leader].map(Node::resident_bytes);
     for (i, client) in idle.iter_mut().enumerate() {
         client.send(&["BLPOP", &format!("queue:{i}"), "0"]);
     }
-    until_info(writer, &format!("quorate_waiters:{clients}"));
-    let waits = [near, leader].map(Node::resident_bytes);
+    wait_for_info(writer, &format!("quorate_waiters:{clients}"));
+    let waits = [follower, leader].map(Node::resident_bytes);
     let each = |from: usize, to: usize| format!("{} bytes", to.saturating_sub(from) / clients);
     println!("| a connection that has asked once, on its node | {} |", each(before[0], connected[0]));
     println!("| what it takes more while it waits, on its node | {} |", each(connected[0], waits[0]));
@@ -104,17 +104,17 @@ fn waiting(near: &Node, leader: &Node, writer: &mut Client, clients: usize) {
 }
 
 /// Messages to nobody, to one, and to all.
-fn listening(near: &Node, writer: &mut Client, clients: usize) {
+fn pubsub(follower: &Node, writer: &mut Client, clients: usize) {
     let text = "x".repeat(32);
     let publish = ["PUBLISH", "news", &text];
     let mut subscribers: Vec<Client> = Vec::new();
     for wanted in [0, 1] {
         while subscribers.len() < wanted {
-            let mut subscriber = near.connect();
+            let mut subscriber = follower.connect();
             subscriber.call(&["SUBSCRIBE", "news"]);
             subscribers.push(subscriber);
         }
-        let times = single(writer, |writer, _| {
+        let times = latencies(writer, |writer, _| {
             writer.call(&publish);
             subscribers.iter_mut().for_each(Client::receive);
         });
@@ -128,7 +128,7 @@ fn listening(near: &Node, writer: &mut Client, clients: usize) {
         println!("| one of {PIPELINE} in a pipeline, to {wanted} subscribers | {} |", micros(took));
     }
     while subscribers.len() < clients {
-        let mut subscriber = near.connect();
+        let mut subscriber = follower.connect();
         subscriber.send(&["SUBSCRIBE", "news"]);
         subscribers.push(subscriber);
     }
@@ -136,9 +136,9 @@ fn listening(near: &Node, writer: &mut Client, clients: usize) {
     let started = Instant::now();
     let mut answered = Duration::ZERO;
     for _ in 0..ROUNDS {
-        let asked = Instant::now();
+        let sent = Instant::now();
         writer.call(&publish);
-        answered += asked.elapsed();
+        answered += sent.elapsed();
         subscribers.iter_mut().for_each(Client::receive);
     }
     let took = started.elapsed() / count(ROUNDS);
@@ -151,7 +151,7 @@ fn listening(near: &Node, writer: &mut Client, clients: usize) {
 }
 
 /// Invalidations of a key that all keep, and what tracking costs a write that nobody keeps.
-fn tracking(near: &Node, writer: &mut Client, clients: usize) {
+fn tracking(follower: &Node, writer: &mut Client, clients: usize) {
     let set = |writer: &mut Client| {
         let started = Instant::now();
         for _ in 0..20 {
@@ -162,7 +162,7 @@ fn tracking(near: &Node, writer: &mut Client, clients: usize) {
         micros(started.elapsed() / count(20 * PIPELINE))
     };
     println!("| one of {PIPELINE} SET in a pipeline, nobody tracks | {} |", set(writer));
-    let mut trackers: Vec<Client> = (0..clients).map(|_| near.connect()).collect();
+    let mut trackers: Vec<Client> = (0..clients).map(|_| follower.connect()).collect();
     for tracker in &mut trackers {
         tracker.call(&["HELLO", "3"]);
         tracker.call(&["CLIENT", "TRACKING", "ON"]);
@@ -184,10 +184,10 @@ fn tracking(near: &Node, writer: &mut Client, clients: usize) {
 }
 
 /// Times of single requests, one after the other.
-fn single(writer: &mut Client, mut ask: impl FnMut(&mut Client, usize)) -> Vec<Duration> {
+fn latencies(writer: &mut Client, mut request: impl FnMut(&mut Client, usize)) -> Vec<Duration> {
     let measure = |i| {
         let started = Instant::now();
-        ask(writer, i);
+        request(writer, i);
         started.elapsed()
     };
     (0..writes()).map(measure).collect()
@@ -218,7 +218,7 @@ fn count(of: usize) -> u32 {
 }
 
 /// Waits until a node says so of itself.
-fn until_info(client: &mut Client, line: &str) {
+fn wait_for_info(client: &mut Client, line: &str) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !client.text(&["INFO", "everything"]).lines().any(|found| found == line) {
         assert!(Instant::now() < deadline, "{line} does not come");

@@ -9,17 +9,17 @@ use std::time::Duration;
 use quorate_history::{Action, Operation, Outcome, Reply};
 
 use crate::Run;
-use crate::commands::{Trouble, carry_out};
+use crate::commands::{RequestError, execute};
 use crate::connection::Connection;
-use crate::last::Asker;
+use crate::final_reads::RecordingClient;
 
 /// Between two attempts to connect.
-const PAUSE: Duration = Duration::from_millis(50);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 /// A client that has tried for so long looks whether the run is over.
-const CONNECTS_WITHIN: Duration = Duration::from_secs(5);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open connection.
-pub(crate) struct Open {
+pub(crate) struct OpenConnection {
     pub(crate) connection: Connection,
     /// Its number in the history.
     pub(crate) number: u32,
@@ -30,44 +30,44 @@ pub(crate) struct Client<'a> {
     pub(crate) run: &'a Run,
     pub(crate) number: u32,
     /// Which server is next.
-    wish: usize,
-    open: Option<Open>,
+    next_server: usize,
+    open: Option<OpenConnection>,
     /// Once this is set, it does not connect again.
-    until: &'a AtomicBool,
+    stop: &'a AtomicBool,
     operations: Vec<Operation>,
 }
 
 impl<'a> Client<'a> {
-    pub(crate) fn new(run: &'a Run, number: u32, until: &'a AtomicBool) -> Self {
-        let wish = usize::try_from(number).unwrap_or_default();
-        Self { run, number, wish, open: None, until, operations: Vec::new() }
+    pub(crate) fn new(run: &'a Run, number: u32, stop: &'a AtomicBool) -> Self {
+        let next_server = usize::try_from(number).unwrap_or_default();
+        Self { run, number, next_server, open: None, stop, operations: Vec::new() }
     }
 
     /// Asks, and notes what came of it. Gives the reply, if there is one.
-    pub(crate) fn ask(&mut self, action: Action) -> Option<Reply> {
+    pub(crate) fn perform(&mut self, action: Action) -> Option<Reply> {
         let mut open = self.open.take().or_else(|| self.connect())?;
         let called = self.run.micros();
-        let result = done(carry_out(&mut open.connection, &action));
+        let result = now_or_panic(execute(&mut open.connection, &action));
         let now = self.run.micros();
         let (count, outcome, reply) = match result {
             Ok(reply) => (0, Outcome::Answered(now, reply.clone()), Some(reply)),
-            Err(Trouble::Refused(text)) => (1, Outcome::Refused(now, text), None),
-            Err(Trouble::Lost(_)) => (2, Outcome::Unknown(now), None),
+            Err(RequestError::Rejected(text)) => (1, Outcome::Refused(now, text), None),
+            Err(RequestError::Lost(_)) => (2, Outcome::Unknown(now), None),
         };
         self.run.counts[count].fetch_add(1, Ordering::Relaxed);
         let (number, server) = (open.number, open.server);
-        self.note(called, number, server, action, outcome);
+        self.record(called, number, server, action, outcome);
         if reply.is_some() {
             self.open = Some(open);
         } else {
             // Another server may do better than one that refuses.
-            self.wish += 1;
-            thread::sleep(PAUSE);
+            self.next_server += 1;
+            thread::sleep(RECONNECT_BACKOFF);
         }
         reply
     }
 
-    pub(crate) fn note(
+    pub(crate) fn record(
         &mut self,
         called: u64,
         connection: u32,
@@ -80,45 +80,49 @@ impl<'a> Client<'a> {
     }
 
     /// What arrived on an open connection without being asked for.
-    pub(crate) fn note_received(&mut self, open: &Open, channel: &str, message: &str) {
+    pub(crate) fn record_message(&mut self, open: &OpenConnection, channel: &str, message: &str) {
         let now = self.run.micros();
         let outcome = Outcome::Answered(now, Reply::text(message));
-        self.note(now, open.number, open.server, Action::Receive { channel: channel.to_owned() }, outcome);
+        self.record(now, open.number, open.server, Action::Receive { channel: channel.to_owned() }, outcome);
     }
 
     /// A connection to the next server that takes it; none once there is no need, or if none does for long.
-    fn connect(&mut self) -> Option<Open> {
+    fn connect(&mut self) -> Option<OpenConnection> {
         let from = self.run.elapsed();
-        while !self.until.load(Ordering::Relaxed) && self.run.elapsed() < from + CONNECTS_WITHIN {
-            if let Ok((connection, server)) = self.run.options.target.connect(self.wish) {
+        while !self.stop.load(Ordering::Relaxed) && self.run.elapsed() < from + RECONNECT_TIMEOUT {
+            if let Ok((connection, server)) = self.run.options.target.connect(self.next_server) {
                 let number = self.run.connections.fetch_add(1, Ordering::Relaxed);
-                return Some(Open { connection, number: u32::try_from(number).unwrap_or(u32::MAX), server });
+                return Some(OpenConnection {
+                    connection,
+                    number: u32::try_from(number).unwrap_or(u32::MAX),
+                    server,
+                });
             }
-            self.wish += 1;
-            thread::sleep(PAUSE);
+            self.next_server += 1;
+            thread::sleep(RECONNECT_BACKOFF);
         }
         None
     }
 
     /// Lends out the connection, for one who listens.
-    pub(crate) fn take_open(&mut self) -> Option<Open> {
+    pub(crate) fn take_open(&mut self) -> Option<OpenConnection> {
         self.open.take()
     }
 
     /// All that it was asked and answered.
-    pub(crate) fn end(self) -> Vec<Operation> {
+    pub(crate) fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
 }
 
-impl Asker for Client<'_> {
-    fn ask(&mut self, action: Action) -> impl Future<Output = Option<Reply>> {
-        std::future::ready(Client::ask(self, action))
+impl RecordingClient for Client<'_> {
+    fn perform(&mut self, action: Action) -> impl Future<Output = Option<Reply>> {
+        std::future::ready(Client::perform(self, action))
     }
 }
 
 /// What a future gives that has nothing to wait for, as all here, whose connections wait themselves.
-pub(crate) fn done<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn now_or_panic<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
         Poll::Pending => unreachable!("a connection that waits itself is always ready"),

@@ -14,9 +14,9 @@ const LIBRARY: &str = "libfaketimeMT.so.1";
 /// Where libfaketime is, if it is installed.
 pub fn find_faketime() -> Option<PathBuf> {
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-    let folders = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"].map(Path::new);
-    let places = folders.into_iter().flat_map(|folder| [folder.join("faketime"), folder.to_owned()]);
-    places.map(|place| place.join(LIBRARY)).find(|library| library.exists())
+    let dirs = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"].map(Path::new);
+    let candidates = dirs.into_iter().flat_map(|dir| [dir.join("faketime"), dir.to_owned()]);
+    candidates.map(|dir| dir.join(LIBRARY)).find(|library| library.exists())
 }
 
 /// Has a program's clock follow `file`, within a second.

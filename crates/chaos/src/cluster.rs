@@ -18,19 +18,19 @@ use crate::clock;
 use crate::network::Network;
 
 /// Above the port for clients of the same node.
-const ADMIN_ABOVE: u16 = 20;
-const PEER_ABOVE: u16 = 40;
+const ADMIN_PORT_OFFSET: u16 = 20;
+const PEER_PORT_OFFSET: u16 = 40;
 /// The file with what nodes share.
-const SECRET: &str = "secret";
+const SECRET_FILE: &str = "secret";
 /// For a planned stop; killed beyond.
-const STOP_MAX: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Each disk, where nodes have disks of their own: enough for a few segments of the log beside snapshots, and for as
 /// much that is set aside.
 const DISK_BYTES: u64 = 640 << 20;
 
 /// How the cluster is to be.
 #[derive(Debug, Clone)]
-pub struct Layout {
+pub struct ClusterOptions {
     /// `quorate`.
     pub program: PathBuf,
     /// For data and logs; made if it is not there.
@@ -50,7 +50,7 @@ pub struct Layout {
 /// A running cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    layout: Layout,
+    options: ClusterOptions,
     children: Vec<Option<Child>>,
     pub(crate) network: Option<Network>,
 }
@@ -67,9 +67,9 @@ impl Cluster {
     ///
     /// # Errors
     /// A folder, a network or a process cannot be made.
-    pub fn start(layout: Layout) -> io::Result<Self> {
-        fs::create_dir_all(&layout.dir)?;
-        let secret = layout.dir.join(SECRET);
+    pub fn start(options: ClusterOptions) -> io::Result<Self> {
+        fs::create_dir_all(&options.dir)?;
+        let secret = options.dir.join(SECRET_FILE);
         if !secret.exists() {
             let mut random = [0; 32];
             File::open("/dev/urandom")?.read_exact(&mut random)?;
@@ -77,17 +77,17 @@ impl Cluster {
             let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&secret)?;
             writeln!(file, "{text}")?;
         }
-        let network = layout.own_hosts.then(|| Network::make(layout.nodes)).transpose()?;
-        let count = usize::from(layout.nodes);
-        let mut cluster = Self { children: (0..count).map(|_| None).collect(), layout, network };
+        let network = options.own_hosts.then(|| Network::create(options.nodes)).transpose()?;
+        let count = usize::from(options.nodes);
+        let mut cluster = Self { children: (0..count).map(|_| None).collect(), options, network };
         for node in 0..count {
-            fs::create_dir_all(cluster.folder(node))?;
-            if cluster.layout.own_hosts {
+            fs::create_dir_all(cluster.node_dir(node))?;
+            if cluster.options.own_hosts {
                 let size = format!("size={DISK_BYTES}");
-                let folder = cluster.folder(node).into_os_string();
-                ran(
+                let dir = cluster.node_dir(node).into_os_string();
+                run_command(
                     "mount",
-                    ["-t", "tmpfs", "-o", &size, "tmpfs"].map(OsString::from).into_iter().chain([folder]),
+                    ["-t", "tmpfs", "-o", &size, "tmpfs"].map(OsString::from).into_iter().chain([dir]),
                 )?;
             }
             cluster.spawn(node)?;
@@ -97,28 +97,28 @@ impl Cluster {
 
     /// Where clients connect.
     pub fn addresses(&self) -> Vec<String> {
-        (0..self.len()).map(|node| self.at(node, 0)).collect()
+        (0..self.len()).map(|node| self.address(node, 0)).collect()
     }
 
     /// Waits until all nodes serve.
     ///
     /// # Errors
     /// One does not in time, or its process has ended.
-    pub fn wait_ready(&mut self, time_max: Duration) -> io::Result<()> {
-        let end = Instant::now() + time_max;
+    pub fn wait_ready(&mut self, timeout: Duration) -> io::Result<()> {
+        let deadline = Instant::now() + timeout;
         for node in 0..self.len() {
             let url = self.url(node);
-            while ran(&self.layout.program, ["health", "--url", &url].map(OsString::from)).is_err() {
+            while run_command(&self.options.program, ["health", "--url", &url].map(OsString::from)).is_err() {
                 let ended = self.children[node].as_mut().and_then(|child| child.try_wait().ok().flatten());
                 if let Some(status) = ended {
-                    let log = self.log(node);
+                    let log = self.log_file(node);
                     return Err(io::Error::other(format!(
                         "node {} exited with {status}: {}",
                         node + 1,
                         log.display()
                     )));
                 }
-                if Instant::now() > end {
+                if Instant::now() > deadline {
                     return Err(io::Error::new(
                         io::ErrorKind::TimedOut,
                         format!("node {} is not ready", node + 1),
@@ -134,28 +134,28 @@ impl Cluster {
         self.children.len()
     }
 
-    fn at(&self, node: usize, above: u16) -> String {
+    fn address(&self, node: usize, port_offset: u16) -> String {
         let host = if self.network.is_some() { Network::address(node) } else { "127.0.0.1".to_owned() };
         let node = u16::try_from(node).unwrap_or_default();
-        format!("{host}:{}", self.layout.base_port + above + node)
+        format!("{host}:{}", self.options.base_port + port_offset + node)
     }
 
     fn url(&self, node: usize) -> String {
-        format!("http://{}", self.at(node, ADMIN_ABOVE))
+        format!("http://{}", self.address(node, ADMIN_PORT_OFFSET))
     }
 
     /// Where its disk is.
-    pub(crate) fn folder(&self, node: usize) -> PathBuf {
-        self.layout.dir.join(format!("node-{}", node + 1))
+    pub(crate) fn node_dir(&self, node: usize) -> PathBuf {
+        self.options.dir.join(format!("node-{}", node + 1))
     }
 
-    pub(crate) fn data(&self, node: usize) -> PathBuf {
-        self.folder(node).join("data")
+    pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
+        self.node_dir(node).join("data")
     }
 
     /// Deletes the data that it has set aside, as an administrator does after a look at it.
-    pub(crate) fn tidy(&self, node: usize) -> io::Result<()> {
-        for entry in fs::read_dir(self.data(node))? {
+    pub(crate) fn delete_quarantined(&self, node: usize) -> io::Result<()> {
+        for entry in fs::read_dir(self.data_dir(node))? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("aside-") {
                 fs::remove_dir_all(entry.path())?;
@@ -165,35 +165,36 @@ impl Cluster {
     }
 
     /// Where an image of a disk is kept.
-    pub(crate) fn image(&self) -> PathBuf {
-        self.layout.dir.join("image")
+    pub(crate) fn image_dir(&self) -> PathBuf {
+        self.options.dir.join("image")
     }
 
     /// What nodes share, and the token of their admin APIs.
-    fn secret(&self) -> PathBuf {
-        self.layout.dir.join(SECRET)
+    fn secret_file(&self) -> PathBuf {
+        self.options.dir.join(SECRET_FILE)
     }
 
-    fn log(&self, node: usize) -> PathBuf {
-        self.layout.dir.join(format!("node-{}.log", node + 1))
+    fn log_file(&self, node: usize) -> PathBuf {
+        self.options.dir.join(format!("node-{}.log", node + 1))
     }
 
-    fn clock(&self, node: usize) -> PathBuf {
-        self.layout.dir.join(format!("node-{}.clock", node + 1))
+    fn clock_file(&self, node: usize) -> PathBuf {
+        self.options.dir.join(format!("node-{}.clock", node + 1))
     }
 
     /// Sets its wall clock ahead of the machine's.
     pub(crate) fn set_clock(&self, node: usize, ahead_seconds: i64) -> io::Result<()> {
-        clock::set(&self.clock(node), ahead_seconds)
+        clock::set(&self.clock_file(node), ahead_seconds)
     }
 
     pub(crate) fn spawn(&mut self, node: usize) -> io::Result<()> {
-        let peers: Vec<String> =
-            (0..self.len()).map(|node| format!("{}={}", node + 1, self.at(node, PEER_ABOVE))).collect();
-        let log = OpenOptions::new().create(true).append(true).open(self.log(node))?;
+        let peers: Vec<String> = (0..self.len())
+            .map(|node| format!("{}={}", node + 1, self.address(node, PEER_PORT_OFFSET)))
+            .collect();
+        let log = OpenOptions::new().create(true).append(true).open(self.log_file(node))?;
         let mut command = match &self.network {
-            Some(_) => Network::command_in(node, &self.layout.program),
-            None => Command::new(&self.layout.program),
+            Some(_) => Network::command_in(node, &self.options.program),
+            None => Command::new(&self.options.program),
         };
         // Settings of the environment are meant for a node in production.
         for (name, _) in
@@ -201,27 +202,36 @@ impl Cluster {
         {
             command.env_remove(name);
         }
-        if let Some(library) = &self.layout.faketime {
+        if let Some(library) = &self.options.faketime {
             self.set_clock(node, 0)?;
-            clock::follow(&mut command, library, &self.clock(node));
+            clock::follow(&mut command, library, &self.clock_file(node));
         }
         command.args(["serve", "--stop-with-stdin", "--roles", "any", "--drain-max", "2s"]);
         command.args(["--node", &(node + 1).to_string(), "--peers", &peers.join(",")]);
-        command.arg("--data-dir").arg(self.data(node));
-        command.arg("--secret-file").arg(self.secret()).arg("--admin-token-file").arg(self.secret());
+        command.arg("--data-dir").arg(self.data_dir(node));
+        command
+            .arg("--secret-file")
+            .arg(self.secret_file())
+            .arg("--admin-token-file")
+            .arg(self.secret_file());
         if self.network.is_some() {
             // Nobody else is in that network.
             command.args(["--protected-mode", "no"]);
         }
-        command.args(["--resp-bind", &self.at(node, 0), "--admin-bind", &self.at(node, ADMIN_ABOVE)]);
-        command.args(["--peer-bind", &self.at(node, PEER_ABOVE)]).args(&self.layout.serve_flags);
+        command.args([
+            "--resp-bind",
+            &self.address(node, 0),
+            "--admin-bind",
+            &self.address(node, ADMIN_PORT_OFFSET),
+        ]);
+        command.args(["--peer-bind", &self.address(node, PEER_PORT_OFFSET)]).args(&self.options.serve_flags);
         let command = command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).process_group(0);
         self.children[node] = Some(command.spawn()?);
         Ok(())
     }
 
     /// Starts the nodes that do not run, and says which these are.
-    pub(crate) fn revive(&mut self) -> io::Result<Vec<usize>> {
+    pub(crate) fn restart_exited(&mut self) -> io::Result<Vec<usize>> {
         let ended = |child: &mut Option<Child>| {
             child.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
         };
@@ -250,11 +260,11 @@ impl Cluster {
     /// Ends a node in good order.
     pub(crate) fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);
-        let end = Instant::now() + STOP_MAX;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         let runs = |child: &mut Option<Child>| {
             child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
         };
-        while Instant::now() < end && runs(&mut self.children[node]) {
+        while Instant::now() < deadline && runs(&mut self.children[node]) {
             std::thread::sleep(Duration::from_millis(20));
         }
         self.kill(node);
@@ -265,7 +275,10 @@ impl Cluster {
         let urls: Vec<String> = (0..self.len()).map(|node| self.url(node)).collect();
         let urls = urls.join(",");
         let words = ["cluster", "--url", &urls].into_iter().chain(words.iter().copied()).map(OsString::from);
-        ran(&self.layout.program, words.chain([OsString::from("--token-file"), self.secret().into()]))
+        run_command(
+            &self.options.program,
+            words.chain([OsString::from("--token-file"), self.secret_file().into()]),
+        )
     }
 
     /// Whether each node is a member once: one that has lost its disk has taken its own place again.
@@ -289,8 +302,8 @@ impl Cluster {
                 continue;
             };
             let node = usize::try_from(number).ok().and_then(|number| number.checked_sub(1));
-            if let Some(place) = node.and_then(|node| members.get_mut(node)) {
-                *place = Some(Member { id, is_leader: status["leader"].as_u64() == Some(id) });
+            if let Some(slot) = node.and_then(|node| members.get_mut(node)) {
+                *slot = Some(Member { id, is_leader: status["leader"].as_u64() == Some(id) });
             }
         }
         Ok(members)
@@ -304,17 +317,17 @@ impl Drop for Cluster {
 }
 
 /// What a program printed, if it ended well.
-pub(crate) fn ran(
+pub(crate) fn run_command(
     program: impl AsRef<Path>,
-    words: impl IntoIterator<Item = OsString>,
+    args: impl IntoIterator<Item = OsString>,
 ) -> io::Result<Vec<u8>> {
     let program = program.as_ref();
-    let output = Command::new(program).args(words).stdin(Stdio::null()).output();
+    let output = Command::new(program).args(args).stdin(Stdio::null()).output();
     let output =
         output.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", program.display())))?;
     if output.status.success() {
         return Ok(output.stdout);
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("{}: {}", program.display(), said.trim())))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(format!("{}: {}", program.display(), stderr.trim())))
 }

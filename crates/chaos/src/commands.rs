@@ -4,40 +4,40 @@
 
 use std::io;
 
-use quorate_history::{Action, Ask, Reply, Step};
+use quorate_history::{Action, KeyOp, Reply, Step};
 use quorate_resp::Value;
 
 /// Why a request has no answer that counts.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum RequestError {
     /// An error reply.
-    Refused(String),
+    Rejected(String),
     /// The connection is of no use any more.
     Lost(io::Error),
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for RequestError {
     fn from(error: io::Error) -> Self {
         Self::Lost(error)
     }
 }
 
 /// A connection to a server, whatever it is made of.
-pub trait Line {
+pub trait Transport {
     /// Sends requests at once. Their replies are to be waited for.
     fn send(&mut self, requests: &[&[&str]]) -> impl Future<Output = io::Result<()>>;
 
     /// The next reply.
-    fn reply(&mut self) -> impl Future<Output = Result<Value, Trouble>>;
+    fn reply(&mut self) -> impl Future<Output = Result<Value, RequestError>>;
 }
 
 /// How long a client waits for an element, in seconds and in milliseconds.
-const WAIT_S: &str = "1";
-const WAIT_MS: &str = "1000";
+const BLOCK_TIMEOUT_S: &str = "1";
+const BLOCK_TIMEOUT_MS: &str = "1000";
 /// So often somebody else may change a watched key meanwhile.
-const WATCHES_MAX: usize = 8;
+const WATCH_ATTEMPTS_MAX: usize = 8;
 /// As many as there are.
-const ALL: &str = "1000000";
+const COUNT_ALL: &str = "1000000";
 
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
@@ -48,19 +48,21 @@ const COMPARE: &str = "local now = redis.call('GET', KEYS[1]) \
 ///
 /// # Errors
 /// See [`Trouble`].
-pub async fn carry_out(connection: &mut impl Line, action: &Action) -> Result<Reply, Trouble> {
+pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result<Reply, RequestError> {
     match action {
-        Action::Key { key, ask } => of_key(connection, key, ask).await,
+        Action::Key { key, ask } => key_command(connection, key, ask).await,
         Action::Transaction(steps) => transaction(connection, steps).await,
         Action::Push { queue, elements } => {
             let words = ["RPUSH", queue].into_iter().chain(elements.iter().map(String::as_str));
             call(connection, &words.collect::<Vec<_>>()).await
         }
         Action::Pop { queue, waits: false } => call(connection, &["LPOP", queue]).await,
-        Action::Pop { queue, waits: true } => Ok(match call(connection, &["BLPOP", queue, WAIT_S]).await? {
-            Reply::List(mut parts) => parts.pop().unwrap_or(Reply::Nil),
-            other => other,
-        }),
+        Action::Pop { queue, waits: true } => {
+            Ok(match call(connection, &["BLPOP", queue, BLOCK_TIMEOUT_S]).await? {
+                Reply::List(mut parts) => parts.pop().unwrap_or(Reply::Nil),
+                other => other,
+            })
+        }
         Action::Lend { key, ttl_ms } => call(connection, &["SET", key, key, "PX", &ttl_ms.to_string()]).await,
         Action::Look { key } => call(connection, &["GET", key]).await,
         Action::Acquire { lock, token, ttl_ms } => {
@@ -71,60 +73,60 @@ pub async fn carry_out(connection: &mut impl Line, action: &Action) -> Result<Re
         Action::Announce { channel, messages } => {
             let each: Vec<_> = messages.iter().map(|message| ["PUBLISH", channel, message]).collect();
             let requests: Vec<&[&str]> = each.iter().map(<[&str; 3]>::as_slice).collect();
-            together(connection, &requests).await
+            multi_exec(connection, &requests).await
         }
         Action::Subscribe { channel } => call(connection, &["SUBSCRIBE", channel]).await,
         Action::Receive { .. } => Ok(Reply::Nil),
-        _ => of_stream(connection, action).await,
+        _ => stream_command(connection, action).await,
     }
 }
 
-async fn ask(connection: &mut impl Line, words: &[&str]) -> Result<Value, Trouble> {
+async fn call_raw(connection: &mut impl Transport, words: &[&str]) -> Result<Value, RequestError> {
     connection.send(&[words]).await?;
     connection.reply().await
 }
 
-async fn call(connection: &mut impl Line, words: &[&str]) -> Result<Reply, Trouble> {
-    ask(connection, words).await.map(|value| reply_of(&value))
+async fn call(connection: &mut impl Transport, words: &[&str]) -> Result<Reply, RequestError> {
+    call_raw(connection, words).await.map(|value| reply_of(&value))
 }
 
-async fn of_key(connection: &mut impl Line, key: &str, ask: &Ask) -> Result<Reply, Trouble> {
+async fn key_command(connection: &mut impl Transport, key: &str, ask: &KeyOp) -> Result<Reply, RequestError> {
     let number = |number: &i64| number.to_string();
     let words: &[&str] = match ask {
-        Ask::Get => &["GET", key],
-        Ask::Set(value) => &["SET", key, value],
-        Ask::Swap(value) => &["GETSET", key, value],
-        Ask::Compare(old, new) => return compare(connection, key, old.as_deref(), new).await,
-        Ask::Increment(by) => &["INCRBY", key, &number(by)],
-        Ask::Append(tail) => &["APPEND", key, tail],
-        Ask::Delete => &["DEL", key],
-        Ask::Join(member) => &["SADD", key, member],
-        Ask::Leave(member) => &["SREM", key, member],
-        Ask::Members => &["SMEMBERS", key],
-        Ask::PutField(field, value) => &["HSET", key, field, value],
-        Ask::DropField(field) => &["HDEL", key, field],
-        Ask::IncrementField(field, by) => &["HINCRBY", key, field, &number(by)],
-        Ask::Fields => &["HGETALL", key],
-        Ask::Score(member, score) => &["ZADD", key, &number(score), member],
-        Ask::Raise(member, by) => &["ZINCRBY", key, &number(by), member],
-        Ask::Unscore(member) => &["ZREM", key, member],
-        Ask::PopLowest => &["ZPOPMIN", key],
-        Ask::Ranking => &["ZRANGE", key, "0", "-1", "WITHSCORES"],
+        KeyOp::Get => &["GET", key],
+        KeyOp::Set(value) => &["SET", key, value],
+        KeyOp::Swap(value) => &["GETSET", key, value],
+        KeyOp::Compare(old, new) => return compare_and_set(connection, key, old.as_deref(), new).await,
+        KeyOp::Increment(by) => &["INCRBY", key, &number(by)],
+        KeyOp::Append(tail) => &["APPEND", key, tail],
+        KeyOp::Delete => &["DEL", key],
+        KeyOp::Join(member) => &["SADD", key, member],
+        KeyOp::Leave(member) => &["SREM", key, member],
+        KeyOp::Members => &["SMEMBERS", key],
+        KeyOp::PutField(field, value) => &["HSET", key, field, value],
+        KeyOp::DropField(field) => &["HDEL", key, field],
+        KeyOp::IncrementField(field, by) => &["HINCRBY", key, field, &number(by)],
+        KeyOp::Fields => &["HGETALL", key],
+        KeyOp::Score(member, score) => &["ZADD", key, &number(score), member],
+        KeyOp::Raise(member, by) => &["ZINCRBY", key, &number(by), member],
+        KeyOp::Unscore(member) => &["ZREM", key, member],
+        KeyOp::PopLowest => &["ZPOPMIN", key],
+        KeyOp::Ranking => &["ZRANGE", key, "0", "-1", "WITHSCORES"],
     };
     call(connection, words).await
 }
 
 /// Every other one with a script, the others with `WATCH`, as people do.
-async fn compare(
-    connection: &mut impl Line,
+async fn compare_and_set(
+    connection: &mut impl Transport,
     key: &str,
     old: Option<&str>,
     new: &str,
-) -> Result<Reply, Trouble> {
+) -> Result<Reply, RequestError> {
     if new.bytes().last().is_none_or(|digit| digit % 2 == 0) {
         return call(connection, &["EVAL", COMPARE, "1", key, old.unwrap_or_default(), new]).await;
     }
-    for _ in 0..WATCHES_MAX {
+    for _ in 0..WATCH_ATTEMPTS_MAX {
         call(connection, &["WATCH", key]).await?;
         if call(connection, &["GET", key]).await?.as_text() != old {
             call(connection, &["UNWATCH"]).await?;
@@ -135,16 +137,16 @@ async fn compare(
             return Ok(Reply::Integer(1));
         }
     }
-    Err(Trouble::Refused("the transaction was aborted by a concurrent write on every attempt".into()))
+    Err(RequestError::Rejected("the transaction was aborted by a concurrent write on every attempt".into()))
 }
 
 /// Sends a transaction, and gives the reply to its `EXEC`, which is the last request.
-async fn exec(connection: &mut impl Line, requests: &[&[&str]]) -> Result<Reply, Trouble> {
+async fn exec(connection: &mut impl Transport, requests: &[&[&str]]) -> Result<Reply, RequestError> {
     connection.send(requests).await?;
     for _ in 1..requests.len() {
         match connection.reply().await {
             // EXEC refuses all of it then.
-            Ok(_) | Err(Trouble::Refused(_)) => {}
+            Ok(_) | Err(RequestError::Rejected(_)) => {}
             Err(lost) => return Err(lost),
         }
     }
@@ -152,7 +154,7 @@ async fn exec(connection: &mut impl Line, requests: &[&[&str]]) -> Result<Reply,
 }
 
 /// One step is a command of its own; several run between `MULTI` and `EXEC`.
-async fn transaction(connection: &mut impl Line, steps: &[Step]) -> Result<Reply, Trouble> {
+async fn transaction(connection: &mut impl Transport, steps: &[Step]) -> Result<Reply, RequestError> {
     let requests: Vec<Vec<&str>> = steps
         .iter()
         .map(|step| match step {
@@ -163,29 +165,31 @@ async fn transaction(connection: &mut impl Line, steps: &[Step]) -> Result<Reply
     if let [request] = &requests[..] {
         return Ok(Reply::List(vec![call(connection, request).await?]));
     }
-    together(connection, &requests.iter().map(Vec::as_slice).collect::<Vec<_>>()).await
+    multi_exec(connection, &requests.iter().map(Vec::as_slice).collect::<Vec<_>>()).await
 }
 
 /// Runs requests between `MULTI` and `EXEC`.
-async fn together(connection: &mut impl Line, requests: &[&[&str]]) -> Result<Reply, Trouble> {
+async fn multi_exec(connection: &mut impl Transport, requests: &[&[&str]]) -> Result<Reply, RequestError> {
     // Commands behind a refused MULTI would run by themselves, so its answer is waited for.
-    ask(connection, &["MULTI"]).await?;
+    call_raw(connection, &["MULTI"]).await?;
     let last = ["EXEC"];
     exec(connection, &[requests, &[last.as_slice()]].concat()).await
 }
 
-async fn of_stream(connection: &mut impl Line, action: &Action) -> Result<Reply, Trouble> {
+async fn stream_command(connection: &mut impl Transport, action: &Action) -> Result<Reply, RequestError> {
     match action {
         Action::Add { stream, value } => call(connection, &["XADD", stream, "*", "v", value]).await,
-        Action::Entries { stream } => Ok(entries(&ask(connection, &["XRANGE", stream, "-", "+"]).await?)),
+        Action::Entries { stream } => {
+            Ok(entries(&call_raw(connection, &["XRANGE", stream, "-", "+"]).await?))
+        }
         Action::Deliver { stream, group, waits } => {
             let mut words = vec!["XREADGROUP", "GROUP", group, "consumer", "COUNT", "4"];
-            words.extend(if *waits { ["BLOCK", WAIT_MS].as_slice() } else { &[] });
+            words.extend(if *waits { ["BLOCK", BLOCK_TIMEOUT_MS].as_slice() } else { &[] });
             words.extend(["STREAMS", stream, ">"]);
-            let reply = match ask(connection, &words).await {
-                Err(Trouble::Refused(text)) if text.starts_with("NOGROUP") => {
+            let reply = match call_raw(connection, &words).await {
+                Err(RequestError::Rejected(text)) if text.starts_with("NOGROUP") => {
                     create_group(connection, stream, group).await?;
-                    ask(connection, &words).await?
+                    call_raw(connection, &words).await?
                 }
                 reply => reply?,
             };
@@ -194,12 +198,13 @@ async fn of_stream(connection: &mut impl Line, action: &Action) -> Result<Reply,
         }
         Action::Claim { stream, group } => {
             let reply =
-                ask(connection, &["XAUTOCLAIM", stream, group, "other", "0", "0-0", "COUNT", "4"]).await?;
+                call_raw(connection, &["XAUTOCLAIM", stream, group, "other", "0", "0-0", "COUNT", "4"])
+                    .await?;
             Ok(reply.as_array().and_then(|parts| parts.get(1)).map_or(Reply::List(Vec::new()), entries))
         }
         Action::Confirm { stream, group, id } => call(connection, &["XACK", stream, group, id]).await,
         Action::Pending { stream, group } => {
-            let reply = ask(connection, &["XPENDING", stream, group, "-", "+", ALL]).await?;
+            let reply = call_raw(connection, &["XPENDING", stream, group, "-", "+", COUNT_ALL]).await?;
             let ids = reply.as_array().unwrap_or_default().iter();
             Ok(Reply::List(ids.filter_map(|entry| Some(reply_of(entry.as_array()?.first()?))).collect()))
         }
@@ -208,10 +213,16 @@ async fn of_stream(connection: &mut impl Line, action: &Action) -> Result<Reply,
 }
 
 /// Another client may have made it meanwhile.
-async fn create_group(connection: &mut impl Line, stream: &str, group: &str) -> Result<(), Trouble> {
-    match ask(connection, &["XGROUP", "CREATE", stream, group, "0", "MKSTREAM"]).await {
-        Err(Trouble::Refused(text)) if !text.starts_with("BUSYGROUP") => Err(Trouble::Refused(text)),
-        Err(Trouble::Lost(error)) => Err(Trouble::Lost(error)),
+async fn create_group(
+    connection: &mut impl Transport,
+    stream: &str,
+    group: &str,
+) -> Result<(), RequestError> {
+    match call_raw(connection, &["XGROUP", "CREATE", stream, group, "0", "MKSTREAM"]).await {
+        Err(RequestError::Rejected(text)) if !text.starts_with("BUSYGROUP") => {
+            Err(RequestError::Rejected(text))
+        }
+        Err(RequestError::Lost(error)) => Err(RequestError::Lost(error)),
         _ => Ok(()),
     }
 }

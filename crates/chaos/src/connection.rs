@@ -9,13 +9,13 @@ use bytes::BytesMut;
 use quorate_resp::{Value, encode_request};
 use quorate_tls::BlockingStream;
 
-use crate::commands::{Line, Trouble};
+use crate::commands::{RequestError, Transport};
 use crate::target::Login;
 
 /// The longest reply that is read, in bytes.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 /// For a connection to be taken.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 enum Stream {
@@ -31,13 +31,13 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects and logs in; `time_max` bounds each wait for a reply.
-    pub(crate) fn open(address: &str, login: &Login, time_max: Duration) -> io::Result<Self> {
+    pub(crate) fn open(address: &str, login: &Login, timeout: Duration) -> io::Result<Self> {
         let mut failure =
             io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to an address");
         let addresses = address.to_socket_addrs()?;
         let mut stream = None;
         for address in addresses {
-            match TcpStream::connect_timeout(&address, CONNECT_MAX) {
+            match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
                 Ok(found) => {
                     stream = Some(found);
                     break;
@@ -46,8 +46,8 @@ impl Connection {
             }
         }
         let stream = stream.ok_or(failure)?;
-        stream.set_read_timeout(Some(time_max))?;
-        stream.set_write_timeout(Some(time_max))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         let stream = match &login.tls {
             None => Stream::Plain(stream),
@@ -61,15 +61,15 @@ impl Connection {
             let user = login.user.as_deref();
             let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.as_str()]).collect();
             connection.call(&words).map_err(|trouble| match trouble {
-                Trouble::Refused(text) => io::Error::new(io::ErrorKind::PermissionDenied, text),
-                Trouble::Lost(error) => error,
+                RequestError::Rejected(text) => io::Error::new(io::ErrorKind::PermissionDenied, text),
+                RequestError::Lost(error) => error,
             })?;
         }
         Ok(connection)
     }
 
     /// Sends a request and waits for its reply.
-    pub(crate) fn call<S: AsRef<str>>(&mut self, words: &[S]) -> Result<Value, Trouble> {
+    pub(crate) fn call<S: AsRef<str>>(&mut self, words: &[S]) -> Result<Value, RequestError> {
         self.send(&[words])?;
         self.reply()
     }
@@ -87,11 +87,11 @@ impl Connection {
     }
 
     /// The next reply.
-    pub(crate) fn reply(&mut self) -> Result<Value, Trouble> {
+    pub(crate) fn reply(&mut self) -> Result<Value, RequestError> {
         loop {
             if let Some(value) = self.received()? {
                 return match value.as_error() {
-                    Some(text) => Err(Trouble::Refused(String::from_utf8_lossy(text).into_owned())),
+                    Some(text) => Err(RequestError::Rejected(String::from_utf8_lossy(text).into_owned())),
                     None => Ok(value),
                 };
             }
@@ -120,22 +120,22 @@ impl Connection {
     }
 
     /// Changes how long a reply is waited for.
-    pub(crate) fn wait_at_most(&self, time_max: Duration) -> io::Result<()> {
+    pub(crate) fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
         let socket = match &self.stream {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.socket(),
         };
-        socket.set_read_timeout(Some(time_max))
+        socket.set_read_timeout(Some(timeout))
     }
 }
 
 /// Each call waits here, and the future that it gives is ready.
-impl Line for Connection {
+impl Transport for Connection {
     fn send(&mut self, requests: &[&[&str]]) -> impl Future<Output = io::Result<()>> {
         ready(Self::send(self, requests))
     }
 
-    fn reply(&mut self) -> impl Future<Output = Result<Value, Trouble>> {
+    fn reply(&mut self) -> impl Future<Output = Result<Value, RequestError>> {
         ready(Self::reply(self))
     }
 }

@@ -13,18 +13,18 @@ use rustix::process::Signal;
 
 use crate::Run;
 use crate::chance::Chance;
-use crate::cluster::{Cluster, ran};
-use crate::network::Cut;
+use crate::cluster::{Cluster, run_command};
+use crate::network::Partition;
 
 /// After a fault all servers have so long to answer again.
-const HEALS_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How far a wrong clock is ahead.
-const CLOCK_ERRORS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
+const CLOCK_SKEWS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
 
 /// What can be done to a cluster that belongs to the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trick {
+pub enum FaultKind {
     /// A node dies, and is started again.
     Kill,
     /// All nodes die at once.
@@ -55,7 +55,7 @@ pub enum Trick {
 
 /// What a trick needs beside the processes of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum Requirement {
     /// It can always be done.
     Nothing,
     /// See [`crate::Layout::faketime`].
@@ -64,22 +64,22 @@ pub enum Need {
     OwnHosts,
 }
 
-impl Trick {
+impl FaultKind {
     /// Each, with its name and what it needs.
-    pub const ALL: [(&str, Trick, Need); 13] = [
-        ("kill", Trick::Kill, Need::Nothing),
-        ("kill-all", Trick::KillAll, Need::Nothing),
-        ("pause", Trick::Pause, Need::Nothing),
-        ("restart", Trick::Restart, Need::Nothing),
-        ("transfer", Trick::Transfer, Need::Nothing),
-        ("membership", Trick::Membership, Need::Nothing),
-        ("image", Trick::Image, Need::Nothing),
-        ("wipe", Trick::Wipe, Need::Nothing),
-        ("clock", Trick::Clock, Need::Faketime),
-        ("cut", Trick::Cut, Need::OwnHosts),
-        ("cut-one-way", Trick::CutOneWay, Need::OwnHosts),
-        ("loss", Trick::Loss, Need::OwnHosts),
-        ("full-disk", Trick::FullDisk, Need::OwnHosts),
+    pub const ALL: [(&str, FaultKind, Requirement); 13] = [
+        ("kill", FaultKind::Kill, Requirement::Nothing),
+        ("kill-all", FaultKind::KillAll, Requirement::Nothing),
+        ("pause", FaultKind::Pause, Requirement::Nothing),
+        ("restart", FaultKind::Restart, Requirement::Nothing),
+        ("transfer", FaultKind::Transfer, Requirement::Nothing),
+        ("membership", FaultKind::Membership, Requirement::Nothing),
+        ("image", FaultKind::Image, Requirement::Nothing),
+        ("wipe", FaultKind::Wipe, Requirement::Nothing),
+        ("clock", FaultKind::Clock, Requirement::Faketime),
+        ("cut", FaultKind::Cut, Requirement::OwnHosts),
+        ("cut-one-way", FaultKind::CutOneWay, Requirement::OwnHosts),
+        ("loss", FaultKind::Loss, Requirement::OwnHosts),
+        ("full-disk", FaultKind::FullDisk, Requirement::OwnHosts),
     ];
 }
 
@@ -89,7 +89,7 @@ pub struct Faults {
     /// The cluster of the run, if it has one. It ends with this value.
     pub cluster: Option<Cluster>,
     /// What to do to it.
-    pub tricks: Vec<Trick>,
+    pub kinds: Vec<FaultKind>,
     /// Commands of a shell, with their names. A fault lasts as long as its command runs.
     pub commands: Vec<(String, String)>,
     /// Between two faults.
@@ -98,31 +98,31 @@ pub struct Faults {
 
 impl Faults {
     /// Does one thing after the other until the load has lasted its time.
-    pub(crate) fn work(&mut self, run: &Run, chance: &mut Chance) -> Vec<Fault> {
-        let mut done = Vec::new();
+    pub(crate) fn inject_all(&mut self, run: &Run, chance: &mut Chance) -> Vec<Fault> {
+        let mut injected = Vec::new();
         let end = run.options.duration;
-        let kinds = self.tricks.len() + self.commands.len();
+        let kind_count = self.kinds.len() + self.commands.len();
         // Each kind once before any comes again.
         let mut bag: Vec<usize> = Vec::new();
         loop {
-            rest(run, (run.elapsed() + self.pause).min(end));
-            if run.ends() || run.elapsed() >= end {
-                return done;
+            sleep_until(run, (run.elapsed() + self.pause).min(end));
+            if run.should_stop() || run.elapsed() >= end {
+                return injected;
             }
-            if kinds == 0 {
+            if kind_count == 0 {
                 continue;
             }
             if bag.is_empty() {
-                bag = (0..kinds).collect();
+                bag = (0..kind_count).collect();
             }
             let kind = bag.swap_remove(chance.place(bag.len()));
             let from = run.micros();
-            let result = match kind.checked_sub(self.tricks.len()) {
-                None => self.play(self.tricks[kind], run, chance),
+            let result = match kind.checked_sub(self.kinds.len()) {
+                None => self.inject(self.kinds[kind], run, chance),
                 Some(command) => {
                     let (name, line) = &self.commands[command];
-                    run.says(name);
-                    ran("/bin/sh", ["-c", line].map(OsString::from)).map(|_| name.clone())
+                    run.set_activity(name);
+                    run_command("/bin/sh", ["-c", line].map(OsString::from)).map(|_| name.clone())
                 }
             };
             let (failed, name) = match result {
@@ -130,82 +130,82 @@ impl Faults {
                 Err(error) => (true, format!("failed: {error}")),
             };
             let now = run.micros();
-            done.push(Fault { name, from, to: now, lasting: false });
+            injected.push(Fault { name, from, to: now, lasting: false });
             // A fault that failed half way leaves a node behind. Otherwise a node has ended by itself.
-            let gone = self.cluster.as_mut().map(Cluster::revive);
+            let gone = self.cluster.as_mut().map(Cluster::restart_exited);
             if let Some(Ok(gone)) = gone.filter(|_| !failed) {
                 let ended = |node| format!("node {} exited unexpectedly", node + 1);
-                done.extend(gone.into_iter().map(|node| not_healed(run, &ended(node))));
+                injected.extend(gone.into_iter().map(|node| not_healed(run, &ended(node))));
             }
-            run.says("");
-            if let Err(error) = self.heal(run, HEALS_WITHIN) {
-                done.push(not_healed(run, &error));
+            run.set_activity("");
+            if let Err(error) = self.wait_recovered(run, RECOVERY_TIMEOUT) {
+                injected.push(not_healed(run, &error));
             }
         }
     }
 
     /// Waits until servers answer: all nodes of an own cluster, else one at least.
-    pub(crate) fn heal(&self, run: &Run, within: Duration) -> io::Result<()> {
-        let end = run.elapsed() + within;
+    pub(crate) fn wait_recovered(&self, run: &Run, timeout: Duration) -> io::Result<()> {
+        let deadline = run.elapsed() + timeout;
         let target = &run.options.target;
         loop {
-            let answer = match &self.cluster {
+            let result = match &self.cluster {
                 Some(cluster) => (0..cluster.len())
-                    .try_for_each(|node| target.serves(node))
+                    .try_for_each(|node| target.check_server(node))
                     .and_then(|()| cluster.check_members()),
                 None => target.check(),
             };
-            if answer.is_ok() || run.elapsed() > end {
-                return answer;
+            if result.is_ok() || run.elapsed() > deadline {
+                return result;
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn play(&mut self, trick: Trick, run: &Run, chance: &mut Chance) -> io::Result<String> {
+    fn inject(&mut self, kind: FaultKind, run: &Run, chance: &mut Chance) -> io::Result<String> {
         let Some(cluster) = &mut self.cluster else { return Err(io::ErrorKind::Unsupported.into()) };
         let node = victim(cluster, chance);
-        let names = Trick::ALL.iter().find(|(_, known, _)| *known == trick);
+        let names = FaultKind::ALL.iter().find(|(_, known, _)| *known == kind);
         let name = names.map_or("", |(name, ..)| name);
-        let name = match trick {
-            Trick::KillAll | Trick::Transfer => name.to_owned(),
+        let name = match kind {
+            FaultKind::KillAll | FaultKind::Transfer => name.to_owned(),
             _ => format!("{name} {}", node + 1),
         };
-        run.says(&name);
+        run.set_activity(&name);
         let mut wait = |from, to| thread::sleep(Duration::from_millis(chance.between(from, to)));
-        match trick {
-            Trick::Kill => {
+        match kind {
+            FaultKind::Kill => {
                 cluster.kill(node);
                 wait(0, 4000);
                 cluster.spawn(node)?;
             }
-            Trick::KillAll => {
+            FaultKind::KillAll => {
                 (0..cluster.len()).for_each(|node| cluster.signal(node, Signal::KILL));
                 (0..cluster.len()).for_each(|node| cluster.kill(node));
                 (0..cluster.len()).try_for_each(|node| cluster.spawn(node))?;
             }
-            Trick::Pause => {
+            FaultKind::Pause => {
                 cluster.signal(node, Signal::STOP);
                 wait(300, 6000);
                 cluster.signal(node, Signal::CONT);
             }
-            Trick::Restart => {
+            FaultKind::Restart => {
                 cluster.stop(node);
                 cluster.spawn(node)?;
             }
-            Trick::Transfer => drop(cluster.admin(&["transfer"])?),
-            Trick::Membership => {
+            FaultKind::Transfer => drop(cluster.admin(&["transfer"])?),
+            FaultKind::Membership => {
                 let member = cluster.members()?[node].ok_or(io::ErrorKind::NotFound)?;
                 let id = member.id.to_string();
                 cluster.admin(&["demote", &id, "--force", "--wait", "20s"])?;
                 wait(0, 2000);
                 cluster.admin(&["promote", &id, "--force", "--wait", "40s"])?;
             }
-            Trick::Image => {
+            FaultKind::Image => {
                 // Not on the node's own disk, which may be small.
-                let (data, image) = (cluster.data(node), cluster.image());
+                let (data, image) = (cluster.data_dir(node), cluster.image_dir());
                 cluster.kill(node);
-                cluster.tidy(node)?;
+                cluster.delete_quarantined(node)?;
                 if image.exists() {
                     fs::remove_dir_all(&image)?;
                 }
@@ -218,34 +218,34 @@ impl Faults {
                 fs::remove_dir_all(&image)?;
                 cluster.spawn(node)?;
             }
-            Trick::Wipe => {
+            FaultKind::Wipe => {
                 cluster.kill(node);
-                fs::remove_dir_all(cluster.data(node))?;
+                fs::remove_dir_all(cluster.data_dir(node))?;
                 wait(0, 2000);
                 cluster.spawn(node)?;
             }
-            Trick::Clock => {
-                let ahead = CLOCK_ERRORS_SECONDS[chance.place(CLOCK_ERRORS_SECONDS.len())];
+            FaultKind::Clock => {
+                let ahead = CLOCK_SKEWS_SECONDS[chance.place(CLOCK_SKEWS_SECONDS.len())];
                 cluster.set_clock(node, ahead)?;
                 thread::sleep(Duration::from_millis(chance.between(3000, 8000)));
                 cluster.set_clock(node, 0)?;
                 return Ok(format!("{name} {ahead:+} s"));
             }
-            Trick::Cut | Trick::CutOneWay | Trick::Loss => {
-                let cut = match trick {
-                    Trick::Cut => Cut::Both,
-                    Trick::CutOneWay => Cut::Sent,
-                    _ => Cut::Some,
+            FaultKind::Cut | FaultKind::CutOneWay | FaultKind::Loss => {
+                let cut = match kind {
+                    FaultKind::Cut => Partition::Both,
+                    FaultKind::CutOneWay => Partition::Outgoing,
+                    _ => Partition::Lossy,
                 };
                 let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
                 let network = cluster.network.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-                let is_cut = network.cut(node, &others, cut);
+                let is_cut = network.partition(node, &others, cut);
                 wait(500, 8000);
                 network.heal(node)?;
                 is_cut?;
             }
-            Trick::FullDisk => {
-                let ballast = cluster.folder(node).join("ballast");
+            FaultKind::FullDisk => {
+                let ballast = cluster.node_dir(node).join("ballast");
                 fill(&ballast)?;
                 wait(1000, 5000);
                 fs::remove_file(ballast)?;
@@ -270,15 +270,15 @@ fn victim(cluster: &Cluster, chance: &mut Chance) -> usize {
 }
 
 /// Waits until a time of the run, or its end.
-fn rest(run: &Run, until: Duration) {
-    while run.elapsed() < until && !run.ends() {
-        thread::sleep(LOOK_EVERY.min(until.saturating_sub(run.elapsed())));
+fn sleep_until(run: &Run, until: Duration) {
+    while run.elapsed() < until && !run.should_stop() {
+        thread::sleep(POLL_INTERVAL.min(until.saturating_sub(run.elapsed())));
     }
 }
 
 fn copy(from: &Path, to: &PathBuf) -> io::Result<()> {
     let words = [OsString::from("-a"), from.into(), to.into()];
-    ran("cp", words).map(drop)
+    run_command("cp", words).map(drop)
 }
 
 /// Takes all room of a disk.

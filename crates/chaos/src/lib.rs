@@ -22,13 +22,13 @@ mod cluster;
 mod commands;
 mod connection;
 mod faults;
-mod last;
-mod load;
-mod mind;
+mod final_reads;
+mod generator;
 mod network;
 mod page;
 mod subscriber;
 mod target;
+mod worker;
 
 use std::io;
 use std::sync::Arc;
@@ -40,14 +40,14 @@ use std::time::{Duration, Instant};
 use quorate_history::{Fault, History, Operation};
 
 pub use clock::find_faketime;
-pub use cluster::{Cluster, Layout};
-pub use commands::{Line, Trouble, carry_out};
-pub use faults::{Faults, Need, Trick};
-pub use last::{Asker, read_all};
-pub use mind::{Common, Load, Mind};
+pub use cluster::{Cluster, ClusterOptions};
+pub use commands::{RequestError, Transport, execute};
+pub use faults::{FaultKind, Faults, Requirement};
+pub use final_reads::{RecordingClient, read_all};
+pub use generator::{Generator, SharedState, Workload};
 pub use network::enter_own_network;
 pub use page::page;
-pub use subscriber::message;
+pub use subscriber::message_payload;
 pub use target::{Login, Sentinels, Target};
 
 use crate::chance::Chance;
@@ -55,9 +55,9 @@ use crate::client::Client;
 use crate::faults::not_healed;
 
 /// How often the caller is told how it goes.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// After the last fault the servers have so long to answer all.
-const HEALS_WITHIN: Duration = Duration::from_secs(90);
+const FINAL_RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What to do.
 #[derive(Debug, Clone)]
@@ -65,7 +65,7 @@ pub struct Options {
     /// Whom to ask.
     pub target: Target,
     /// What to ask.
-    pub loads: Vec<Load>,
+    pub workloads: Vec<Workload>,
     /// Clients of each load.
     pub clients: u32,
     /// Requests a second of each client.
@@ -82,54 +82,54 @@ pub struct Options {
 
 /// How it goes.
 #[derive(Debug, Clone, Default)]
-pub struct Live {
+pub struct Progress {
     /// Since the beginning.
     pub elapsed: Duration,
     /// Answered, refused and of unknown outcome.
     pub counts: [u64; 3],
     /// The fault that is under way, or what else is done.
-    pub now: String,
+    pub activity: String,
 }
 
 /// What all threads share.
 pub(crate) struct Run {
     pub(crate) options: Options,
-    began: Instant,
+    started: Instant,
     /// The load is over, and the last reads begin.
     pub(crate) is_over: AtomicBool,
     /// Subscribers end.
-    pub(crate) is_read: AtomicBool,
+    pub(crate) final_reads_done: AtomicBool,
     pub(crate) counts: [AtomicU64; 3],
     pub(crate) connections: AtomicU64,
-    pub(crate) common: Common,
-    pub(crate) now: Mutex<String>,
+    pub(crate) shared: SharedState,
+    pub(crate) activity: Mutex<String>,
 }
 
 impl Run {
     pub(crate) fn micros(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
-        self.began.elapsed()
+        self.started.elapsed()
     }
 
-    pub(crate) fn ends(&self) -> bool {
+    pub(crate) fn should_stop(&self) -> bool {
         self.is_over.load(Ordering::Relaxed) || self.options.stop.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn says(&self, what: &str) {
-        what.clone_into(&mut lock(&self.now));
+    pub(crate) fn set_activity(&self, activity: &str) {
+        activity.clone_into(&mut lock(&self.activity));
     }
 }
 
 /// Ends all threads, whatever went wrong.
-struct End<'a>(&'a Run);
+struct StopGuard<'a>(&'a Run);
 
-impl Drop for End<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::Relaxed);
-        self.0.is_read.store(true, Ordering::Relaxed);
+        self.0.final_reads_done.store(true, Ordering::Relaxed);
     }
 }
 
@@ -142,69 +142,75 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 ///
 /// # Errors
 /// No server can be used at the beginning; a thread cannot be started; or after the last fault a server does not come back.
-pub fn run(options: Options, mut faults: Faults, mut tell: impl FnMut(&Live)) -> io::Result<History> {
+pub fn run(
+    options: Options,
+    mut faults: Faults,
+    mut on_progress: impl FnMut(&Progress),
+) -> io::Result<History> {
     options.target.check()?;
     let run = Run {
-        common: Common::new(&options.prefix),
-        began: Instant::now(),
+        shared: SharedState::new(&options.prefix),
+        started: Instant::now(),
         is_over: AtomicBool::new(false),
-        is_read: AtomicBool::new(false),
+        final_reads_done: AtomicBool::new(false),
         counts: Default::default(),
         connections: AtomicU64::new(0),
-        now: Mutex::default(),
+        activity: Mutex::default(),
         options,
     };
     let run = &run;
     thread::scope(|scope| {
-        let _end = End(run);
+        let _end = StopGuard(run);
         let mut clients = Vec::new();
         let mut subscribers = Vec::new();
         let mut number = 0;
-        for load in &run.options.loads {
+        for workload in &run.options.workloads {
             for _ in 0..run.options.clients {
                 number += 1;
                 let client = Client::new(run, number, &run.is_over);
-                clients.push(scope.spawn(move || load::work(client, *load)));
-                if *load == Load::Messages {
+                clients.push(scope.spawn(move || worker::work(client, *workload)));
+                if *workload == Workload::Messages {
                     number += 1;
-                    let client = Client::new(run, number, &run.is_read);
+                    let client = Client::new(run, number, &run.final_reads_done);
                     subscribers.push(scope.spawn(move || subscriber::listen(client)));
                 }
             }
         }
-        let breaker = scope.spawn(|| {
-            let done = faults.work(run, &mut Chance::new(run.options.seed));
+        let injector = scope.spawn(|| {
+            let done = faults.inject_all(run, &mut Chance::new(run.options.seed));
             // Who is told that it is over has to find it healed.
-            run.says("waiting for all servers");
-            let healed = faults.heal(run, HEALS_WITHIN);
+            run.set_activity("waiting for all servers");
+            let healed = faults.wait_recovered(run, FINAL_RECOVERY_TIMEOUT);
             run.is_over.store(true, Ordering::Relaxed);
             (done, healed)
         });
-        let wait = |tell: &mut dyn FnMut(&Live), is_done: &dyn Fn() -> bool| {
-            let mut next = Instant::now() + TELL_EVERY;
+        let wait = |on_progress: &mut dyn FnMut(&Progress), is_done: &dyn Fn() -> bool| {
+            let mut next = Instant::now() + PROGRESS_INTERVAL;
             while !is_done() {
                 thread::sleep(Duration::from_millis(20));
                 if Instant::now() >= next {
-                    tell(&live(run));
-                    next += TELL_EVERY;
+                    on_progress(&progress(run));
+                    next += PROGRESS_INTERVAL;
                 }
             }
         };
-        wait(&mut tell, &|| breaker.is_finished() && clients.iter().all(|client| client.is_finished()));
+        wait(&mut on_progress, &|| {
+            injector.is_finished() && clients.iter().all(|client| client.is_finished())
+        });
         let (faults, healed) =
-            breaker.join().map_err(|_| io::Error::other("the fault injector exited unexpectedly"))?;
+            injector.join().map_err(|_| io::Error::other("the fault injector exited unexpectedly"))?;
         let mut operations: Vec<Operation> = Vec::new();
         for client in clients {
             operations.extend(client.join().map_err(|_| io::Error::other("a client exited unexpectedly"))?);
         }
         if healed.is_ok() {
-            run.says("running the final reads");
-            let reader = scope.spawn(move || last::read(run, number + 1, operations));
-            wait(&mut tell, &|| reader.is_finished());
+            run.set_activity("running the final reads");
+            let reader = scope.spawn(move || final_reads::read(run, number + 1, operations));
+            wait(&mut on_progress, &|| reader.is_finished());
             operations =
                 reader.join().map_err(|_| io::Error::other("the final reader exited unexpectedly"))?;
         }
-        run.is_read.store(true, Ordering::Relaxed);
+        run.final_reads_done.store(true, Ordering::Relaxed);
         for subscriber in subscribers {
             operations
                 .extend(subscriber.join().map_err(|_| io::Error::other("a subscriber exited unexpectedly"))?);
@@ -219,7 +225,7 @@ pub fn run(options: Options, mut faults: Faults, mut tell: impl FnMut(&Live)) ->
     })
 }
 
-fn live(run: &Run) -> Live {
+fn progress(run: &Run) -> Progress {
     let counts = run.counts.each_ref().map(|count| count.load(Ordering::Relaxed));
-    Live { elapsed: run.elapsed(), counts, now: lock(&run.now).clone() }
+    Progress { elapsed: run.elapsed(), counts, activity: lock(&run.activity).clone() }
 }

@@ -9,10 +9,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use crate::cluster::ran;
+use crate::cluster::run_command;
 
 /// Says that the program is there already.
-const INSIDE: &str = "QUORATE_CHAOS_OWN_NETWORK";
+const INSIDE_ENV: &str = "QUORATE_CHAOS_OWN_NETWORK";
 
 /// Starts this program again, with the same arguments, in a network and with mounts of its own. Returns at once if it is
 /// there already, and never if that works. Needs root.
@@ -20,23 +20,23 @@ const INSIDE: &str = "QUORATE_CHAOS_OWN_NETWORK";
 /// # Errors
 /// `unshare` cannot be run.
 pub fn enter_own_network() -> io::Result<()> {
-    if std::env::var_os(INSIDE).is_some() {
+    if std::env::var_os(INSIDE_ENV).is_some() {
         return Ok(());
     }
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount"]).arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
-    Err(command.env(INSIDE, "1").exec())
+    Err(command.env(INSIDE_ENV, "1").exec())
 }
 
 /// What a cut stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub(crate) enum Partition {
     /// What the node sends.
-    Sent,
+    Outgoing,
     /// What the node sends and what it is sent.
     Both,
     /// A third of what it sends.
-    Some,
+    Lossy,
 }
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(crate) struct Network;
 fn run(line: &str) -> io::Result<()> {
     let mut words = line.split(' ').map(OsString::from);
     let program = words.next().unwrap_or_default();
-    ran(Path::new(&program), words).map(drop)
+    run_command(Path::new(&program), words).map(drop)
 }
 
 impl Network {
@@ -54,7 +54,7 @@ impl Network {
     }
 
     /// Makes the bridge and the hosts. This process is on the bridge too.
-    pub(crate) fn make(nodes: u16) -> io::Result<Self> {
+    pub(crate) fn create(nodes: u16) -> io::Result<Self> {
         fs::create_dir_all("/run/netns")?;
         run("mount -t tmpfs tmpfs /run/netns")?;
         run("ip link set lo up")?;
@@ -81,13 +81,13 @@ impl Network {
     }
 
     /// Cuts a host off from others. Clients still reach it.
-    pub(crate) fn cut(&self, node: usize, others: &[usize], cut: Cut) -> io::Result<()> {
+    pub(crate) fn partition(&self, node: usize, others: &[usize], kind: Partition) -> io::Result<()> {
         for other in others {
             let address = Self::address(*other);
-            let rules = match cut {
-                Cut::Sent => vec![format!("OUTPUT -d {address}")],
-                Cut::Both => vec![format!("OUTPUT -d {address}"), format!("INPUT -s {address}")],
-                Cut::Some => {
+            let rules = match kind {
+                Partition::Outgoing => vec![format!("OUTPUT -d {address}")],
+                Partition::Both => vec![format!("OUTPUT -d {address}"), format!("INPUT -s {address}")],
+                Partition::Lossy => {
                     vec![format!("OUTPUT -d {address} -m statistic --mode random --probability 0.33")]
                 }
             };

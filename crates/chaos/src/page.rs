@@ -10,7 +10,7 @@ const WIDTH: f64 = 1000.0;
 const LEFT: f64 = 110.0;
 const LANE: f64 = 26.0;
 /// Parts of the run in its overview.
-const PARTS: usize = 200;
+const BUCKETS: usize = 200;
 
 const STYLE: &str = "
 body{font:15px/1.5 system-ui,sans-serif;margin:2em auto;max-width:1100px;padding:0 1em;color:#222;background:#fff}
@@ -22,8 +22,8 @@ h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}svg{width:100%;height:auto
 /// The page of a judged history.
 pub fn page(history: &History, verdict: &Verdict) -> String {
     let mut out = String::from("<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">");
-    let word = if verdict.holds() { "no anomaly" } else { "anomalies" };
-    let class = if verdict.holds() { "good" } else { "bad" };
+    let word = if verdict.is_valid() { "no anomaly" } else { "anomalies" };
+    let class = if verdict.is_valid() { "good" } else { "bad" };
     let _ = write!(
         out,
         "<title>quorate chaos: {word}</title><style>{STYLE}</style><h1>quorate chaos: <span class=\"{class}\">{word}\
@@ -99,22 +99,22 @@ fn axis(out: &mut String, scale: &Scale, y: f64) {
 
 /// Replies over the whole run, its faults, and where the anomalies are.
 fn overview(out: &mut String, history: &History, verdict: &Verdict) {
-    let end = history.operations.iter().map(Operation::left).max().unwrap_or(1).max(1);
+    let end = history.operations.iter().map(Operation::returned).max().unwrap_or(1).max(1);
     let scale = Scale { from: 0.0, to: seconds(end) };
-    let mut parts = [[0_u32; 3]; PARTS];
+    let mut parts = [[0_u32; 3]; BUCKETS];
     for operation in &history.operations {
         let kind = match operation.outcome {
             Outcome::Answered(..) => 0,
             Outcome::Refused(..) => 1,
             Outcome::Unknown(_) => 2,
         };
-        let part = operation.left() as u128 * (PARTS as u128 - 1) / u128::from(end);
+        let part = operation.returned() as u128 * (BUCKETS as u128 - 1) / u128::from(end);
         parts[usize::try_from(part).unwrap_or(0)][kind] += 1;
     }
     let most = parts.iter().map(|part| part.iter().sum::<u32>()).max().unwrap_or(1).max(1);
     out.push_str("<svg viewBox=\"0 0 1000 150\" role=\"img\"><title>Timeline of the run</title>");
     faults(out, history, &scale, 106.0);
-    let width = (WIDTH - LEFT) / PARTS as f64;
+    let width = (WIDTH - LEFT) / BUCKETS as f64;
     for (number, part) in parts.iter().enumerate() {
         let mut y = 120.0;
         for (count, class) in part.iter().zip(["ok", "refused", "unknown"]).filter(|(count, _)| **count > 0) {
@@ -151,7 +151,7 @@ fn timeline(out: &mut String, history: &History, anomaly: &Anomaly) {
     let mut shown: Vec<&Operation> =
         anomaly.operations.iter().filter_map(|at| history.operations.get(*at)).collect();
     shown.sort_by_key(|operation| operation.called);
-    let (Some(first), Some(last)) = (shown.first(), shown.iter().map(|operation| operation.left()).max())
+    let (Some(first), Some(last)) = (shown.first(), shown.iter().map(|operation| operation.returned()).max())
     else {
         return;
     };
@@ -194,7 +194,7 @@ fn timeline(out: &mut String, history: &History, anomaly: &Anomaly) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_history::{Action, Ask, Fault, Reply, Rules, judge};
+    use quorate_history::{Action, Fault, KeyOp, Reply, Tolerances, check_history};
 
     use super::*;
 
@@ -212,12 +212,12 @@ mod tests {
             title: "a run".into(),
             servers: vec!["127.0.0.1:1".into()],
             operations: vec![
-                operation(1, 100, Ask::Set("new".into()), Reply::text("OK")),
-                operation(2, 300, Ask::Get, Reply::Nil),
+                operation(1, 100, KeyOp::Set("new".into()), Reply::text("OK")),
+                operation(2, 300, KeyOp::Get, Reply::Nil),
             ],
             faults: vec![Fault { name: "kill 2".into(), from: 150, to: 200, lasting: false }],
         };
-        let page = page(&history, &judge(&history, &Rules::default()));
+        let page = page(&history, &check_history(&history, &Tolerances::default()));
         assert!(page.contains("not linearizable") && page.contains("a&lt;b: set new → OK"), "{page}");
         assert!(page.matches("kill 2</text>").count() == 2 && !page.contains("a<b"), "{page}");
         // Nothing is fetched from elsewhere.

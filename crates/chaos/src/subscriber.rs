@@ -10,23 +10,23 @@ use quorate_resp::Value;
 use crate::client::Client;
 
 /// How often it looks whether it is over.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn listen(mut client: Client<'_>) -> Vec<Operation> {
-    let channel = client.run.common.channel();
-    while !client.run.is_read.load(Ordering::Relaxed) {
-        if client.ask(Action::Subscribe { channel: channel.clone() }).is_none() {
+    let channel = client.run.shared.channel();
+    while !client.run.final_reads_done.load(Ordering::Relaxed) {
+        if client.perform(Action::Subscribe { channel: channel.clone() }).is_none() {
             continue;
         }
         let Some(mut open) = client.take_open() else { continue };
-        if open.connection.wait_at_most(LOOK_EVERY).is_err() {
+        if open.connection.set_read_timeout(POLL_INTERVAL).is_err() {
             continue;
         }
-        while !client.run.is_read.load(Ordering::Relaxed) {
+        while !client.run.final_reads_done.load(Ordering::Relaxed) {
             match open.connection.received() {
                 Ok(value) => {
-                    if let Some(message) = value.as_ref().and_then(message) {
-                        client.note_received(&open, &channel, message);
+                    if let Some(message) = value.as_ref().and_then(message_payload) {
+                        client.record_message(&open, &channel, message);
                     }
                 }
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
@@ -34,11 +34,11 @@ pub(crate) fn listen(mut client: Client<'_>) -> Vec<Operation> {
             }
         }
     }
-    client.end()
+    client.into_operations()
 }
 
 /// The message that a subscriber was sent, if it is one.
-pub fn message(value: &Value) -> Option<&str> {
+pub fn message_payload(value: &Value) -> Option<&str> {
     match value.as_array()? {
         [kind, _, message] if kind.as_bytes() == Some(b"message") => message.as_str(),
         _ => None,

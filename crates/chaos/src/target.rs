@@ -7,12 +7,12 @@ use std::time::Duration;
 use quorate_resp::Value;
 use quorate_tls::Client as Tls;
 
-use crate::commands::Trouble;
+use crate::commands::RequestError;
 use crate::connection::Connection;
 use crate::lock;
 
 /// For the answer of a Sentinel.
-const SENTINEL_MAX: Duration = Duration::from_secs(2);
+const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// As whom to log in, and whether with TLS.
 #[derive(Clone, Default)]
@@ -44,7 +44,7 @@ pub struct Sentinels {
 #[derive(Debug, Clone)]
 pub struct Target {
     login: Login,
-    time_max: Duration,
+    timeout: Duration,
     sentinels: Option<Sentinels>,
     /// All that clients have been sent to: those that were given, or the masters so far.
     known: Arc<Mutex<Vec<String>>>,
@@ -52,13 +52,13 @@ pub struct Target {
 
 impl Target {
     /// Any of these servers, `HOST:PORT` each; a reply may take so long.
-    pub fn servers(addresses: Vec<String>, login: Login, time_max: Duration) -> Self {
-        Self { login, time_max, sentinels: None, known: Arc::new(Mutex::new(addresses)) }
+    pub fn servers(addresses: Vec<String>, login: Login, timeout: Duration) -> Self {
+        Self { login, timeout, sentinels: None, known: Arc::new(Mutex::new(addresses)) }
     }
 
     /// The master that the Sentinels name at the time.
-    pub fn master(sentinels: Sentinels, login: Login, time_max: Duration) -> Self {
-        Self { login, time_max, sentinels: Some(sentinels), known: Arc::default() }
+    pub fn master(sentinels: Sentinels, login: Login, timeout: Duration) -> Self {
+        Self { login, timeout, sentinels: Some(sentinels), known: Arc::default() }
     }
 
     /// The servers by their number in the history.
@@ -72,15 +72,15 @@ impl Target {
     }
 
     /// A connection to one of them, and its number. With Sentinels there is no choice.
-    pub(crate) fn connect(&self, wish: usize) -> io::Result<(Connection, u32)> {
+    pub(crate) fn connect(&self, preferred: usize) -> io::Result<(Connection, u32)> {
         let address = match &self.sentinels {
-            Some(sentinels) => self.ask(sentinels, wish)?,
+            Some(sentinels) => self.query_master(sentinels, preferred)?,
             None => {
                 let known = lock(&self.known);
-                known.get(wish % known.len().max(1)).cloned().ok_or(io::ErrorKind::NotFound)?
+                known.get(preferred % known.len().max(1)).cloned().ok_or(io::ErrorKind::NotFound)?
             }
         };
-        let connection = Connection::open(&address, &self.login, self.time_max)?;
+        let connection = Connection::open(&address, &self.login, self.timeout)?;
         let mut known = lock(&self.known);
         let number = known.iter().position(|known| *known == address).unwrap_or_else(|| {
             known.push(address);
@@ -89,12 +89,12 @@ impl Target {
         Ok((connection, u32::try_from(number).unwrap_or(u32::MAX)))
     }
 
-    fn ask(&self, sentinels: &Sentinels, wish: usize) -> io::Result<String> {
+    fn query_master(&self, sentinels: &Sentinels, preferred: usize) -> io::Result<String> {
         let mut failure = io::Error::other("no Sentinel returned the master's address");
         let count = sentinels.addresses.len();
-        for address in (0..count).map(|i| &sentinels.addresses[(wish + i) % count]) {
+        for address in (0..count).map(|i| &sentinels.addresses[(preferred + i) % count]) {
             let login = Login { user: None, password: None, tls: self.login.tls.clone() };
-            let asked = Connection::open(address, &login, SENTINEL_MAX).map_err(Trouble::from);
+            let asked = Connection::open(address, &login, SENTINEL_TIMEOUT).map_err(RequestError::from);
             let asked = asked.and_then(|mut sentinel| {
                 sentinel.call(&["SENTINEL", "get-master-addr-by-name", &sentinels.name])
             });
@@ -108,8 +108,8 @@ impl Target {
                     });
                 }
                 Ok(_) => {}
-                Err(Trouble::Refused(text)) => failure = io::Error::other(text.clone()),
-                Err(Trouble::Lost(error)) => failure = io::Error::new(error.kind(), error.to_string()),
+                Err(RequestError::Rejected(text)) => failure = io::Error::other(text.clone()),
+                Err(RequestError::Lost(error)) => failure = io::Error::new(error.kind(), error.to_string()),
             }
         }
         Err(failure)
@@ -121,8 +121,8 @@ impl Target {
     /// What is wrong with the last of them, if none does.
     pub(crate) fn check(&self) -> io::Result<()> {
         let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "no server address given");
-        for wish in 0..self.count() {
-            match self.serves(wish) {
+        for index in 0..self.count() {
+            match self.check_server(index) {
                 Ok(()) => return Ok(()),
                 Err(error) => failure = error,
             }
@@ -131,12 +131,12 @@ impl Target {
     }
 
     /// Whether a server answers a read.
-    pub(crate) fn serves(&self, wish: usize) -> io::Result<()> {
-        let (mut connection, _) = self.connect(wish)?;
+    pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
+        let (mut connection, _) = self.connect(index)?;
         match connection.call(&["EXISTS", "quorate-chaos"]) {
             Ok(_) => Ok(()),
-            Err(Trouble::Refused(text)) => Err(io::Error::other(text)),
-            Err(Trouble::Lost(error)) => Err(error),
+            Err(RequestError::Rejected(text)) => Err(io::Error::other(text)),
+            Err(RequestError::Lost(error)) => Err(error),
         }
     }
 }

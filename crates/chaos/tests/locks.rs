@@ -8,27 +8,27 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use quorate_chaos::{Faults, Load, Login, Options, Target, run};
-use quorate_history::{Kind, Rules, Verdict, judge};
+use quorate_chaos::{Faults, Login, Options, Target, Workload, run};
+use quorate_history::{AnomalyKind, Tolerances, Verdict, check_history};
 use quorate_resp::Value;
 
 type Locks = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
 /// Its address. One that is not careful gives every lock to everybody.
-fn server(is_careful: bool) -> String {
+fn server(is_correct: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let locks = Locks::default();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let locks = Arc::clone(&locks);
-            thread::spawn(move || serve(stream, &locks, is_careful));
+            thread::spawn(move || serve(stream, &locks, is_correct));
         }
     });
     address
 }
 
-fn serve(mut stream: TcpStream, locks: &Locks, is_careful: bool) {
+fn serve(mut stream: TcpStream, locks: &Locks, is_correct: bool) {
     let mut received = BytesMut::new();
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut buffer) {
@@ -36,19 +36,19 @@ fn serve(mut stream: TcpStream, locks: &Locks, is_careful: bool) {
         while let Some(request) = Value::decode(&mut received).expect("a request") {
             let words: Vec<&str> =
                 request.as_array().expect("words").iter().filter_map(Value::as_str).collect();
-            if stream.write_all(answer(&words, locks, is_careful).as_bytes()).is_err() {
+            if stream.write_all(answer(&words, locks, is_correct).as_bytes()).is_err() {
                 return;
             }
         }
     }
 }
 
-fn answer(words: &[&str], locks: &Locks, is_careful: bool) -> &'static str {
+fn answer(words: &[&str], locks: &Locks, is_correct: bool) -> &'static str {
     let mut locks = locks.lock().expect("no panic holds it");
     let now = Instant::now();
     match words {
         ["SET", lock, token, "NX", "PX", ttl_ms] => {
-            if is_careful && locks.get(*lock).is_some_and(|(_, end)| *end > now) {
+            if is_correct && locks.get(*lock).is_some_and(|(_, end)| *end > now) {
                 return "$-1\r\n";
             }
             let end = now + Duration::from_millis(ttl_ms.parse().expect("a time"));
@@ -69,7 +69,7 @@ fn answer(words: &[&str], locks: &Locks, is_careful: bool) -> &'static str {
 fn verdict_on(address: String) -> Verdict {
     let options = Options {
         target: Target::servers(vec![address], Login::default(), Duration::from_secs(30)),
-        loads: vec![Load::Locks],
+        workloads: vec![Workload::Locks],
         clients: 4,
         rate: 500.0,
         duration: Duration::from_secs(2),
@@ -78,13 +78,13 @@ fn verdict_on(address: String) -> Verdict {
         stop: Arc::default(),
     };
     let history = run(options, Faults::default(), |_| ()).expect("a history");
-    judge(&history, &Rules::default())
+    check_history(&history, &Tolerances::default())
 }
 
 #[test]
 fn a_server_that_gives_a_lock_to_everybody_is_found() {
     let right = verdict_on(server(true));
-    assert!(right.holds() && right.answered > 0, "{right}");
+    assert!(right.is_valid() && right.answered > 0, "{right}");
     let wrong = verdict_on(server(false));
-    assert!(wrong.counts.contains_key(&Kind::HeldByTwo), "{wrong}");
+    assert!(wrong.counts.contains_key(&AnomalyKind::HeldByTwo), "{wrong}");
 }

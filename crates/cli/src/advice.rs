@@ -74,11 +74,11 @@ fn advise(mut program: Command, line: &[String], error: &mut Error) {
         }
         (ErrorKind::UnknownArgument, _, Some(ContextValue::String(flag))) => {
             let Some(flag) = flag.strip_prefix("--").map(str::to_owned) else { return };
-            let command = meant(&program, line);
+            let command = selected_command(&program, line);
             if let Some(advice) = for_flag(command, &flag) {
                 error.remove(ContextKind::SuggestedArg);
                 suggest(error, advice);
-            } else if !is_behind_dashes(&program, command, &flag) {
+            } else if !is_passed_to_serve(&program, command, &flag) {
                 // "Use '-- --flag'" is no way out where only addresses and files stand behind the dashes.
                 error.remove(ContextKind::Suggested);
             }
@@ -108,22 +108,22 @@ fn for_command(program: &Command, name: &str) -> Option<String> {
 
 fn for_flag(command: &Command, flag: &str) -> Option<String> {
     let (_, known) = FLAGS.iter().find(|(names, _)| names.contains(&flag))?;
-    let known = known.iter().find(|long| has(command, long))?;
+    let known = known.iter().find(|long| has_flag(command, long))?;
     Some(format!("use '--{known}'"))
 }
 
-fn has(command: &Command, long: &str) -> bool {
+fn has_flag(command: &Command, long: &str) -> bool {
     command.get_arguments().any(|arg| arg.get_long() == Some(long))
 }
 
 /// The command that a line is for.
-fn meant<'a>(program: &'a Command, line: &[String]) -> &'a Command {
+fn selected_command<'a>(program: &'a Command, line: &[String]) -> &'a Command {
     line.iter().fold(program, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
 /// Whether a flag is one of `quorate serve`, which `quorate dev` passes on from behind two dashes.
-fn is_behind_dashes(program: &Command, command: &Command, flag: &str) -> bool {
-    command.get_name() == "dev" && program.find_subcommand("serve").is_some_and(|serve| has(serve, flag))
+fn is_passed_to_serve(program: &Command, command: &Command, flag: &str) -> bool {
+    command.get_name() == "dev" && program.find_subcommand("serve").is_some_and(|serve| has_flag(serve, flag))
 }
 
 #[cfg(test)]
@@ -131,19 +131,19 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::Program;
+    use crate::Cli;
 
-    fn said(line: &str) -> String {
+    fn error_text(line: &str) -> String {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
         let all = std::iter::once("quorate".to_owned()).chain(words.iter().cloned());
-        let mut error = Program::try_parse_from(all).expect_err(line);
-        advise(Program::command(), &words, &mut error);
+        let mut error = Cli::try_parse_from(all).expect_err(line);
+        advise(Cli::command(), &words, &mut error);
         assert_eq!(error.exit_code(), 2, "{line}");
         error.to_string()
     }
 
     #[test]
-    fn what_is_meant_is_advised() {
+    fn hints_name_the_intended_command_or_flag() {
         for (line, advice) in [
             ("status", "tip: use 'quorate cluster status'"),
             ("promote 4", "tip: use 'quorate cluster promote'"),
@@ -158,31 +158,31 @@ mod tests {
             ("dev --log-engine sled", "'-- --log-engine'"),
             ("dev --base-prt 7101", "'--base-port'"),
         ] {
-            let said = said(line);
+            let said = error_text(line);
             assert!(said.contains(advice), "{line}: {said}");
         }
         for line in ["dev --nonsense", "bench --nonsense", "import dump.rdb --nonsense"] {
-            let said = said(line);
+            let said = error_text(line);
             assert!(!said.contains("-- --"), "{line}: {said}");
         }
     }
 
     #[test]
-    fn advice_names_what_exists() {
-        let mut program = Program::command();
+    fn hints_name_only_existing_commands_and_flags() {
+        let mut program = Cli::command();
         program.build();
         for (names, advice) in COMMANDS {
             for quoted in advice.split('\'').skip(1).step_by(2) {
                 let words: Vec<_> = quoted.split_whitespace().skip(1).map(str::to_owned).collect();
-                let command = meant(&program, &words);
+                let command = selected_command(&program, &words);
                 assert_ne!(command.get_name(), "quorate", "{names:?}: {quoted}");
                 let flags = words.iter().filter_map(|word| word.strip_prefix("--"));
-                flags.for_each(|flag| assert!(has(command, flag), "{quoted}"));
+                flags.for_each(|flag| assert!(has_flag(command, flag), "{quoted}"));
             }
         }
         let everywhere = || program.get_subcommands();
         for long in FLAGS.iter().flat_map(|(_, known)| *known) {
-            assert!(everywhere().any(|command| has(command, long)), "--{long}");
+            assert!(everywhere().any(|command| has_flag(command, long)), "--{long}");
         }
     }
 }

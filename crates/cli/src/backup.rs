@@ -27,15 +27,15 @@ use crate::url::UrlArgs;
 use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
-const MAKE_TIME_MAX: Duration = Duration::from_secs(660);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(660);
 /// How long one connection may take to bring what it can; the next one goes on from there.
-const READ_TIME_MAX: Duration = Duration::from_secs(540);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(540);
 /// Connections in a row that bring nothing, after which a backup is given up.
 const FAILURES_MAX: u32 = 5;
 /// The pause before the next connection.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// What is read of the network at once.
-const READ_BYTES: usize = 1 << 18;
+const READ_BUFFER_BYTES: usize = 1 << 18;
 
 /// Where a backup comes from and goes to.
 #[derive(Debug, Args)]
@@ -101,14 +101,14 @@ fn cluster_id(text: &str) -> Result<u128, String> {
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
     let credentials = args.credentials.read()?;
-    let part = with_ending(&args.file, ".part");
-    let found = args.url.found(|note| output::note(&format!("quorate: {note}\n")))?;
+    let part = with_suffix(&args.file, ".part");
+    let found = args.url.resolve(|note| output::note(&format!("quorate: {note}\n")))?;
     let (urls, tls) = args.tls.urls(&found)?;
     let client = |url: &String, time_max| {
         AdminClient::with_tls(std::slice::from_ref(url), credentials.clone(), time_max, tls.clone())
     };
     let fetched = fetch(&urls, client, &part);
-    let checked = fetched.and_then(|()| backup::verify(&part, true).map_err(|e| unusable(&part, e)));
+    let checked = fetched.and_then(|()| backup::verify(&part, true).map_err(|e| backup_failure(&part, e)));
     let contents = match checked {
         Ok(contents) => contents,
         Err(failure) => {
@@ -118,7 +118,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
         }
     };
     publish(&part, &args.file).with_context(|| format!("cannot write {}", args.file.display()))?;
-    tell(args.json, &args.file, &contents, Value::Null);
+    print_contents(args.json, &args.file, &contents, Value::Null);
     Ok(())
 }
 
@@ -139,8 +139,9 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
 
 /// Checks a backup.
 pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
-    let contents = backup::verify(&args.file, args.checksums_only).map_err(|e| unusable(&args.file, e))?;
-    tell(args.json, &args.file, &contents, Value::Null);
+    let contents =
+        backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
+    print_contents(args.json, &args.file, &contents, Value::Null);
     Ok(())
 }
 
@@ -168,9 +169,9 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         },
         segment_bytes: options.segment_bytes,
     };
-    let restored = restore.from_file(&args.file).map_err(|e| unusable(&args.file, e))?;
+    let restored = restore.from_file(&args.file).map_err(|e| backup_failure(&args.file, e))?;
     let cluster = format!("{:032x}", restored.cluster);
-    tell(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
+    print_contents(args.json, &args.file, &restored.contents, json!({ "cluster": cluster }));
     if !args.json {
         output::line(&format!(
             "restored node {number} of the new cluster {cluster} to {}",
@@ -184,18 +185,18 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
 }
 
 /// Prints what a backup holds. The fields of `more` are added to the JSON.
-pub(crate) fn tell(as_json: bool, file: &Path, contents: &Contents, more: Value) {
+pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, more: Value) {
     let Contents { id, index, time_ms, bytes, state } = contents;
     if as_json {
-        let mut told = json!({ "id": id, "index": index, "time_ms": time_ms, "bytes": bytes });
+        let mut object = json!({ "id": id, "index": index, "time_ms": time_ms, "bytes": bytes });
         if let Some(state) = state {
-            told["keys"] = json!(state.keys);
-            told["users"] = json!(state.users);
+            object["keys"] = json!(state.keys);
+            object["users"] = json!(state.users);
         }
         for (name, value) in more.as_object().into_iter().flatten() {
-            told[name] = value.clone();
+            object[name] = value.clone();
         }
-        output::line(&told.to_string());
+        output::line(&object.to_string());
         return;
     }
     let held =
@@ -206,9 +207,9 @@ pub(crate) fn tell(as_json: bool, file: &Path, contents: &Contents, more: Value)
     ));
 }
 
-fn unusable(file: &Path, error: BackupError) -> Failure {
+fn backup_failure(file: &Path, error: BackupError) -> Failure {
     if error.is_other_file() {
-        let found = kind_of(file).unwrap_or("expected a file written by `quorate backup`");
+        let found = identify_file(file).unwrap_or("expected a file written by `quorate backup`");
         return Failure::new(Code::Failed, anyhow!("{} is not a Quorate backup: {found}", file.display()));
     }
     let code = match &error {
@@ -220,7 +221,7 @@ fn unusable(file: &Path, error: BackupError) -> Failure {
 }
 
 /// What a file is that is no backup, and what to do with it; none if its first bytes do not show it.
-fn kind_of(file: &Path) -> Option<&'static str> {
+fn identify_file(file: &Path) -> Option<&'static str> {
     const KINDS: &[(&[u8], &str)] = &[
         (b"REDIS", "it is a Redis RDB file; load it with `quorate import`"),
         (b"VALKEY", "it is a Valkey RDB file; load it with `quorate import`"),
@@ -248,49 +249,49 @@ fn fetch(
     client: impl Fn(&String, Duration) -> AdminClient,
     part: &Path,
 ) -> Result<(), Failure> {
-    let mut passed_over = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
+    let mut last_failure = Failure::new(Code::Usage, anyhow!("no node URL given; use --url HOST:PORT"));
     for url in urls {
         let made: Result<Backup, CallError> =
-            client(url, MAKE_TIME_MAX).send::<(), _>("POST", "/v1/backups", None);
+            client(url, SNAPSHOT_TIMEOUT).send::<(), _>("POST", "/v1/backups", None);
         match made {
-            Ok(made) => return read(&client(url, READ_TIME_MAX), &made, part),
-            Err(error @ CallError::Unreachable(_)) => passed_over = error.into(),
-            Err(error) if error.is_busy() => passed_over = error.into(),
+            Ok(made) => return download(&client(url, DOWNLOAD_TIMEOUT), &made, part),
+            Err(error @ CallError::Unreachable(_)) => last_failure = error.into(),
+            Err(error) if error.is_busy() => last_failure = error.into(),
             Err(error) => return Err(error.into()),
         }
     }
-    Err(passed_over)
+    Err(last_failure)
 }
 
 /// Reads a backup's file; a connection that breaks is taken up again where it broke.
-fn read(client: &AdminClient, made: &Backup, part: &Path) -> Result<(), Failure> {
+fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
     // It holds all data, and hashes of passwords.
     let mut options = File::options();
     let created = options.write(true).create(true).truncate(true).mode(0o600).open(part);
     let mut file = created.with_context(|| format!("cannot write {}", part.display()))?;
     let mut progress = Progress { shown: io::stderr().is_terminal(), percent: None };
     let (mut offset, mut failures) = (0, 0);
-    while offset < made.bytes {
+    while offset < backup.bytes {
         let before = offset;
-        let path = format!("/v1/backups/{}?offset={offset}", made.id);
+        let path = format!("/v1/backups/{}?offset={offset}", backup.id);
         let failed = match client.get_stream(&path) {
-            Ok(mut body) => copy(&mut body, &mut file, &mut offset, made.bytes, &mut progress)
+            Ok(mut body) => copy(&mut body, &mut file, &mut offset, backup.bytes, &mut progress)
                 .with_context(|| format!("cannot write {}", part.display()))?,
-            Err(error @ (CallError::NoAnswer(_) | CallError::Unreachable(_))) => {
+            Err(error @ (CallError::NoResponse(_) | CallError::Unreachable(_))) => {
                 Some(Failure::from(error).reason)
             }
             Err(error) => return Err(error.into()),
         };
         failures = if offset > before { 0 } else { failures + 1 };
-        if offset < made.bytes && failures >= FAILURES_MAX {
+        if offset < backup.bytes && failures >= FAILURES_MAX {
             let reason = failed.unwrap_or_else(|| anyhow!("the node sent no data"));
             return Err(Failure::new(
                 Code::Unavailable,
                 reason.context(format!("cannot download the backup from byte {offset}")),
             ));
         }
-        if offset < made.bytes {
-            std::thread::sleep(RETRY_PAUSE);
+        if offset < backup.bytes {
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
     progress.end();
@@ -306,7 +307,7 @@ fn copy(
     total: u64,
     progress: &mut Progress,
 ) -> io::Result<Option<anyhow::Error>> {
-    let mut buffer = vec![0; READ_BYTES];
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
     loop {
         let read = match body.read(&mut buffer) {
             Ok(0) => return Ok(None),
@@ -318,7 +319,7 @@ fn copy(
         let read = read.min(left);
         file.write_all(&buffer[..read])?;
         *offset += read as u64;
-        progress.tell(*offset, total);
+        progress.update(*offset, total);
         if *offset == total {
             return Ok(None);
         }
@@ -332,7 +333,7 @@ struct Progress {
 }
 
 impl Progress {
-    fn tell(&mut self, done: u64, total: u64) {
+    fn update(&mut self, done: u64, total: u64) {
         let percent = done.saturating_mul(100) / total.max(1);
         if self.shown && self.percent.replace(percent) != Some(percent) {
             output::note(&format!("\r{percent:3} % of {total} bytes "));
@@ -349,12 +350,12 @@ impl Progress {
 /// Gives a whole file its name, durably.
 pub(crate) fn publish(part: &Path, file: &Path) -> io::Result<()> {
     fs::rename(part, file)?;
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()
+    let dir = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+    File::open(dir.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
-pub(crate) fn with_ending(file: &Path, ending: &str) -> PathBuf {
+pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }

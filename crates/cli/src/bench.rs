@@ -167,7 +167,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let report = runtime.block_on(carry_out(&plan, !args.json)).map_err(failure)?;
+    let report = runtime.block_on(run_workload(&plan, !args.json)).map_err(failure)?;
     if let Some(file) = &args.histogram {
         std::fs::write(file, report.distribution())
             .with_context(|| format!("cannot write {}", file.display()))?;
@@ -179,7 +179,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
     }
     if !report.holds() {
         let reason = anyhow!("verification failed: the stored data does not match the acknowledged writes");
-        return Err(Failure { said: !args.json, ..Failure::new(Code::Failed, reason) });
+        return Err(Failure { reported: !args.json, ..Failure::new(Code::Failed, reason) });
     }
     if !report.is_answered() {
         return Err(Failure::new(Code::Unavailable, anyhow!("no request succeeded")));
@@ -188,7 +188,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 /// Shows each second on a terminal. An interrupt ends the run early, and what came of it is told all the same.
-async fn carry_out(plan: &Arc<Plan>, live: bool) -> Result<Report, Error> {
+async fn run_workload(plan: &Arc<Plan>, live: bool) -> Result<Report, Error> {
     let live = live && std::io::stderr().is_terminal();
     let interrupt = async {
         let _ = tokio::signal::ctrl_c().await;

@@ -13,8 +13,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
-use quorate_chaos::{Cluster, Faults, Layout, Live, Load, Login, Need, Options, Sentinels, Target, Trick};
-use quorate_history::{History, Rules, Verdict};
+use quorate_chaos::{
+    Cluster, ClusterOptions, FaultKind, Faults, Login, Options, Progress, Requirement, Sentinels, Target,
+    Workload,
+};
+use quorate_history::{History, Tolerances, Verdict};
 use quorate_settings::HostPort;
 
 use crate::exit::{Code, Failure};
@@ -28,9 +31,9 @@ use crate::url::UrlArgs;
 use crate::usage;
 
 /// For all nodes of an own cluster to be ready.
-const START_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// For the status of a cluster that is asked for its addresses.
-const STATUS_MAX: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whom to break, how, and what to write.
 #[derive(Debug, Args)]
@@ -42,8 +45,8 @@ pub(crate) struct ChaosArgs {
     #[command(flatten)]
     url: UrlArgs,
     /// Discover the master through these Sentinels instead of listing servers.
-    #[arg(long, value_name = "NAME@HOST:PORT,…", conflicts_with = "addresses", value_parser = sentinels)]
-    sentinel: Option<Found>,
+    #[arg(long, value_name = "NAME@HOST:PORT,…", conflicts_with = "addresses", value_parser = parse_sentinels)]
+    sentinel: Option<SentinelArg>,
     /// Start a local cluster of N nodes and inject faults into it.
     #[arg(long, value_name = "N", conflicts_with_all = ["addresses", "sentinel"], value_parser = clap::value_parser!(u16).range(1..=15))]
     start: Option<u16>,
@@ -63,17 +66,17 @@ pub(crate) struct ChaosArgs {
     /// With --start: the faults to inject: kill, kill-all, pause, restart, transfer, membership, image, wipe,
     /// clock, cut, cut-one-way, loss, full-disk, none. clock requires libfaketime; cut, cut-one-way, loss and
     /// full-disk require --own-hosts [default: all available].
-    #[arg(long, requires = "start", value_delimiter = ',', value_parser = trick)]
-    faults: Vec<Tricks>,
+    #[arg(long, requires = "start", value_delimiter = ',', value_parser = parse_fault)]
+    faults: Vec<FaultArg>,
     /// A shell command that injects a fault and exits when the fault is over. Can be repeated.
-    #[arg(long, value_name = "NAME=COMMAND", value_parser = command)]
-    fault: Vec<Command>,
+    #[arg(long, value_name = "NAME=COMMAND", value_parser = parse_fault_command)]
+    fault: Vec<FaultCommand>,
     /// Interval between faults.
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     pause: Duration,
     /// The workloads to run: keys, transactions, queues, expiry, locks, streams, messages [default: all].
-    #[arg(long, value_delimiter = ',', value_parser = load)]
-    load: Vec<Load>,
+    #[arg(long, value_delimiter = ',', value_parser = parse_workload)]
+    load: Vec<Workload>,
     /// Number of clients per workload.
     #[arg(short, long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=60))]
     clients: u32,
@@ -112,16 +115,16 @@ pub(crate) struct ChaosArgs {
 }
 
 #[derive(Debug, Clone)]
-struct Found(Sentinels);
+struct SentinelArg(Sentinels);
 
 #[derive(Debug, Clone)]
-struct Command(String, String);
+struct FaultCommand(String, String);
 
 /// A trick, or none at all.
 #[derive(Debug, Clone, Copy)]
-struct Tricks(Option<Trick>);
+struct FaultArg(Option<FaultKind>);
 
-fn sentinels(text: &str) -> Result<Found, String> {
+fn parse_sentinels(text: &str) -> Result<SentinelArg, String> {
     let (name, addresses) = text.split_once('@').ok_or("expected NAME@HOST:PORT,…")?;
     let address = |text: &str| HostPort::parse(text.trim()).map(|address| address.to_string());
     let addresses =
@@ -129,33 +132,33 @@ fn sentinels(text: &str) -> Result<Found, String> {
     if name.trim().is_empty() {
         return Err("expected NAME@HOST:PORT,…".into());
     }
-    Ok(Found(Sentinels { name: name.trim().to_owned(), addresses }))
+    Ok(SentinelArg(Sentinels { name: name.trim().to_owned(), addresses }))
 }
 
-fn command(text: &str) -> Result<Command, String> {
+fn parse_fault_command(text: &str) -> Result<FaultCommand, String> {
     match text.split_once('=') {
         Some((name, line)) if !name.is_empty() && !line.trim().is_empty() => {
-            Ok(Command(name.to_owned(), line.to_owned()))
+            Ok(FaultCommand(name.to_owned(), line.to_owned()))
         }
         _ => Err("expected NAME=COMMAND".into()),
     }
 }
 
-fn trick(text: &str) -> Result<Tricks, String> {
+fn parse_fault(text: &str) -> Result<FaultArg, String> {
     let text = text.trim();
     if text == "none" {
-        return Ok(Tricks(None));
+        return Ok(FaultArg(None));
     }
-    let found = Trick::ALL.iter().find(|(name, ..)| *name == text);
-    let names: Vec<_> = Trick::ALL.iter().map(|(name, ..)| *name).collect();
+    let found = FaultKind::ALL.iter().find(|(name, ..)| *name == text);
+    let names: Vec<_> = FaultKind::ALL.iter().map(|(name, ..)| *name).collect();
     found
-        .map(|(_, trick, _)| Tricks(Some(*trick)))
+        .map(|(_, trick, _)| FaultArg(Some(*trick)))
         .ok_or_else(|| format!("expected one of {}, none", names.join(", ")))
 }
 
-fn load(text: &str) -> Result<Load, String> {
-    let found = Load::ALL.iter().find(|(name, _)| *name == text.trim());
-    let names: Vec<_> = Load::ALL.iter().map(|(name, _)| *name).collect();
+fn parse_workload(text: &str) -> Result<Workload, String> {
+    let found = Workload::ALL.iter().find(|(name, _)| *name == text.trim());
+    let names: Vec<_> = Workload::ALL.iter().map(|(name, _)| *name).collect();
     found.map(|(_, load)| *load).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
@@ -180,16 +183,16 @@ pub(crate) fn run(args: &ChaosArgs) -> Result<(), Failure> {
             history
         }
     };
-    let verdict = quorate_history::judge(&history, &Rules::default());
+    let verdict = quorate_history::check_history(&history, &Tolerances::default());
     write(&args.page, |mut file| {
         use std::io::Write;
         file.write_all(quorate_chaos::page(&history, &verdict).as_bytes())?;
         file.flush()
     })?;
-    tell(args, &history, &verdict)
+    report(args, &history, &verdict)
 }
 
-fn tell(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), Failure> {
+fn report(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), Failure> {
     if args.json {
         output::line(&serde_json::to_string(verdict).expect("a verdict is always JSON"));
     } else {
@@ -198,8 +201,8 @@ fn tell(args: &ChaosArgs, history: &History, verdict: &Verdict) -> Result<(), Fa
         output::note(&format!("history: {}, report: {}\n", written.display(), args.page.display()));
     }
     let unhealed = history.faults.iter().find(|fault| fault.lasting);
-    let failure = |code, reason| Failure { said: args.json, ..Failure::new(code, reason) };
-    if !verdict.holds() {
+    let failure = |code, reason| Failure { reported: args.json, ..Failure::new(code, reason) };
+    if !verdict.is_valid() {
         return Err(failure(
             Code::Failed,
             anyhow!("consistency check failed: the history contains anomalies"),
@@ -223,7 +226,7 @@ fn write(path: &Path, write: impl FnOnce(BufWriter<File>) -> std::io::Result<()>
 }
 
 fn record(args: &ChaosArgs) -> Result<History, Failure> {
-    let tricks = tricks(args)?;
+    let fault_kinds = selected_faults(args)?;
     if args.own_hosts {
         quorate_chaos::enter_own_network().context("cannot create a network namespace")?;
     }
@@ -232,21 +235,21 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     let login = Login { user, password, tls };
     let mut cluster = None;
     let target = match (&args.sentinel, args.start) {
-        (Some(Found(sentinels)), _) => Target::master(sentinels.clone(), login, args.timeout),
+        (Some(SentinelArg(sentinels)), _) => Target::master(sentinels.clone(), login, args.timeout),
         (None, Some(nodes)) => {
-            let started = cluster.insert(start(args, nodes, &tricks)?);
+            let started = cluster.insert(start(args, nodes, &fault_kinds)?);
             Target::servers(started.addresses(), login, args.timeout)
         }
         (None, None) if named.is_empty() => Target::servers(addresses(args)?, login, args.timeout),
         (None, None) => Target::servers(named, login, args.timeout),
     };
     let loads =
-        if args.load.is_empty() { Load::ALL.map(|(_, load)| load).to_vec() } else { args.load.clone() };
+        if args.load.is_empty() { Workload::ALL.map(|(_, load)| load).to_vec() } else { args.load.clone() };
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_interrupt(Arc::clone(&stop)).context("cannot listen for signals")?;
     let options = Options {
         target,
-        loads,
+        workloads: loads,
         clients: args.clients,
         rate: args.rate,
         duration: args.duration,
@@ -255,8 +258,8 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
         prefix: format!("chaos:{:08x}:", RandomState::new().build_hasher().finish() >> 32),
         stop,
     };
-    let commands = args.fault.iter().map(|Command(name, line)| (name.clone(), line.clone())).collect();
-    let faults = Faults { cluster, tricks, commands, pause: args.pause };
+    let commands = args.fault.iter().map(|FaultCommand(name, line)| (name.clone(), line.clone())).collect();
+    let faults = Faults { cluster, kinds: fault_kinds, commands, pause: args.pause };
     let is_live = !args.json && std::io::stderr().is_terminal();
     let history = quorate_chaos::run(options, faults, |live| show(live, is_live));
     if is_live {
@@ -268,11 +271,13 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
 }
 
 /// On a terminal one line that changes; elsewhere a line every ten seconds.
-fn show(live: &Live, is_live: bool) {
+fn show(live: &Progress, is_live: bool) {
     let [answered, refused, unknown] = live.counts;
     let seconds = live.elapsed.as_secs();
-    let line =
-        format!("{seconds:>5} s  {answered} succeeded, {refused} rejected, {unknown} unknown  {}", live.now);
+    let line = format!(
+        "{seconds:>5} s  {answered} succeeded, {refused} rejected, {unknown} unknown  {}",
+        live.activity
+    );
     if is_live {
         output::note(&format!("\r\x1b[K{line}"));
     } else if seconds.is_multiple_of(10) {
@@ -281,21 +286,23 @@ fn show(live: &Live, is_live: bool) {
 }
 
 /// Those that were asked for, or all that can be done.
-fn tricks(args: &ChaosArgs) -> Result<Vec<Trick>, Failure> {
+fn selected_faults(args: &ChaosArgs) -> Result<Vec<FaultKind>, Failure> {
     if args.start.is_none() {
         return Ok(Vec::new());
     }
-    let lacks = |need: Need| match need {
-        Need::Nothing => None,
-        Need::Faketime => quorate_chaos::find_faketime().is_none().then_some("the libfaketime package"),
-        Need::OwnHosts => (!args.own_hosts).then_some("--own-hosts and root"),
+    let lacks = |need: Requirement| match need {
+        Requirement::Nothing => None,
+        Requirement::Faketime => {
+            quorate_chaos::find_faketime().is_none().then_some("the libfaketime package")
+        }
+        Requirement::OwnHosts => (!args.own_hosts).then_some("--own-hosts and root"),
     };
     if args.faults.is_empty() {
-        let possible = Trick::ALL.iter().filter(|(.., need)| lacks(*need).is_none());
+        let possible = FaultKind::ALL.iter().filter(|(.., need)| lacks(*need).is_none());
         return Ok(possible.map(|(_, trick, _)| *trick).collect());
     }
-    let wanted: Vec<Trick> = args.faults.iter().filter_map(|Tricks(trick)| *trick).collect();
-    for (name, _, need) in Trick::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
+    let wanted: Vec<FaultKind> = args.faults.iter().filter_map(|FaultArg(trick)| *trick).collect();
+    for (name, _, need) in FaultKind::ALL.iter().filter(|(_, trick, _)| wanted.contains(trick)) {
         if let Some(lacking) = lacks(*need) {
             return Err(usage(format!("--faults {name} requires {lacking}")));
         }
@@ -303,7 +310,7 @@ fn tricks(args: &ChaosArgs) -> Result<Vec<Trick>, Failure> {
     Ok(wanted)
 }
 
-fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Failure> {
+fn start(args: &ChaosArgs, nodes: u16, fault_kinds: &[FaultKind]) -> Result<Cluster, Failure> {
     if std::fs::read_dir(&args.dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(usage(format!("{} is not empty; choose another --dir", args.dir.display())));
     }
@@ -311,25 +318,25 @@ fn start(args: &ChaosArgs, nodes: u16, tricks: &[Trick]) -> Result<Cluster, Fail
         Some(program) => program.clone(),
         None => std::env::current_exe().context("cannot find the path of the quorate binary")?,
     };
-    let layout = Layout {
+    let layout = ClusterOptions {
         program,
         dir: std::path::absolute(&args.dir).context("cannot determine the current directory")?,
         nodes,
         base_port: args.base_port,
         serve_flags: args.serve_flags.clone(),
         own_hosts: args.own_hosts,
-        faketime: quorate_chaos::find_faketime().filter(|_| tricks.contains(&Trick::Clock)),
+        faketime: quorate_chaos::find_faketime().filter(|_| fault_kinds.contains(&FaultKind::Clock)),
     };
     let mut cluster = Cluster::start(layout).context("cannot start a cluster")?;
-    cluster.wait_ready(START_MAX).context("the cluster did not become ready")?;
+    cluster.wait_ready(START_TIMEOUT).context("the cluster did not become ready")?;
     Ok(cluster)
 }
 
 /// What the cluster says of itself.
 fn addresses(args: &ChaosArgs) -> Result<Vec<String>, Failure> {
-    let found = args.url.found(|note| output::note(&format!("quorate: {note}\n")))?;
+    let found = args.url.resolve(|note| output::note(&format!("quorate: {note}\n")))?;
     let (urls, tls) = args.tls.urls(&found)?;
-    let status = AdminClient::with_tls(&urls, None, STATUS_MAX, tls).status().map_err(Failure::from)?;
+    let status = AdminClient::with_tls(&urls, None, STATUS_TIMEOUT, tls).status().map_err(Failure::from)?;
     let addresses = status.nodes.into_values().map(|node| node.addresses.resp);
     Ok(addresses.filter(|address| !address.is_empty()).collect())
 }

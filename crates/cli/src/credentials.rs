@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_server::Secret;
 
 use crate::exit::Failure;
-use crate::password::first_line;
+use crate::password::read_password_file;
 use crate::usage;
 
 const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
@@ -40,7 +40,7 @@ impl CredentialArgs {
     pub(crate) fn read(&self) -> Result<Option<Credentials>, Failure> {
         // The variable alone is not enough: it may be set for another server, as for `quorate import`.
         let password = match (&self.password_file, &self.user) {
-            (Some(path), _) => first_line("password-file", path)?,
+            (Some(path), _) => read_password_file("password-file", path)?,
             (None, Some(_)) => {
                 let password = std::env::var(PASSWORD_VARIABLE).ok().filter(|password| !password.is_empty());
                 password.ok_or_else(|| {

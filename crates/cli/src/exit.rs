@@ -34,12 +34,12 @@ pub(crate) struct Failure {
     pub(crate) code: Code,
     pub(crate) reason: anyhow::Error,
     /// Whether the reason has been told already, as JSON or as part of the output.
-    pub(crate) said: bool,
+    pub(crate) reported: bool,
 }
 
 impl Failure {
     pub(crate) fn new(code: Code, reason: anyhow::Error) -> Self {
-        Self { code, reason, said: false }
+        Self { code, reason, reported: false }
     }
 }
 

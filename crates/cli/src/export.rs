@@ -38,7 +38,7 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
     let source = with_flags(Address::parse(&args.from).map_err(failure)?, &args.password, &args.tls)?;
     let exported = quorate_migrate::export(&source, &args.file, screen).map_err(failure)?;
-    let what = json!({
+    let event = json!({
         "event": "exported", "keys": exported.keys, "functions": exported.functions, "bytes": exported.bytes,
         "millis": u64::try_from(screen.elapsed().as_millis()).unwrap_or(u64::MAX),
     });
@@ -49,6 +49,6 @@ fn export(args: &ExportArgs, screen: &mut Screen) -> Result<(), Failure> {
         exported.bytes,
         screen.elapsed().as_secs_f64(),
     );
-    screen.done(&text, &what);
+    screen.done(&text, &event);
     Ok(())
 }

@@ -33,11 +33,11 @@ pub(crate) struct HealthArgs {
 /// Succeeds if the node says that it is well.
 pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
     // Only a node that was meant may answer a probe, and never a local cluster beside it.
-    let (urls, tls) = args.tls.urls(&args.url.named())?;
+    let (urls, tls) = args.tls.urls(&args.url.given_or_default())?;
     let client = AdminClient::with_tls(&urls, None, args.timeout, tls);
-    let (path, well) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
+    let (path, state) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
     client.get_text(path)?;
-    output::line(well);
+    output::line(state);
     Ok(())
 }
 
@@ -53,7 +53,7 @@ mod tests {
     fn node(answer: &'static str) -> (String, std::thread::JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let asked = std::thread::spawn(move || {
+        let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("the health check connects");
             let mut request = Vec::new();
             let mut part = [0; 1024];
@@ -65,41 +65,41 @@ mod tests {
             stream.write_all(answer.as_bytes()).expect("the health check listens");
             String::from_utf8_lossy(&request).lines().next().unwrap_or_default().to_owned()
         });
-        (url, asked)
+        (url, server)
     }
 
-    fn ask(url: String, live: bool) -> Result<(), Failure> {
+    fn check(url: String, live: bool) -> Result<(), Failure> {
         let url = UrlArgs { url: vec![url] };
         run(&HealthArgs { url, live, tls: TlsArgs::default(), timeout: Duration::from_secs(10) })
     }
 
     #[test]
-    fn ready_and_alive_are_asked_apart() {
-        let well = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 3\r\n\r\nok\n";
+    fn readiness_and_liveness_use_different_paths() {
+        let healthy = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 3\r\n\r\nok\n";
         for (live, expected) in [(false, "GET /readyz HTTP/1.1"), (true, "GET /livez HTTP/1.1")] {
-            let (url, asked) = node(well);
-            ask(url, live).expect("the node is well");
-            assert_eq!(asked.join().expect("the node answered"), expected);
+            let (url, server) = node(healthy);
+            check(url, live).expect("the node is well");
+            assert_eq!(server.join().expect("the node answered"), expected);
         }
     }
 
     #[test]
-    fn a_node_that_is_not_ready_says_why() {
-        let (url, asked) = node(concat!(
+    fn unready_node_reports_the_reason() {
+        let (url, server) = node(concat!(
             "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\n",
             "content-length: 112\r\n\r\n",
             r#"{"type":"about:blank","title":"Unavailable","status":503,"detail":"no leader is known","kind":"unavailable"}    "#,
         ));
-        let failure = ask(url, false).expect_err("the node is not ready");
-        asked.join().expect("the node answered");
+        let failure = check(url, false).expect_err("the node is not ready");
+        server.join().expect("the node answered");
         assert_eq!((failure.code, failure.to_string().as_str()), (Code::Unavailable, "no leader is known"));
     }
 
     #[test]
-    fn nobody_there_is_unavailable() {
+    fn refused_connection_is_unavailable() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
         drop(listener);
-        assert_eq!(ask(url, false).expect_err("nobody is there").code, Code::Unavailable);
+        assert_eq!(check(url, false).expect_err("nobody is there").code, Code::Unavailable);
     }
 }

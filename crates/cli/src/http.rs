@@ -18,9 +18,9 @@ use crate::credentials::Credentials;
 use crate::exit::{Code, Failure};
 
 /// The largest answer that is read, in bytes.
-const ANSWER_BYTES_MAX: u64 = 16 << 20;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 /// How long one node is given to accept a connection before the next one is tried.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client of one or more nodes of the same cluster; any of them will do.
 #[derive(Debug, Clone)]
@@ -28,7 +28,7 @@ pub(crate) struct AdminClient {
     agent: Agent,
     urls: Vec<String>,
     credentials: Option<Credentials>,
-    time_max: Duration,
+    timeout: Duration,
 }
 
 /// How a request failed: with the API's own words, or without an answer.
@@ -39,26 +39,26 @@ pub(crate) enum CallError {
     /// No node accepted the request; nothing happened.
     Unreachable(anyhow::Error),
     /// A node accepted the request, and no answer came.
-    NoAnswer(anyhow::Error),
+    NoResponse(anyhow::Error),
 }
 
 impl AdminClient {
     /// A client of the nodes at `urls`, tried in order.
-    pub(crate) fn new(urls: &[String], credentials: Option<Credentials>, time_max: Duration) -> Self {
-        Self::with_tls(urls, credentials, time_max, None)
+    pub(crate) fn new(urls: &[String], credentials: Option<Credentials>, timeout: Duration) -> Self {
+        Self::with_tls(urls, credentials, timeout, None)
     }
 
     /// As [`AdminClient::new`], where some URLs may be `https`.
     pub(crate) fn with_tls(
         urls: &[String],
         credentials: Option<Credentials>,
-        time_max: Duration,
+        timeout: Duration,
         tls: Option<TlsConfig>,
     ) -> Self {
         let agent = Agent::config_builder()
             .tls_config(tls.unwrap_or_default())
-            .timeout_global(Some(time_max))
-            .timeout_connect(Some(CONNECT_TIME_MAX.min(time_max)))
+            .timeout_global(Some(timeout))
+            .timeout_connect(Some(CONNECT_TIMEOUT.min(timeout)))
             .http_status_as_error(false)
             .max_redirects(0)
             // A proxy for the outside world is not the way to a cluster's own nodes.
@@ -67,7 +67,7 @@ impl AdminClient {
             .build()
             .into();
         let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
-        Self { agent, urls, credentials, time_max }
+        Self { agent, urls, credentials, timeout }
     }
 
     /// Whether `GET path` answers with success; for health checks.
@@ -85,7 +85,7 @@ impl AdminClient {
             let answer = self.exchange::<()>(url, "GET", path, None);
             match answer.and_then(|response| success(url, response)) {
                 Ok(text) => return Ok(text),
-                Err(error) => last = self.explained(error),
+                Err(error) => last = self.with_auth_hint(error),
             }
         }
         Err(last)
@@ -99,8 +99,8 @@ impl AdminClient {
             return Ok(Box::new(response.into_body().into_with_config().limit(u64::MAX).reader()));
         }
         match success(url, response) {
-            Ok(text) => Err(CallError::NoAnswer(anyhow!("unexpected error response: {text}"))),
-            Err(error) => Err(self.explained(error)),
+            Ok(text) => Err(CallError::NoResponse(anyhow!("unexpected error response: {text}"))),
+            Err(error) => Err(self.with_auth_hint(error)),
         }
     }
 
@@ -109,7 +109,7 @@ impl AdminClient {
     pub(crate) fn status(&self) -> Result<ClusterStatus, CallError> {
         let mut best: Option<Result<ClusterStatus, CallError>> = None;
         for url in &self.urls {
-            let answer = self.ask::<(), ClusterStatus>(url, "GET", "/v1/cluster", None);
+            let answer = self.send_to::<(), ClusterStatus>(url, "GET", "/v1/cluster", None);
             best = match (best, answer) {
                 (_, Ok(status)) if status.quorum && status.leader.is_some() => return Ok(status),
                 (Some(Ok(best)), Ok(status)) if best.committed >= status.committed => Some(Ok(best)),
@@ -129,37 +129,37 @@ impl AdminClient {
         path: &str,
         body: Option<&B>,
     ) -> Result<T, CallError> {
-        let mut passed_over = no_url();
+        let mut last_error = no_url();
         for url in &self.urls {
-            match self.ask(url, method, path, body) {
-                Err(error @ CallError::Unreachable(_)) => passed_over = error,
+            match self.send_to(url, method, path, body) {
+                Err(error @ CallError::Unreachable(_)) => last_error = error,
                 Err(CallError::Problem(problem)) if problem.kind == ProblemKind::Unavailable => {
-                    passed_over = CallError::Problem(problem);
+                    last_error = CallError::Problem(problem);
                 }
                 answer => return answer,
             }
         }
-        Err(passed_over)
+        Err(last_error)
     }
 
-    fn ask<B: Serialize, T: DeserializeOwned>(
+    fn send_to<B: Serialize, T: DeserializeOwned>(
         &self,
         url: &str,
         method: &str,
         path: &str,
         body: Option<&B>,
     ) -> Result<T, CallError> {
-        let text =
-            success(url, self.exchange(url, method, path, body)?).map_err(|error| self.explained(error))?;
+        let text = success(url, self.exchange(url, method, path, body)?)
+            .map_err(|error| self.with_auth_hint(error))?;
         let read = serde_json::from_str(&text);
         read.with_context(|| {
             format!("unexpected response from {url}; check that it runs a compatible version of Quorate")
         })
-        .map_err(CallError::NoAnswer)
+        .map_err(CallError::NoResponse)
     }
 
     /// Adds the flags that pass credentials; the API can only name the headers.
-    fn explained(&self, mut error: CallError) -> CallError {
+    fn with_auth_hint(&self, mut error: CallError) -> CallError {
         if let CallError::Problem(problem) = &mut error
             && problem.kind == ProblemKind::Unauthorized
         {
@@ -186,7 +186,7 @@ impl AdminClient {
         body: Option<&B>,
     ) -> Result<Response<Body>, CallError> {
         let request = self.request(method, &format!("{url}{path}"), body).map_err(CallError::Unreachable)?;
-        self.agent.run(request).map_err(|error| failure::explained(url, error, self.time_max))
+        self.agent.run(request).map_err(|error| failure::diagnose(url, error, self.timeout))
     }
 
     fn request<B: Serialize>(
@@ -216,23 +216,23 @@ impl AdminClient {
 /// The body of a success; else the problem that the node told.
 fn success(url: &str, mut response: Response<Body>) -> Result<String, CallError> {
     let status = response.status();
-    let text = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string();
-    let text =
-        text.map_err(|e| CallError::NoAnswer(anyhow!(e).context(format!("incomplete response from {url}"))))?;
+    let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string();
+    let text = text
+        .map_err(|e| CallError::NoResponse(anyhow!(e).context(format!("incomplete response from {url}"))))?;
     if status.is_success() {
         return Ok(text);
     }
     let is_problem = response.headers().get(header::CONTENT_TYPE).is_some_and(|t| t == PROBLEM_JSON);
     match serde_json::from_str::<Problem>(&text) {
         Ok(mut problem) if is_problem => {
-            if let Some(advice) = failure::of_path(url).filter(|_| problem.kind == ProblemKind::NotFound) {
+            if let Some(advice) = failure::path_hint(url).filter(|_| problem.kind == ProblemKind::NotFound) {
                 problem.detail = format!("{}; {advice}", problem.detail);
             }
             Err(CallError::Problem(Box::new(problem)))
         }
-        _ => Err(CallError::NoAnswer(anyhow!(
+        _ => Err(CallError::NoResponse(anyhow!(
             "{url} returned HTTP status {status} and does not look like a Quorate admin API; {}",
-            failure::WHERE
+            failure::PORT_HINT
         ))),
     }
 }
@@ -252,7 +252,7 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Unreachable(reason) => Self::new(Code::Unavailable, reason),
-            CallError::NoAnswer(reason) => Self::new(Code::Unknown, reason),
+            CallError::NoResponse(reason) => Self::new(Code::Unknown, reason),
             CallError::Problem(problem) => {
                 let code = match problem.kind {
                     ProblemKind::Busy | ProblemKind::Unavailable => Code::Unavailable,

@@ -26,18 +26,18 @@ use tracing_subscriber::reload::Handle;
 use crate::settings::{ServeSettings, effective_log_filter};
 
 /// Lines that wait to be written, in bytes.
-const WAITING_BYTES_MAX: usize = 1 << 20;
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// Before a line is tried again that standard error has no room for, where others have made it non-blocking.
-const FULL_PAUSE: Duration = Duration::from_millis(20);
+const WRITE_BACKOFF: Duration = Duration::from_millis(20);
 /// How long the end of the process waits for what was said last.
-const END_MAX: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Installs the subscriber of the process. Called once, before the first line.
-pub(crate) fn start(settings: &ServeSettings) -> Result<(Lines, Level), String> {
+pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), String> {
     let log_level = effective_log_filter(&settings.log_level);
     let filter = EnvFilter::builder().parse(&log_level).map_err(|e| format!("log-level: {e}"))?;
-    let written = Lines::written_by(io::stderr()).map_err(|e| format!("logging: {e}"))?;
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(written.clone());
+    let writer = LogWriter::spawn(io::stderr()).map_err(|e| format!("logging: {e}"))?;
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer.clone());
     let (installed, level) = match settings.log_format {
         LogFormat::Text => {
             let lines = lines.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
@@ -52,7 +52,7 @@ pub(crate) fn start(settings: &ServeSettings) -> Result<(Lines, Level), String> 
     };
     installed.map_err(|e| format!("logging: {e}"))?;
     log_panics();
-    Ok((written, level))
+    Ok((writer, level))
 }
 
 /// Redis' levels, and which lines there are at each. Redis has no level for errors alone.
@@ -67,48 +67,52 @@ const LEVELS: [(&str, LevelFilter); 5] = [
 /// What `CONFIG SET loglevel` changes: the level of the whole program. What `log-level` says of its parts stays.
 pub(crate) struct Level {
     /// The parts of `log-level` that are about a part of the program.
-    of_parts: String,
-    now: Mutex<&'static str>,
-    change: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
+    target_directives: String,
+    current: Mutex<&'static str>,
+    reload: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
 }
 
 impl Level {
     fn new<S: 'static>(log_level: &str, handle: Handle<EnvFilter, S>) -> Level {
-        let (whole, parts): (Vec<&str>, Vec<&str>) =
+        let (global, parts): (Vec<&str>, Vec<&str>) =
             log_level.split(',').partition(|part| part.trim().parse::<LevelFilter>().is_ok());
         // Of what is not named there are errors.
-        let whole = whole.last().and_then(|level| level.trim().parse().ok()).unwrap_or(LevelFilter::ERROR);
-        let shown = LEVELS.iter().find(|(_, level)| *level >= whole);
+        let global = global.last().and_then(|level| level.trim().parse().ok()).unwrap_or(LevelFilter::ERROR);
+        let shown = LEVELS.iter().find(|(_, level)| *level >= global);
         Level {
-            of_parts: parts.iter().map(|part| format!(",{part}")).collect(),
-            now: Mutex::new(shown.map_or("debug", |(name, _)| name)),
-            change: Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),
+            target_directives: parts.iter().map(|part| format!(",{part}")).collect(),
+            current: Mutex::new(shown.map_or("debug", |(name, _)| name)),
+            reload: Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),
         }
     }
 
     /// The directives for a level.
     fn directives(&self, level: LevelFilter) -> String {
-        if level == LevelFilter::OFF { "off".to_owned() } else { format!("{level}{}", self.of_parts) }
+        if level == LevelFilter::OFF {
+            "off".to_owned()
+        } else {
+            format!("{level}{}", self.target_directives)
+        }
     }
 }
 
 impl fmt::Debug for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Level").field("now", &self.now).finish_non_exhaustive()
+        f.debug_struct("Level").field("now", &self.current).finish_non_exhaustive()
     }
 }
 
 impl Log for Level {
     fn level(&self) -> &'static str {
-        *self.now.lock()
+        *self.current.lock()
     }
 
     fn set_level(&self, wanted: &'static str) -> Result<(), String> {
         let known = LEVELS.iter().find(|(name, _)| *name == wanted);
         let (name, level) = *known.ok_or_else(|| format!("unknown log level {wanted}"))?;
         let filter = EnvFilter::builder().parse(self.directives(level)).map_err(|error| error.to_string())?;
-        let mut now = self.now.lock();
-        (self.change)(filter)?;
+        let mut now = self.current.lock();
+        (self.reload)(filter)?;
         *now = name;
         drop(now);
         tracing::info!(level = name, "log level changed by a client");
@@ -131,7 +135,7 @@ fn log_panics() {
 
 /// The way of log lines out of the process. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lines(Arc<Queue>);
+pub(crate) struct LogWriter(Arc<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -145,13 +149,13 @@ struct State {
     waiting: VecDeque<Vec<u8>>,
     waiting_bytes: usize,
     /// A line is being written.
-    writes: bool,
+    is_writing: bool,
 }
 
-impl Lines {
+impl LogWriter {
     /// Has a thread write all lines to `out`, for as long as the process lives.
-    fn written_by(mut out: impl Write + Send + 'static) -> io::Result<Lines> {
-        let lines = Lines::default();
+    fn spawn(mut out: impl Write + Send + 'static) -> io::Result<LogWriter> {
+        let lines = LogWriter::default();
         let queue = lines.0.clone();
         let write = move || {
             let mut dropped_before = 0;
@@ -172,9 +176,9 @@ impl Lines {
 
     /// Waits until everything is written, for a second at most.
     pub(crate) fn finish(&self) {
-        let deadline = Instant::now() + END_MAX;
+        let deadline = Instant::now() + FLUSH_TIMEOUT;
         let mut state = self.0.state.lock();
-        while state.writes || !state.waiting.is_empty() {
+        while state.is_writing || !state.waiting.is_empty() {
             if self.0.changed.wait_until(&mut state, deadline).timed_out() {
                 return;
             }
@@ -186,11 +190,11 @@ impl Queue {
     /// The next line, once there is one. The one before has been dealt with.
     fn next(&self) -> Vec<u8> {
         let mut state = self.state.lock();
-        state.writes = false;
+        state.is_writing = false;
         loop {
             if let Some(line) = state.waiting.pop_front() {
                 state.waiting_bytes -= line.len();
-                state.writes = true;
+                state.is_writing = true;
                 return line;
             }
             self.changed.notify_all();
@@ -199,12 +203,12 @@ impl Queue {
     }
 }
 
-impl Write for &Lines {
+impl Write for &LogWriter {
     /// Takes one line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let (taken, line) = (line.len(), escaped(line));
         let mut state = self.0.state.lock();
-        if state.waiting_bytes + line.len() > WAITING_BYTES_MAX {
+        if state.waiting_bytes + line.len() > QUEUE_BYTES_MAX {
             LOG_LINES_DROPPED.fetch_add(1, Relaxed);
         } else {
             state.waiting_bytes += line.len();
@@ -219,10 +223,10 @@ impl Write for &Lines {
     }
 }
 
-impl<'a> MakeWriter<'a> for Lines {
-    type Writer = &'a Lines;
+impl<'a> MakeWriter<'a> for LogWriter {
+    type Writer = &'a LogWriter;
 
-    fn make_writer(&'a self) -> &'a Lines {
+    fn make_writer(&'a self) -> &'a LogWriter {
         self
     }
 }
@@ -252,7 +256,7 @@ fn write_all(out: &mut impl Write, mut line: &[u8]) -> io::Result<()> {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(written) => line = &line[written..],
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(FULL_PAUSE),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => std::thread::sleep(WRITE_BACKOFF),
             Err(error) => return Err(error),
         }
     }
@@ -319,10 +323,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_reader_that_sleeps_and_what_is_lost_is_counted() {
+    fn stalled_reader_does_not_block_and_dropped_lines_are_counted() {
         let ((allow, allowed), (got, lines_got)) = (mpsc::channel(), mpsc::channel());
-        let lines = Lines::written_by(Reader { allowed, got }).expect("a thread");
-        let line = vec![b'x'; WAITING_BYTES_MAX / 4];
+        let lines = LogWriter::spawn(Reader { allowed, got }).expect("a thread");
+        let line = vec![b'x'; QUEUE_BYTES_MAX / 4];
         let before = LOG_LINES_DROPPED.load(Relaxed);
         // One is being written, four wait.
         for _ in 0..10 {

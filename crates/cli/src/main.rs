@@ -52,7 +52,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// A highly available, Redis-compatible in-memory store, replicated with Raft.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = exit::HELP, max_term_width = 110, propagate_version = true)]
-struct Program {
+struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -103,7 +103,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let result = match advice::parse::<Program>().command {
+    let result = match advice::parse::<Cli>().command {
         Command::Serve(args) => serve::run(&args),
         Command::Dev(args) => dev::run(&args),
         Command::Cluster(args) => cluster::run(&args),
@@ -118,11 +118,11 @@ fn main() -> ExitCode {
         Command::Health(args) => health::run(&args),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Program::command(), "quorate", &mut script);
+            clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
             output::bytes(&script);
             Ok(())
         }
-        Command::Man { folder } => manual(&folder),
+        Command::Man { folder } => write_man_pages(&folder),
         Command::Version { json } => {
             version::print(json);
             Ok(())
@@ -131,8 +131,8 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            if !failure.said {
-                output::last_word(format!("quorate: {failure}"));
+            if !failure.reported {
+                output::final_error(format!("quorate: {failure}"));
             }
             ExitCode::from(failure.code as u8)
         }
@@ -140,10 +140,10 @@ fn main() -> ExitCode {
 }
 
 /// Writes what `--help` says as manual pages.
-fn manual(folder: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(folder)
-        .and_then(|()| clap_mangen::generate_to(Program::command(), folder))
-        .with_context(|| format!("cannot write the man pages to {}", folder.display()))?;
+fn write_man_pages(dir: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .with_context(|| format!("cannot write the man pages to {}", dir.display()))?;
     Ok(())
 }
 
@@ -158,11 +158,11 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Program::command().debug_assert();
+        Cli::command().debug_assert();
     }
 
     #[test]
-    fn command_lines_are_read_or_refused() {
+    fn command_lines_are_accepted_or_rejected() {
         let good = [
             "serve --node 1 --peers 1=a:1,2=b:1,3=c:1 --secret-file s",
             "serve --join a:1 --log-format json --print-config",
@@ -245,7 +245,7 @@ mod tests {
             "import dump.rdb --to a:1 --db x",
             "import dump.rdb --to a:1 --on-conflict no",
         ];
-        let parse = |line: &str| Program::try_parse_from(format!("quorate {line}").split_whitespace());
+        let parse = |line: &str| Cli::try_parse_from(format!("quorate {line}").split_whitespace());
         for line in good {
             assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).err().map(|e| e.to_string()));
         }

@@ -7,7 +7,7 @@ use tikv_jemalloc_ctl::{
 
 /// Has freed memory given back to the system by a thread of the allocator. Else that happens as memory is asked for, and a
 /// node that has become idle would keep it, and count as full.
-pub(crate) fn give_back() {
+pub(crate) fn configure_purging() {
     if let Err(error) = release_large_at_once() {
         tracing::warn!(%error, "cannot configure the allocator; large freed values stay resident for some seconds");
     }
@@ -40,7 +40,7 @@ pub(crate) fn release() {
 }
 
 /// Reads the figures; cheap enough for every `INFO`.
-pub(crate) fn figures() -> Option<ProcessMemory> {
+pub(crate) fn allocator_stats() -> Option<ProcessMemory> {
     // jemalloc's figures stand still until its epoch is advanced.
     epoch::advance().ok()?;
     let bytes = |read: tikv_jemalloc_ctl::Result<usize>| read.ok().and_then(|n| u64::try_from(n).ok());
@@ -59,19 +59,19 @@ mod tests {
 
     /// One test, as the figures are those of the whole process.
     #[test]
-    fn the_allocator_counts_what_is_held_and_gives_back_what_is_not() {
-        give_back();
-        let figures = || figures().expect("jemalloc keeps figures");
-        let before = figures();
+    fn allocator_counts_live_memory_and_releases_freed_memory() {
+        configure_purging();
+        let current = || allocator_stats().expect("jemalloc keeps figures");
+        let before = current();
         let held: Vec<Vec<u8>> = (0..256).map(|_| vec![1; 1 << 20]).collect();
-        let full = figures();
+        let full = current();
         assert!(full.allocated_bytes >= before.allocated_bytes + (250 << 20), "{before:?} {full:?}");
         assert!(full.resident_bytes >= full.allocated_bytes / 2);
         drop(held);
         // Though nobody asks for more.
         let began = Instant::now();
-        while figures().resident_bytes + (200 << 20) > full.resident_bytes {
-            assert!(began.elapsed() < Duration::from_secs(60), "{full:?} {:?}", figures());
+        while current().resident_bytes + (200 << 20) > full.resident_bytes {
+            assert!(began.elapsed() < Duration::from_secs(60), "{full:?} {:?}", current());
             std::thread::sleep(Duration::from_millis(50));
         }
     }

@@ -15,7 +15,7 @@ use quorate_settings::printable;
 const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// How long the last word of a program waits for a reader.
-const LAST_WORD_MAX: Duration = Duration::from_secs(1);
+const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 macro_rules! eprintln {
     () => { $crate::output::say(format_args!("\n")) };
@@ -34,13 +34,13 @@ pub(crate) fn escaped(text: &str) -> String {
 }
 
 /// Writes a line to standard error before the program ends, which must not hang on a reader that sleeps.
-pub(crate) fn last_word(line: String) {
-    let (said, is_said) = mpsc::channel();
+pub(crate) fn final_error(line: String) {
+    let (done, is_done) = mpsc::channel();
     std::thread::spawn(move || {
         eprintln!("{line}");
-        let _late = said.send(());
+        let _late = done.send(());
     });
-    let _in_time = is_said.recv_timeout(LAST_WORD_MAX);
+    let _in_time = is_done.recv_timeout(FINAL_ERROR_TIMEOUT);
 }
 
 /// Writes text.

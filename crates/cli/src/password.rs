@@ -27,15 +27,17 @@ impl std::fmt::Debug for PasswordArgs {
 
 impl PasswordArgs {
     /// What the file holds, else the address, else flag or environment.
-    pub(crate) fn read(&self, of_address: Option<String>) -> Result<Option<String>, Failure> {
+    pub(crate) fn read(&self, from_address: Option<String>) -> Result<Option<String>, Failure> {
         match &self.password_file {
-            Some(path) => first_line("password-file", path).map(Some),
-            None => Ok(of_address.or_else(|| self.password.clone().filter(|password| !password.is_empty()))),
+            Some(path) => read_password_file("password-file", path).map(Some),
+            None => {
+                Ok(from_address.or_else(|| self.password.clone().filter(|password| !password.is_empty())))
+            }
         }
     }
 }
 
 /// The password in the file of a flag.
-pub(crate) fn first_line(flag: &'static str, path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password_file(flag: &'static str, path: &Path) -> Result<String, Failure> {
     quorate_server::password(flag, path).map_err(|error| usage(error.to_string()))
 }

@@ -11,7 +11,7 @@ use clap::Args;
 use quorate::backup::{RecoverError, Recovered, Recovery};
 use serde_json::json;
 
-use crate::backup::{check_target, publish, tell, with_ending};
+use crate::backup::{check_target, print_contents, publish, with_suffix};
 use crate::exit::{Code, Failure};
 use crate::{output, usage};
 
@@ -46,7 +46,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         )));
     }
     // It holds all data, and hashes of passwords.
-    let scratch = with_ending(&args.file, &format!(".part-{}", std::process::id()));
+    let scratch = with_suffix(&args.file, &format!(".part-{}", std::process::id()));
     DirBuilder::new().mode(0o700).create(&scratch).with_context(cannot_write)?;
     let recovered = recover(args, &scratch).and_then(|recovered| {
         fs::set_permissions(&recovered.file, Permissions::from_mode(0o600))
@@ -81,7 +81,7 @@ fn recover(args: &RecoverArgs, scratch: &Path) -> Result<Recovered, Failure> {
 fn report(args: &RecoverArgs, recovered: &Recovered) {
     let Recovered { contents, committed, last, has_corrupt_end, .. } = recovered;
     let more = json!({ "committed": committed, "last": last, "corrupt_end": has_corrupt_end });
-    tell(args.json, &args.file, contents, more);
+    print_contents(args.json, &args.file, contents, more);
     if args.json {
         return;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate::Essential;
+use quorate::CriticalTasks;
 use quorate_server::{Hooks, ServeError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
@@ -20,7 +20,7 @@ use crate::{logging, memory, output, usage};
 const STACK_BYTES: usize = 8 << 20;
 
 /// How long the end of the process waits for its threads.
-const END_MAX: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is told to stop.
 pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
@@ -33,12 +33,12 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
         return options.check().map_err(|e| usage(e.to_string()));
     }
     options.check_cluster().and_then(|()| options.check()).map_err(|e| usage(e.to_string()))?;
-    let (lines, level) = logging::start(&loaded.settings).map_err(usage)?;
+    let (log_writer, level) = logging::start(&loaded.settings).map_err(usage)?;
     for name in &loaded.unknown_env {
         tracing::warn!(name, "ignoring an environment variable that is not a known setting");
     }
     let result = serve(loaded, level, args.stop_with_stdin);
-    lines.finish();
+    log_writer.finish();
     result
 }
 
@@ -60,35 +60,35 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
         .build()
         .context("cannot start the runtime")?;
     let shutdown = CancellationToken::new();
-    memory::give_back();
+    memory::configure_purging();
     let result = runtime.block_on(async {
         // Without them the process could not be told to stop.
-        let signals = Essential::default();
-        signals.spawn("signals", planned_stop(shutdown.clone()).context("cannot listen for signals")?);
+        let signals = CriticalTasks::default();
+        signals.spawn("signals", shutdown_on_signal(shutdown.clone()).context("cannot listen for signals")?);
         if stop_with_stdin {
             stop_at_end_of_stdin(shutdown.clone());
         }
         let hooks = Hooks {
-            memory: Arc::new(memory::figures),
+            memory: Arc::new(memory::allocator_stats),
             release_memory: memory::release,
             log: Some(Arc::new(level)),
             ..Hooks::default()
         };
-        signals.spawn("SIGHUP", reload(hooks.reload.clone()).context("cannot listen for signals")?);
+        signals.spawn("SIGHUP", reload_on_sighup(hooks.reload.clone()).context("cannot listen for signals")?);
         tokio::select! {
             served = quorate_server::serve(options, hooks, shutdown) => Ok::<_, anyhow::Error>(served),
             ended = signals.ended() => Ok(Err(ServeError::Fault(Box::new(ended)))),
         }
     });
     // What still runs may wait for something that never comes, and has nothing to say any more.
-    runtime.shutdown_timeout(END_MAX);
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
     let result = result?;
     result.map_err(|error| {
         let code = match &error {
             ServeError::Options(_) | ServeError::SecretFile { .. } | ServeError::Tls(..) => Code::Usage,
             ServeError::Bind { .. }
             | ServeError::DataDirectory(_)
-            | ServeError::Damaged { .. }
+            | ServeError::Corrupt { .. }
             | ServeError::Fault(_) => Code::Failed,
         };
         let remedy = remedy(&error);
@@ -120,7 +120,7 @@ fn remedy(error: &ServeError) -> Option<String> {
 }
 
 /// SIGHUP has certificates read again, as `systemctl reload` and the hooks of certificate clients send it.
-fn reload(reload: Arc<Notify>) -> std::io::Result<impl Future<Output = ()>> {
+fn reload_on_sighup(reload: Arc<Notify>) -> std::io::Result<impl Future<Output = ()>> {
     let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
         while hangup.recv().await.is_some() {
@@ -131,16 +131,16 @@ fn reload(reload: Arc<Notify>) -> std::io::Result<impl Future<Output = ()>> {
 
 /// The first signal asks for a planned stop, the second ends the process where it stands.
 pub(crate) fn stop_on_signals(shutdown: CancellationToken) -> std::io::Result<()> {
-    tokio::spawn(planned_stop(shutdown)?);
+    tokio::spawn(shutdown_on_signal(shutdown)?);
     Ok(())
 }
 
-fn planned_stop(shutdown: CancellationToken) -> std::io::Result<impl Future<Output = ()>> {
+fn shutdown_on_signal(shutdown: CancellationToken) -> std::io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     Ok(async move {
-        for planned in [true, false] {
+        for is_first in [true, false] {
             tokio::select! { _ = interrupt.recv() => (), _ = terminate.recv() => () }
-            if planned {
+            if is_first {
                 tracing::info!("graceful shutdown started; a second signal exits immediately");
                 shutdown.cancel();
             }

@@ -35,8 +35,9 @@ impl Servers {
         let is_secure = tls.tls || all.iter().any(|address| address.tls);
         Ok(Self {
             addresses: all.iter().map(Address::name).collect(),
-            user: one("users", all.iter().filter_map(|address| address.user.as_deref()).chain(user))?,
-            password: password.read(one("passwords", all.iter().filter_map(|at| at.password.as_deref()))?)?,
+            user: unique("users", all.iter().filter_map(|address| address.user.as_deref()).chain(user))?,
+            password: password
+                .read(unique("passwords", all.iter().filter_map(|at| at.password.as_deref()))?)?,
             tls: is_secure.then(|| tls.client()).transpose()?,
         })
     }
@@ -52,7 +53,7 @@ fn bracketed(text: &str) -> String {
     }
 }
 
-fn one<'a>(what: &str, mut named: impl Iterator<Item = &'a str>) -> Result<Option<String>, Failure> {
+fn unique<'a>(what: &str, mut named: impl Iterator<Item = &'a str>) -> Result<Option<String>, Failure> {
     let first = named.next();
     if named.any(|other| Some(other) != first) {
         return Err(usage(format!(
@@ -72,17 +73,17 @@ mod tests {
     }
 
     #[test]
-    fn what_one_url_says_holds_for_all() {
+    fn credentials_of_one_url_apply_to_all() {
         let found = read(&["7001", ":7002", "redis://ada:secret@b:1", "c", "::1:7", ""], None).unwrap();
         assert_eq!(found.addresses, ["127.0.0.1:7001", "127.0.0.1:7002", "b:1", "c:6379", "[::1]:7"]);
         assert_eq!((found.user.as_deref(), found.password.as_deref()), (Some("ada"), Some("secret")));
-        for (texts, user, said) in [
+        for (texts, user, expected) in [
             (&["redis://:one@a", "redis://:two@b"][..], None, "conflicting passwords"),
             (&["redis://ada:one@a"], Some("bob"), "conflicting users"),
             (&["a:b"], None, "give host:port"),
         ] {
-            let refused = read(texts, user).err().unwrap().to_string();
-            assert!(refused.contains(said) && !refused.contains("one"), "{refused}");
+            let error = read(texts, user).err().unwrap().to_string();
+            assert!(error.contains(expected) && !error.contains("one"), "{error}");
         }
     }
 }

@@ -32,31 +32,31 @@ impl TlsArgs {
 
     /// The connecting end.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        Client::load(&self.options()).map_err(unusable)
+        Client::load(&self.options()).map_err(tls_failure)
     }
 
     /// A client that trusts exactly one certificate, given as a file or as a SHA-256 fingerprint.
     pub(crate) fn pinned(&self, pin: &str) -> Result<Client, Failure> {
-        Pin::parse(pin).and_then(|pin| Client::pinned(&self.options(), pin)).map_err(unusable)
+        Pin::parse(pin).and_then(|pin| Client::pinned(&self.options(), pin)).map_err(tls_failure)
     }
 
     /// The same for the HTTP client, which has its own.
     pub(crate) fn http(&self) -> Result<ureq::tls::TlsConfig, Failure> {
-        let material = self.options().material().map_err(unusable)?;
+        let material = self.options().material().map_err(tls_failure)?;
         let certificate = |der: &Vec<u8>| ureq::tls::Certificate::from_der(der).to_owned();
         let roots: Vec<_> = material.roots.iter().map(certificate).collect();
-        let shown = material.certificate.as_ref().map(|(chain, key)| {
+        let client_cert = material.certificate.as_ref().map(|(chain, key)| {
             let chain: Vec<_> = chain.iter().map(certificate).collect();
             Ok(ureq::tls::ClientCert::new_with_certs(&chain, ureq::tls::PrivateKey::from_pem(key)?))
         });
-        let shown = shown.transpose().map_err(|_: ureq::Error| {
+        let client_cert = client_cert.transpose().map_err(|_: ureq::Error| {
             Failure::new(Code::Usage, anyhow!("--key: no PEM private key found in the file"))
         })?;
         Ok(ureq::tls::TlsConfig::builder()
             .provider(ureq::tls::TlsProvider::Rustls)
             .unversioned_rustls_crypto_provider(quorate_tls::provider())
             .root_certs(ureq::tls::RootCerts::new_with_certs(&roots))
-            .client_cert(shown)
+            .client_cert(client_cert)
             .build())
     }
 
@@ -75,6 +75,6 @@ impl TlsArgs {
     }
 }
 
-fn unusable(error: quorate_tls::Error) -> Failure {
+fn tls_failure(error: quorate_tls::Error) -> Failure {
     Failure::new(Code::Usage, anyhow::Error::from(error).context("TLS"))
 }

@@ -11,40 +11,40 @@ use quorate_settings::HostPort;
 use ureq::http::Uri;
 
 use crate::exit::Failure;
-use crate::local::{self, Local};
+use crate::local::{self, LocalCluster};
 use crate::usage;
 
 /// Where the admin API of a node listens unless it is told otherwise.
 const DEFAULT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8379);
 /// How long this machine has to say whether anybody listens there.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which admin API to ask.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct UrlArgs {
     /// The admin API of a node, as HOST:PORT or a URL. If several are given, the first available one is used
     /// [default: 127.0.0.1:8379, or a running `quorate dev` cluster].
-    #[arg(long, global = true, env = "QUORATE_URL", value_delimiter = ',', value_parser = read)]
+    #[arg(long, global = true, env = "QUORATE_URL", value_delimiter = ',', value_parser = parse_url)]
     pub(crate) url: Vec<String>,
 }
 
 impl UrlArgs {
     /// The nodes that were named, or the one of this machine.
-    pub(crate) fn named(&self) -> Vec<String> {
+    pub(crate) fn given_or_default(&self) -> Vec<String> {
         let named: Vec<_> = self.url.iter().filter(|url| !url.is_empty()).cloned().collect();
         if named.is_empty() { vec![format!("http://{DEFAULT}")] } else { named }
     }
 
     /// The nodes that were named, or the one of this machine; where there is none, the local cluster of `quorate dev`,
     /// which `tell` hears.
-    pub(crate) fn found(&self, tell: impl FnOnce(&str)) -> Result<Vec<String>, Failure> {
-        let nobody = || TcpStream::connect_timeout(&DEFAULT, CONNECT_TIME_MAX).is_err();
-        if self.url.iter().any(|url| !url.is_empty()) || !nobody() {
-            return Ok(self.named());
+    pub(crate) fn resolve(&self, notify: impl FnOnce(&str)) -> Result<Vec<String>, Failure> {
+        let is_default_down = || TcpStream::connect_timeout(&DEFAULT, PROBE_TIMEOUT).is_err();
+        if self.url.iter().any(|url| !url.is_empty()) || !is_default_down() {
+            return Ok(self.given_or_default());
         }
         let here = std::env::current_dir().unwrap_or_default();
-        let Some(local) = choose(local::running(), &here)? else { return Ok(self.named()) };
-        tell(&format!(
+        let Some(local) = choose(local::running(), &here)? else { return Ok(self.given_or_default()) };
+        notify(&format!(
             "no node is listening on {DEFAULT}; using the `quorate dev` cluster in {}",
             local.dir.display()
         ));
@@ -53,7 +53,7 @@ impl UrlArgs {
 }
 
 /// The one that runs; of several, the one whose folder is here.
-fn choose(mut running: Vec<Local>, here: &Path) -> Result<Option<Local>, Failure> {
+fn choose(mut running: Vec<LocalCluster>, here: &Path) -> Result<Option<LocalCluster>, Failure> {
     if running.len() < 2 {
         return Ok(running.pop());
     }
@@ -61,7 +61,7 @@ fn choose(mut running: Vec<Local>, here: &Path) -> Result<Option<Local>, Failure
     if let [one] = near[..] {
         return Ok(Some(one.clone()));
     }
-    let named = |local: &Local| {
+    let named = |local: &LocalCluster| {
         format!("--url {} ({})", local.urls.first().map_or("", String::as_str), local.dir.display())
     };
     let all: Vec<_> = running.iter().map(named).collect();
@@ -69,7 +69,7 @@ fn choose(mut running: Vec<Local>, here: &Path) -> Result<Option<Local>, Failure
 }
 
 /// The URL of what people type: `HOST:PORT`, `HOST`, `:PORT`, or a URL.
-fn read(text: &str) -> Result<String, String> {
+fn parse_url(text: &str) -> Result<String, String> {
     let text = text.trim();
     if text.is_empty() {
         return Ok(String::new());
@@ -123,12 +123,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_looked_for_where_it_listens_unless_told_otherwise() {
+    fn default_url_matches_admin_bind() {
         assert_eq!(DEFAULT.to_string(), quorate_settings::ADMIN_BIND.default);
     }
 
     #[test]
-    fn what_people_type_is_a_url() {
+    fn inputs_are_normalized_to_urls() {
         for (text, url) in [
             ("a.example:8001", "http://a.example:8001"),
             ("a.example", "http://a.example:8379"),
@@ -147,7 +147,7 @@ mod tests {
             ("http://a.example/quorate/", "http://a.example/quorate"),
             (" ", ""),
         ] {
-            assert_eq!(read(text).as_deref(), Ok(url), "{text}");
+            assert_eq!(parse_url(text).as_deref(), Ok(url), "{text}");
         }
         for (text, why) in [
             ("redis://a.example:6379", "not a Redis URL"),
@@ -159,15 +159,17 @@ mod tests {
             ("a b", "expected HOST:PORT"),
             ("/", "expected HOST:PORT"),
         ] {
-            let error = read(text).expect_err(text);
+            let error = parse_url(text).expect_err(text);
             assert!(error.contains(why), "{text}: {error}");
         }
     }
 
     /// What people type for a URL: what is read is the same when it is read again.
-    fn reads(text: &[u8]) -> bool {
-        let Some(url) = std::str::from_utf8(text).ok().and_then(|text| read(text).ok()) else { return false };
-        assert_eq!(read(&url).as_ref(), Ok(&url));
+    fn is_idempotent(text: &[u8]) -> bool {
+        let Some(url) = std::str::from_utf8(text).ok().and_then(|text| parse_url(text).ok()) else {
+            return false;
+        };
+        assert_eq!(parse_url(&url).as_ref(), Ok(&url));
         true
     }
 
@@ -177,15 +179,15 @@ mod tests {
             ["a.example:8001", ":8001", "[::1]:8001", "https://a.example/quorate/", "::1", "10.0.0.1"];
         let valid = valid.map(|text| text.as_bytes().to_vec());
         let words = ["://", "/", "[", "]", ":", "%", "@", "?", "#", " ", "http://", "\u{e9}"];
-        quorate_fuzzing::Parser::new("cli-url", reads, valid.into()).words(words).fuzz(3000);
+        quorate_fuzzing::Parser::new("cli-url", is_idempotent, valid.into()).words(words).fuzz(3000);
     }
 
     #[test]
-    fn of_several_local_clusters_the_one_of_this_folder_is_meant() {
-        let local = |dir: &str, url: &str| Local { urls: vec![url.into()], dir: dir.into() };
+    fn cluster_in_the_current_directory_is_preferred() {
+        let local = |dir: &str, url: &str| LocalCluster { urls: vec![url.into()], dir: dir.into() };
         let (one, two) =
             (local("/a/quorate-dev", "http://127.0.0.1:8001"), local("/b/dev", "http://127.0.0.1:9101"));
-        let choose = |running: &[&Local], here: &str| {
+        let choose = |running: &[&LocalCluster], here: &str| {
             choose(running.iter().copied().cloned().collect(), Path::new(here))
         };
         assert_eq!(choose(&[], "/a").expect("nobody"), None);

@@ -12,8 +12,8 @@ pub(crate) fn print(json: bool) {
     let platform = format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS);
     if json {
         let formats: BTreeMap<_, _> = quorate::FORMATS.into_iter().collect();
-        let told = json!({ "version": version, "platform": platform, "formats": formats });
-        output::line(&told.to_string());
+        let object = json!({ "version": version, "platform": platform, "formats": formats });
+        output::line(&object.to_string());
     } else {
         output::line(&format!("quorate {version} ({platform})"));
         output::line("storage and peer protocol format versions:");

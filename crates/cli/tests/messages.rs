@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// How far apart the parts of one message may be in the source.
-const APART_MAX: usize = 400;
+const GAP_MAX: usize = 400;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -16,22 +16,22 @@ fn root() -> PathBuf {
 fn sources() -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![root().join("crates")];
-    while let Some(folder) = open.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder that can be read") {
+    while let Some(dir) = open.pop() {
+        for entry in fs::read_dir(&dir).expect("a folder that can be read") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 if path.file_name().is_some_and(|name| name != "target" && name != "tests") {
                     open.push(path);
                 }
             } else if path.extension().is_some_and(|extension| extension == "rs") {
-                found.push(in_one_line(&fs::read_to_string(&path).expect("a source file")));
+                found.push(join_continuations(&fs::read_to_string(&path).expect("a source file")));
             }
         }
     }
     found
 }
 
-fn in_one_line(source: &str) -> String {
+fn join_continuations(source: &str) -> String {
     let mut parts = source.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.trim_start())
@@ -51,7 +51,7 @@ fn is_in(source: &str, message: &str) -> bool {
     source.match_indices(first).any(|(at, _)| {
         let mut from = at + first.len();
         rest.iter().all(|part| {
-            let next = source[from..].find(part).filter(|distance| *distance <= APART_MAX);
+            let next = source[from..].find(part).filter(|distance| *distance <= GAP_MAX);
             from += next.unwrap_or(0) + part.len();
             next.is_some()
         })
@@ -70,7 +70,7 @@ fn explained_messages_are_in_the_source() {
 
 #[test]
 fn a_message_is_found_by_its_words_alone() {
-    let source = in_one_line("warn!(\"node {id} has \\\n    gone away\")");
+    let source = join_continuations("warn!(\"node {id} has \\\n    gone away\")");
     assert!(is_in(&source, "node … has gone away"));
     assert!(!is_in(&source, "node … has gone home"));
     assert!(!is_in(&source, "has gone … node"));

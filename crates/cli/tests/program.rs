@@ -29,16 +29,16 @@ fn quorate(line: &str) -> Command {
     command
 }
 
-struct Ran {
+struct Outcome {
     code: i32,
     out: String,
     err: String,
 }
 
-fn ran(line: &str) -> Ran {
+fn run_quorate(line: &str) -> Outcome {
     let Output { status, stdout, stderr } = quorate(line).output().expect("runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    Ran { code: status.code().expect("not killed"), out: text(stdout), err: text(stderr) }
+    Outcome { code: status.code().expect("not killed"), out: text(stdout), err: text(stderr) }
 }
 
 /// A node of which tests say what it answers.
@@ -46,7 +46,7 @@ fn ran(line: &str) -> Ran {
 struct Fake {
     calls: Mutex<Vec<Value>>,
     /// The answers to come, the last one again and again; none is a change.
-    refusals: Mutex<Vec<Option<RefusalKind>>>,
+    rejections: Mutex<Vec<Option<RefusalKind>>>,
     no_quorum: bool,
 }
 
@@ -67,7 +67,7 @@ impl AdminBackend for Fake {
     }
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.calls.lock().expect("calls").push(serde_json::to_value(call).expect("JSON"));
-        let mut refusals = self.refusals.lock().expect("refusals");
+        let mut refusals = self.rejections.lock().expect("refusals");
         let next = if refusals.len() > 1 { refusals.remove(0) } else { refusals.first().copied().flatten() };
         let answer = match next {
             Some(kind) => Err(Refusal { kind, detail: "because of the test".into() }),
@@ -179,12 +179,12 @@ fn each_subcommand_makes_its_call() {
         ),
     ];
     for (line, calls) in cases {
-        let ran = ran(&format!("{cluster} {line}"));
+        let ran = run_quorate(&format!("{cluster} {line}"));
         assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{line}");
         assert_eq!(ran.out, "done so\n".repeat(calls.len()), "{line}");
         assert_eq!(std::mem::take(&mut *served.fake.calls.lock().expect("calls")), calls, "{line}");
     }
-    let json = ran(&format!("{cluster} --json snapshot"));
+    let json = run_quorate(&format!("{cluster} --json snapshot"));
     let answer: Value = serde_json::from_str(&json.out).expect("JSON");
     assert_eq!(answer, json!({"changed": true, "message": "done so", "nodes": [4]}));
 }
@@ -201,56 +201,56 @@ fn the_exit_status_tells_what_to_do() {
         (RefusalKind::Internal, 1),
     ];
     for (kind, code) in cases {
-        let served = serve(Fake { refusals: vec![Some(kind)].into(), ..Fake::default() });
+        let served = serve(Fake { rejections: vec![Some(kind)].into(), ..Fake::default() });
         let (_dir, cluster) = with_token(&served);
-        let text = ran(&format!("{cluster} demote 1"));
+        let text = run_quorate(&format!("{cluster} demote 1"));
         assert_eq!((text.code, text.err.as_str()), (code, "quorate: because of the test\n"), "{kind:?}");
-        let json = ran(&format!("{cluster} demote 1 --json"));
+        let json = run_quorate(&format!("{cluster} demote 1 --json"));
         let problem: Value = serde_json::from_str(&json.err).expect("a problem");
         assert_eq!((json.code, &problem["detail"]), (code, &json!("because of the test")));
     }
     let served = serve(Fake::default());
-    let without = ran(&format!("cluster status --url http://{}", served.address));
+    let without = run_quorate(&format!("cluster status --url http://{}", served.address));
     assert_eq!(without.code, 3, "{}", without.err);
     assert!(without.err.contains("--token-file FILE"), "{}", without.err);
     let (dir, cluster) = with_token(&served);
     std::fs::write(dir.path().join("token"), "fedcba9876543210").expect("writes");
-    let wrong = ran(&format!("{cluster} --json status"));
+    let wrong = run_quorate(&format!("{cluster} --json status"));
     let problem: Value = serde_json::from_str(&wrong.err).expect("a problem");
     assert_eq!((wrong.code, &problem["kind"]), (3, &json!("unauthorized")));
     assert!(problem["detail"].as_str().is_some_and(|text| text.contains("rejected the token")), "{problem}");
     for wrong in
         ["frobnicate", "cluster status --token-file /nowhere", "serve --threads x", "dev --base-port 65000"]
     {
-        assert_eq!(ran(wrong).code, 2, "{wrong}");
+        assert_eq!(run_quorate(wrong).code, 2, "{wrong}");
     }
 }
 
 #[test]
-fn the_status_is_shown_and_judged() {
+fn status_is_printed_and_sets_the_exit_status() {
     let served = serve(Fake::default());
     let (_dir, cluster) = with_token(&served);
-    let well = ran(&format!("{cluster} status"));
+    let healthy = run_quorate(&format!("{cluster} status"));
     assert!(
-        well.out.starts_with("cluster abcd: quorum, leader 1, term 3, committed 9 (seen by node 1)\nID ")
+        healthy.out.starts_with("cluster abcd: quorum, leader 1, term 3, committed 9 (seen by node 1)\nID ")
     );
-    assert_eq!(well.code, 0);
+    assert_eq!(healthy.code, 0);
 
     let served = serve(Fake { no_quorum: true, ..Fake::default() });
     let (_dir, cluster) = with_token(&served);
-    let ill = ran(&format!("{cluster} status"));
-    assert!(ill.out.starts_with("cluster abcd: NO QUORUM, no leader"), "{}", ill.out);
-    assert_eq!((ill.code, ill.err.as_str()), (4, ""));
+    let unhealthy = run_quorate(&format!("{cluster} status"));
+    assert!(unhealthy.out.starts_with("cluster abcd: NO QUORUM, no leader"), "{}", unhealthy.out);
+    assert_eq!((unhealthy.code, unhealthy.err.as_str()), (4, ""));
 }
 
 #[test]
-fn a_node_that_is_down_is_passed_over() {
+fn unreachable_node_is_skipped() {
     let served = serve(Fake::default());
     let (_dir, cluster) = with_token(&served);
     let gone = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
     let both = cluster.replace("--url ", &format!("--url http://{gone},"));
-    assert_eq!(ran(&format!("{both} status")).code, 0);
-    let none = ran(&format!("cluster status --url http://{gone}"));
+    assert_eq!(run_quorate(&format!("{both} status")).code, 0);
+    let none = run_quorate(&format!("cluster status --url http://{gone}"));
     assert_eq!(none.code, 4);
     assert!(none.err.contains("cannot reach http://127.0.0.1:"), "{}", none.err);
 }
@@ -259,46 +259,46 @@ fn a_node_that_is_down_is_passed_over() {
 fn of_several_nodes_one_that_is_available_answers() {
     let starting = serve(Fake {
         no_quorum: true,
-        refusals: vec![Some(RefusalKind::Unavailable)].into(),
+        rejections: vec![Some(RefusalKind::Unavailable)].into(),
         ..Fake::default()
     });
     let served = serve(Fake::default());
     let (_dir, cluster) = with_token(&served);
     let both = cluster.replace("--url ", &format!("--url http://{},", starting.address));
-    let status = ran(&format!("{both} status"));
+    let status = run_quorate(&format!("{both} status"));
     assert_eq!(status.code, 0, "{}", status.out);
-    let change = ran(&format!("{both} drain 1"));
+    let change = run_quorate(&format!("{both} drain 1"));
     assert_eq!((change.code, change.out.as_str()), (0, "done so\n"), "{}", change.err);
     // Any other refusal is an answer, and no other node is bothered.
-    *starting.fake.refusals.lock().expect("refusals") = vec![Some(RefusalKind::Unsafe)];
-    assert_eq!(ran(&format!("{both} drain 1")).code, 3);
+    *starting.fake.rejections.lock().expect("refusals") = vec![Some(RefusalKind::Unsafe)];
+    assert_eq!(run_quorate(&format!("{both} drain 1")).code, 3);
     assert_eq!(served.fake.calls.lock().expect("calls").len(), 1);
 }
 
 #[test]
 fn waiting_tries_again_while_the_cluster_is_busy() {
     let busy = || vec![Some(RefusalKind::Busy), None].into();
-    let served = serve(Fake { refusals: busy(), ..Fake::default() });
+    let served = serve(Fake { rejections: busy(), ..Fake::default() });
     let (_dir, cluster) = with_token(&served);
-    assert_eq!(ran(&format!("{cluster} promote 4")).code, 4);
-    *served.fake.refusals.lock().expect("refusals") = vec![Some(RefusalKind::Busy), None];
-    let waited = ran(&format!("{cluster} promote 4 --wait 1m"));
+    assert_eq!(run_quorate(&format!("{cluster} promote 4")).code, 4);
+    *served.fake.rejections.lock().expect("refusals") = vec![Some(RefusalKind::Busy), None];
+    let waited = run_quorate(&format!("{cluster} promote 4 --wait 1m"));
     assert_eq!((waited.code, waited.out.as_str()), (0, "done so\n"));
     assert_eq!(served.fake.calls.lock().expect("calls").len(), 3);
 }
 
 #[test]
 fn settings_are_printed_and_checked() {
-    let printed = ran("serve --print-config --node 1 --peers 1=127.0.0.1:1 --peer-bind 127.0.0.1:1");
+    let printed = run_quorate("serve --print-config --node 1 --peers 1=127.0.0.1:1 --peer-bind 127.0.0.1:1");
     assert_eq!((printed.code, printed.err.as_str()), (0, ""));
     assert!(printed.out.contains("node = \"1\" # --node\n"), "{}", printed.out);
-    let open = ran("serve --node 1 --peers 1=10.0.0.1:1");
+    let open = run_quorate("serve --node 1 --peers 1=10.0.0.1:1");
     assert_eq!(open.code, 2);
     assert!(open.err.starts_with("quorate: secret-file: "), "{}", open.err);
 }
 
 #[test]
-fn documented_nodes_can_be_made() {
+fn documented_configurations_are_valid() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = dir.path().join("quorate.toml");
     for name in ["deploy.md", "scaling.md"] {
@@ -306,7 +306,7 @@ fn documented_nodes_can_be_made() {
         let page = std::fs::read_to_string(path).expect("docs");
         let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
         std::fs::write(&settings, block.expect("a configuration file")).expect("writes");
-        let printed = ran(&format!("serve --config {} --print-config", settings.display()));
+        let printed = run_quorate(&format!("serve --config {} --print-config", settings.display()));
         assert_eq!(printed.code, 0, "{name}: {}", printed.err);
     }
 }
@@ -318,7 +318,7 @@ fn a_password_is_any_first_line() {
     std::fs::write(&dump, b"REDIS0003\xff").expect("writes");
     std::fs::write(&file, "päss word\n").expect("writes");
     let import = format!("import {} --to 127.0.0.1:1 --password-file {}", dump.display(), file.display());
-    let ran = ran(&import);
+    let ran = run_quorate(&import);
     // It gets as far as to connect.
     assert_eq!(ran.code, 4, "{}", ran.err);
 }
@@ -326,12 +326,12 @@ fn a_password_is_any_first_line() {
 #[test]
 fn completions_and_version_are_printed() {
     for shell in ["bash", "zsh", "fish"] {
-        let script = ran(&format!("completions {shell}"));
+        let script = run_quorate(&format!("completions {shell}"));
         assert!(script.code == 0 && script.out.contains("kill-leader-every"), "{shell}");
     }
-    let text = ran("version").out;
+    let text = run_quorate("version").out;
     assert!(text.starts_with(concat!("quorate ", env!("CARGO_PKG_VERSION"))), "{text}");
-    let json: Value = serde_json::from_str(&ran("version --json").out).expect("JSON");
+    let json: Value = serde_json::from_str(&run_quorate("version --json").out).expect("JSON");
     let formats = json["formats"].as_object().expect("formats by name");
     assert!(!formats.is_empty());
     let documented = documented_formats();
@@ -346,15 +346,15 @@ fn completions_and_version_are_printed() {
 #[test]
 fn manual_pages_are_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let folder = dir.path().join("share/man1");
-    let written = ran(&format!("man {}", folder.display()));
+    let man_dir = dir.path().join("share/man1");
+    let written = run_quorate(&format!("man {}", man_dir.display()));
     assert_eq!(written.code, 0, "{}", written.err);
     for (page, flag) in [("serve", "secret"), ("cluster-promote", "wait"), ("import", "dry")] {
-        let text = std::fs::read_to_string(folder.join(format!("quorate-{page}.1"))).expect("a page");
+        let text = std::fs::read_to_string(man_dir.join(format!("quorate-{page}.1"))).expect("a page");
         assert!(text.contains(flag), "{page}: {text}");
     }
-    let file = folder.join("quorate.1");
-    let refused = ran(&format!("man {}", file.display()));
+    let file = man_dir.join("quorate.1");
+    let refused = run_quorate(&format!("man {}", file.display()));
     assert_eq!(refused.code, 1, "a file is no folder");
     assert!(refused.err.contains(&file.display().to_string()), "{}", refused.err);
 }
@@ -373,7 +373,7 @@ fn documented_formats() -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_reader_that_goes_is_no_failure() {
+fn closed_stdout_is_not_a_failure() {
     let mut child =
         quorate("completions zsh").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("runs");
     drop(child.stdout.take());
@@ -382,7 +382,7 @@ fn a_reader_that_goes_is_no_failure() {
 }
 
 #[test]
-fn watching_goes_on_until_it_is_ended() {
+fn watch_runs_until_killed() {
     let served = serve(Fake::default());
     let (dir, cluster) = with_token(&served);
     let out = dir.path().join("out");
@@ -402,14 +402,14 @@ fn watching_goes_on_until_it_is_ended() {
 }
 
 #[test]
-fn a_load_on_nobody_is_no_success() {
+fn bench_fails_without_a_server() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = closed.local_addr().expect("its address");
     drop(closed);
-    let ran_out = ran(&format!("bench {address} -n 10 --timeout 1s"));
+    let ran_out = run_quorate(&format!("bench {address} -n 10 --timeout 1s"));
     assert_eq!((ran_out.code, ran_out.out.as_str()), (4, ""));
     assert!(ran_out.err.contains(&format!("cannot run the benchmark against {address}")), "{}", ran_out.err);
     for wrong in ["--verify", "--mix nonsense", "--connections 1 --threads 2", "--profile P1 --prefill"] {
-        assert_eq!(ran(&format!("bench {address} {wrong}")).code, 2, "{wrong}");
+        assert_eq!(run_quorate(&format!("bench {address} {wrong}")).code, 2, "{wrong}");
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Which of our crates each crate may depend on. A new arrow is a decision: it belongs into `docs/architecture.md` too.
-const ARROWS: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("resp", &[]),
     ("keyspace", &[]),
     ("lua", &[]),
@@ -33,7 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Who may depend on what comes from outside.
-const DOORS: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("openraft-rt-tokio", &["raft"]),
     ("sled", &["storage"]),
@@ -53,7 +53,7 @@ const DOORS: &[(&str, &[&str])] = &[
 ];
 
 /// Within a crate: the only places that may name something.
-const ROOMS: &[(&str, &str, &[&str])] = &[
+const ALLOWED_PATHS: &[(&str, &str, &[&str])] = &[
     ("raft", "bincode::", &["src/wire/"]),
     ("server", "axum::", &["src/admin/"]),
     ("storage", "sled::", &["src/durable_sled.rs", "src/error.rs"]),
@@ -61,7 +61,7 @@ const ROOMS: &[(&str, &str, &[&str])] = &[
 
 /// The folders of `node`, lowest first: code in one uses those before it and none behind it. Tests may start a whole node.
 /// A new folder belongs into `docs/architecture.md` too.
-const STOREYS: &[&str] = &[
+const LAYERS: &[&str] = &[
     "membership",
     "log",
     "host",
@@ -76,7 +76,7 @@ const STOREYS: &[&str] = &[
 
 const LINES_MAX: usize = 600;
 /// Files that may be longer, and why.
-const LONGER: &[(&str, &str)] =
+const LENGTH_EXEMPTIONS: &[(&str, &str)] =
     &[("crates/node/src/requests/pipeline.rs", "one state machine; its parts lock the same state")];
 
 fn root() -> PathBuf {
@@ -88,17 +88,17 @@ fn read(path: &Path) -> String {
 }
 
 /// All files below a folder of the repository that end in `ending`, by their path from the root.
-fn files(folder: &str, ending: &str) -> Vec<String> {
+fn files(dir: &str, suffix: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut open = vec![root().join(folder)];
-    while let Some(folder) = open.pop() {
-        for entry in fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display())) {
+    let mut open = vec![root().join(dir)];
+    while let Some(dir) = open.pop() {
+        for entry in fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
             let path = entry.expect("a folder that can be read").path();
             if path.is_dir() {
                 if path.file_name().is_some_and(|name| name != "target") {
                     open.push(path);
                 }
-            } else if path.to_string_lossy().ends_with(ending) {
+            } else if path.to_string_lossy().ends_with(suffix) {
                 let path = path.strip_prefix(root()).expect("found below the root").to_path_buf();
                 found.push(path.to_string_lossy().into_owned());
             }
@@ -143,7 +143,7 @@ fn assert_none(what: &str, found: &[String]) {
 fn dependencies_point_right_only() {
     let mut found = Vec::new();
     for krate in crates() {
-        let Some((_, allowed)) = ARROWS.iter().find(|(name, _)| *name == krate) else {
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == krate) else {
             found.push(format!("{krate} has no row in ARROWS"));
             continue;
         };
@@ -157,20 +157,23 @@ fn dependencies_point_right_only() {
 }
 
 #[test]
-fn foreign_worlds_have_one_door() {
+fn external_libraries_have_one_owner() {
     let mut found = Vec::new();
     for krate in crates() {
         for name in dependencies(&krate) {
-            if DOORS.iter().any(|(door, to)| *door == name && !to.contains(&krate.as_str())) {
+            if ALLOWED_DEPENDENTS
+                .iter()
+                .any(|(library, to)| *library == name && !to.contains(&krate.as_str()))
+            {
                 found.push(format!("{krate} depends on {name}"));
             }
         }
     }
-    for (krate, text, rooms) in ROOMS {
-        let rooms: Vec<_> = rooms.iter().map(|room| format!("crates/{krate}/{room}")).collect();
+    for (krate, text, paths) in ALLOWED_PATHS {
+        let paths: Vec<_> = paths.iter().map(|path| format!("crates/{krate}/{path}")).collect();
         for file in files(&format!("crates/{krate}/src"), ".rs") {
-            let here = read(&root().join(&file)).lines().any(|line| names(line, text));
-            if here && !rooms.iter().any(|room| file.starts_with(room)) {
+            let here = read(&root().join(&file)).lines().any(|line| mentions(line, text));
+            if here && !paths.iter().any(|path| file.starts_with(path)) {
                 found.push(format!("{file} names {text}"));
             }
         }
@@ -179,7 +182,7 @@ fn foreign_worlds_have_one_door() {
 }
 
 /// Whether a line of code has the text as a path of its own, not as the end of a longer name.
-fn names(line: &str, text: &str) -> bool {
+fn mentions(line: &str, text: &str) -> bool {
     let code = line.split("//").next().unwrap_or_default();
     code.match_indices(text).any(|(at, _)| !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_'))
 }
@@ -200,7 +203,7 @@ fn imports(text: &str) -> Vec<(usize, String)> {
 /// Faults that are put into the product on purpose are compiled for the testkit alone, and nothing that is shipped depends
 /// on that.
 #[test]
-fn no_program_asks_for_mutations() {
+fn no_shipped_crate_enables_mutations() {
     let plain = ["quorate-mutations.workspace = true", "name = \"quorate-mutations\""];
     let path = "quorate-mutations = { path = \"crates/mutations\", version = ";
     let mut found = Vec::new();
@@ -221,19 +224,19 @@ fn no_program_asks_for_mutations() {
 }
 
 #[test]
-fn storeys_of_a_node_use_those_below_them_only() {
+fn node_layers_use_only_lower_layers() {
     let source = "crates/node/src/";
     let mut found = Vec::new();
     for file in files(source, ".rs") {
-        let Some((storey, rest)) = file[source.len()..].split_once('/') else {
+        let Some((layer, rest)) = file[source.len()..].split_once('/') else {
             // What fuzzing reaches is in all of them, and is not in the product.
-            if !file.ends_with("/lib.rs") && !file.ends_with("/fuzzing.rs") {
+            if !["/lib.rs", "/compat.rs", "/fuzzing.rs"].iter().any(|name| file.ends_with(name)) {
                 found.push(format!("{file} is in no storey"));
             }
             continue;
         };
-        let Some(height) = STOREYS.iter().position(|name| *name == storey) else {
-            found.push(format!("{file}: {storey} has no row in STOREYS"));
+        let Some(height) = LAYERS.iter().position(|name| *name == layer) else {
+            found.push(format!("{file}: {layer} has no row in STOREYS"));
             continue;
         };
         if rest.split('/').any(|part| part == "tests" || part == "tests.rs") {
@@ -241,9 +244,9 @@ fn storeys_of_a_node_use_those_below_them_only() {
         }
         for (line, name) in imports(&read(&root().join(&file))) {
             // What the library shows in short has its place in a storey as well.
-            let is_below = STOREYS[..=height].contains(&name.as_str());
+            let is_below = LAYERS[..=height].contains(&name.as_str());
             if !is_below {
-                found.push(format!("{file}:{line}: {storey} uses crate::{name}"));
+                found.push(format!("{file}:{line}: {layer} uses crate::{name}"));
             }
         }
     }
@@ -253,9 +256,9 @@ fn storeys_of_a_node_use_those_below_them_only() {
 #[test]
 fn files_have_a_readable_length() {
     let mut found = Vec::new();
-    for file in ["crates", "benches", "tests"].into_iter().flat_map(|folder| files(folder, ".rs")) {
+    for file in ["crates", "benches", "tests"].into_iter().flat_map(|dir| files(dir, ".rs")) {
         let lines = read(&root().join(&file)).lines().count();
-        if lines > LINES_MAX && !LONGER.iter().any(|(name, _)| *name == file) {
+        if lines > LINES_MAX && !LENGTH_EXEMPTIONS.iter().any(|(name, _)| *name == file) {
             found.push(format!("{file}: {lines} lines"));
         }
     }
@@ -263,13 +266,13 @@ fn files_have_a_readable_length() {
 }
 
 #[test]
-fn crates_say_what_they_are_for() {
+fn crates_have_a_module_doc() {
     let roots = files("crates", ".rs").into_iter().filter(|file| {
         let mut parts = file.split('/').skip(2);
         parts.next() == Some("src") && matches!(parts.next(), Some("lib.rs" | "main.rs"))
     });
-    let silent: Vec<_> = roots.filter(|file| !read(&root().join(file)).starts_with("//! ")).collect();
-    assert_none("crates without a head", &silent);
+    let undocumented: Vec<_> = roots.filter(|file| !read(&root().join(file)).starts_with("//! ")).collect();
+    assert_none("crates without a head", &undocumented);
 }
 
 /// The anchor that a heading gets.
@@ -321,7 +324,7 @@ fn links_of_the_documentation_resolve() {
 }
 
 #[test]
-fn the_program_of_the_documentation_is_the_one_that_is_compiled() {
+fn embedding_example_matches_the_doctest() {
     let page = read(&root().join("docs/embedding.md"));
     let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
     let program = program.expect("a program in the page");

@@ -19,7 +19,7 @@ impl<'a> Args<'a> {
     }
 
     /// The same, sent by a script, which pays for the work that the command reports on `meter`.
-    pub(crate) fn of_script(self, meter: &'a Meter) -> Args<'a> {
+    pub(crate) fn with_meter(self, meter: &'a Meter) -> Args<'a> {
         Args(self.0, Some(meter))
     }
 
@@ -28,7 +28,7 @@ impl<'a> Args<'a> {
     }
 
     /// Whether a script sends them.
-    pub(crate) fn are_of_script(self) -> bool {
+    pub(crate) fn is_from_script(self) -> bool {
         self.1.is_some()
     }
 
@@ -75,7 +75,7 @@ impl<'a> Args<'a> {
     }
 
     /// Argument `i` as an integer that can be negated.
-    pub(crate) fn integer_but_least(self, i: usize) -> Result<i64, Error> {
+    pub(crate) fn negatable_integer(self, i: usize) -> Result<i64, Error> {
         match self.integer(i)? {
             i64::MIN => Err(Error::text(format!(
                 "ERR value is out of range, value must between {} and {}",

@@ -145,7 +145,7 @@ impl Write<'_> {
             return Ok(());
         }
         let bytes = self.get(key).map_or(0, |entry| entry.value().heap_bytes());
-        self.state.check_buffer(share(bytes, count, len))
+        self.state.check_buffer(proportional_bytes(bytes, count, len))
     }
 
     /// Rejects a copy of a value. The copy shares memory with the original only until one changes or a node restarts.
@@ -155,7 +155,7 @@ impl Write<'_> {
 }
 
 /// The bytes of `count` average elements, where `len` elements take `bytes`.
-pub(crate) fn share(bytes: usize, count: usize, len: usize) -> usize {
+pub(crate) fn proportional_bytes(bytes: usize, count: usize, len: usize) -> usize {
     if count >= len { bytes } else { bytes.div_ceil(len).saturating_mul(count) }
 }
 

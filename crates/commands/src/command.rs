@@ -6,15 +6,15 @@
 
 mod argument;
 mod cost;
-mod hidden;
+mod redaction;
 mod session;
 
 use quorate_resp::Reply;
 
 pub use self::argument::{Argument, ArgumentKind};
 pub use self::cost::{Cost, Growth, IsShortFn, Work};
-pub use self::hidden::Hidden;
-pub use self::session::{InMulti, InPlace, InScriptFn, Waits};
+pub use self::redaction::Redaction;
+pub use self::session::{BlockMode, ImmediateCommand, InMulti, InScriptFn};
 use crate::{Args, Error, KeyPosition, KeyPositions, Read, SubscriptionKind, Write};
 
 /// Runs a command that only reads.
@@ -47,7 +47,7 @@ pub struct Command {
     /// What is done with the keys of this very request, where the key specifications cannot tell.
     pub narrow_key_flags: Option<fn(Args<'_>) -> KeyFlags>,
     /// Which arguments are shown to nobody else.
-    pub hidden: Hidden,
+    pub hidden: Redaction,
     /// Its arguments are ACL rules, whose passwords are hashed before they enter the log.
     pub has_acl_rules: bool,
     /// What it may do depends on more than its arguments: it has to know who asks.
@@ -57,7 +57,7 @@ pub struct Command {
     /// What an open transaction does with it.
     pub in_multi: InMulti,
     /// Whether it waits for something to answer.
-    pub waits: Waits,
+    pub waits: BlockMode,
     /// It concerns the connection or the program, and is answered while the node does not know its users yet.
     pub is_early: bool,
     /// It runs on a connection of RESP2 that has subscriptions, where most do not.
@@ -112,7 +112,7 @@ pub enum Route {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of that name; its row documents it")]
 pub enum SessionCommand {
-    InPlace(InPlace),
+    Immediate(ImmediateCommand),
     AclCat,
     AclGenpass,
     AclLog,
@@ -129,7 +129,7 @@ pub enum SessionCommand {
     ClientUnpause,
     ConfigResetstat,
     ConfigRewrite,
-    /// `CONFIG SET` of a setting that the node has for itself; see [`is_of_node`](crate::settings::is_of_node).
+    /// `CONFIG SET` of a setting that the node has for itself; see [`is_node_local`](crate::settings::is_node_local).
     ConfigSet,
     Debug,
     Exec,
@@ -169,14 +169,14 @@ pub enum SessionCommand {
 
 impl Route {
     /// Of a command of the session that is answered in its place.
-    pub const fn in_place(kind: InPlace) -> Route {
-        Route::Session(SessionCommand::InPlace(kind))
+    pub const fn immediate(kind: ImmediateCommand) -> Route {
+        Route::Session(SessionCommand::Immediate(kind))
     }
 }
 
 impl SessionCommand {
     /// Whether a transaction can have it: it does nothing that cannot be done in its place, or taken back.
-    pub const fn fits_transactions(self) -> bool {
+    pub const fn is_allowed_in_multi(self) -> bool {
         !matches!(self, SessionCommand::ConfigSet | SessionCommand::Migrate)
     }
 }
@@ -206,12 +206,12 @@ impl Command {
         own_search: None,
         parsed_keys: None,
         narrow_key_flags: None,
-        hidden: Hidden::None,
+        hidden: Redaction::None,
         has_acl_rules: false,
         asks_user: false,
         runs_script: false,
         in_multi: InMulti::Queued,
-        waits: Waits::Never,
+        waits: BlockMode::Never,
         is_early: false,
         while_subscribed: false,
         in_scripts: None,

@@ -5,22 +5,22 @@
 
 use quorate_resp::Reply;
 
-use crate::settings::is_of_node;
-use crate::{Answering, Args, Error, Read, Route, SessionCommand, Settings, Write};
+use crate::settings::is_node_local;
+use crate::{Args, Error, LocalNode, Read, Route, SessionCommand, Settings, Write};
 
 /// `CONFIG GET pattern …`
 pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let defaults = Settings::default();
-    let node = read.node.map_or(&defaults, Answering::settings);
+    let node = read.node.map_or(&defaults, LocalNode::settings);
     let found = read.state.settings.get(node, args.from(2));
     reply.map(found.len());
     for (name, mut value) in found {
         if name.eq_ignore_ascii_case("maxclients") {
             // As Redis, which lowers it to what the system lets it have.
-            let room = read.node.map_or(usize::MAX, Answering::clients_room);
-            value = value.parse().map_or(room, |wanted: usize| wanted.min(room)).to_string();
+            let capacity = read.node.map_or(usize::MAX, LocalNode::client_capacity);
+            value = value.parse().map_or(capacity, |wanted: usize| wanted.min(capacity)).to_string();
         } else if name.eq_ignore_ascii_case("loglevel")
-            && let Some(level) = read.node.and_then(Answering::log_level)
+            && let Some(level) = read.node.and_then(LocalNode::log_level)
         {
             level.clone_into(&mut value);
         }
@@ -31,9 +31,9 @@ pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
 }
 
 /// What runs a `CONFIG SET` of a setting that every node has for itself.
-pub(crate) fn on_the_node(args: Args<'_>) -> Option<Route> {
+pub(crate) fn route_node_local(args: Args<'_>) -> Option<Route> {
     let mut names = args.from(2).iter().step_by(2);
-    names.any(|name| is_of_node(name)).then_some(Route::Session(SessionCommand::ConfigSet))
+    names.any(|name| is_node_local(name)).then_some(Route::Session(SessionCommand::ConfigSet))
 }
 
 /// `CONFIG SET name value …`

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_keyspace::{Db, DbIndex, Entry, EntryMut, Millis, Rng, Scope, StringValue, Value, Version};
 use quorate_resp::Reply;
 
-use crate::blocking::{MayWait, Ticket, Waiting};
-use crate::{Answering, Args, Command, Error, EventClass, Events, Flag, Route, Shown, State, User};
+use crate::blocking::{BlockContext, BlockState, Ticket};
+use crate::{Args, Command, Error, EventClass, Events, Flag, LocalNode, ReplyTime, Route, State, User};
 
 /// What a reading command sees.
 #[derive(Debug, Clone, Copy)]
@@ -25,11 +25,11 @@ pub struct Read<'a> {
     /// Decides what exists: what expires at this time or before is gone. At or after the state's clock.
     pub now: Millis,
     /// The time that is told, and that times which are told are reckoned from.
-    pub shown: Shown,
+    pub reply_time: ReplyTime,
     /// Seeds the choice of commands that answer at random.
     pub seed: u64,
     /// The node that answers, if one does.
-    pub node: Option<&'a dyn Answering>,
+    pub node: Option<&'a dyn LocalNode>,
     /// Where look-ups of keys are counted, if anywhere.
     pub lookups: Option<&'a Lookups>,
     /// Who asks, where that matters: a user who may not do everything, of a command that
@@ -64,9 +64,9 @@ pub struct Write<'a> {
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
     /// Whether the command may wait, and whether it does.
-    pub(crate) waiting: Waiting,
+    pub(crate) block_state: BlockState,
     /// The node that answers, if this one does: nothing of it may reach the state.
-    pub node: Option<&'a dyn Answering>,
+    pub node: Option<&'a dyn LocalNode>,
     /// Who asks, where that matters: see [`Read::user`].
     pub user: Option<&'a User>,
 }
@@ -87,7 +87,7 @@ pub struct WriteContext<'a> {
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
     /// The node that answers, if this one does: see [`Write::node`].
-    pub node: Option<&'a dyn Answering>,
+    pub node: Option<&'a dyn LocalNode>,
     /// Who asks, where that matters: see [`Read::user`].
     pub user: Option<&'a User>,
 }
@@ -107,11 +107,11 @@ pub fn read_within(
     args: Args<'_>,
     reply: &mut Reply,
 ) {
-    let result = known_everywhere(context.state, command).and_then(|()| match command.route {
+    let result = check_feature_level(context.state, command).and_then(|()| match command.route {
         Route::Read(run) => {
             reply.bounded(bytes_max, |reply| run(context, args, reply)).unwrap_or(Err(Error::MemoryCeiling))
         }
-        _ => Err(not_here(command)),
+        _ => Err(wrong_route(command)),
     });
     if let Err(error) = result {
         reply.error(&error.to_string());
@@ -128,18 +128,18 @@ pub fn write(
     args: Args<'_>,
     reply: &mut Reply,
 ) {
-    let waits = write_or_wait(state, context, None, command, args, reply);
-    assert!(waits.is_none(), "a command blocks only where blocking is allowed");
+    let blocked = write_or_block(state, context, None, command, args, reply);
+    assert!(blocked.is_none(), "a command blocks only where blocking is allowed");
 }
 
 /// As [`write`](fn@write); where it may wait, a command that finds nothing to take (`BLPOP`) leaves a waiter and no reply.
 /// Gives the waiter's ticket then.
 ///
 /// Afterwards, those that wait for what the command has changed are to be served: [`crate::Service::serve`].
-pub fn write_or_wait(
+pub fn write_or_block(
     state: &mut State,
     context: WriteContext<'_>,
-    wait: Option<MayWait>,
+    wait: Option<BlockContext>,
     command: &Command,
     args: Args<'_>,
     reply: &mut Reply,
@@ -147,38 +147,40 @@ pub fn write_or_wait(
     let WriteContext { db, now, version, rng, bytes_max, events, node, user } = context;
     if let Route::Read(_) = command.route {
         // The settings of one node are for replies alone: they do not reach what runs on every node.
-        let shown = Shown::new(now, now);
-        let read = Read { state, db, now, shown, seed: rng.next_u64(), node, lookups: None, user };
+        let shown = ReplyTime::new(now, now);
+        let read =
+            Read { state, db, now, reply_time: shown, seed: rng.next_u64(), node, lookups: None, user };
         self::read(&read, command, args, reply);
         return None;
     }
     // A script is no command that waits, and so are the commands in it not.
     let waiting = match wait {
-        Some(wait) if command.waits.is_possible() => Waiting::May(wait),
-        _ => Waiting::Never,
+        Some(wait) if command.waits.is_possible() => BlockState::Allowed(wait),
+        _ => BlockState::Forbidden,
     };
-    let mut write = Write { state, db, now, version, rng, bytes_max, events, waiting, node, user };
+    let mut write =
+        Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
     if let Err(error) = write.run(command, args, reply) {
         reply.error(&error.to_string());
     }
-    match write.waiting {
-        Waiting::Does(ticket) => Some(ticket),
-        Waiting::Never | Waiting::May(_) | Waiting::Again(_) => None,
+    match write.block_state {
+        BlockState::Blocked(ticket) => Some(ticket),
+        BlockState::Forbidden | BlockState::Allowed(_) | BlockState::Retrying(_) => None,
     }
 }
 
 /// Session commands run on the node; reaching here with one is the caller's mistake, answered all the same.
-fn not_here(command: &Command) -> Error {
+fn wrong_route(command: &Command) -> Error {
     Error::Unsupported(command.full_name())
 }
 
 /// What an older node of the cluster does not know runs on none: they would differ from then on.
-pub(crate) fn known_everywhere(state: &State, command: &Command) -> Result<(), Error> {
+pub(crate) fn check_feature_level(state: &State, command: &Command) -> Result<(), Error> {
     if state.feature_level < command.level { Err(Error::TooNew(command.full_name())) } else { Ok(()) }
 }
 
 /// An option that an older node of the cluster does not know does nothing on any.
-pub(crate) fn newer_option(state: &State, command: &str, option: &str) -> Result<(), Error> {
+pub(crate) fn check_option_level(state: &State, command: &str, option: &str) -> Result<(), Error> {
     let is_known = state.feature_level >= State::NEWER_COMMANDS;
     if is_known { Ok(()) } else { Err(Error::TooNew(format!("{command} … {option}"))) }
 }
@@ -217,7 +219,7 @@ impl Write<'_> {
             state: self.state,
             db: self.db,
             now: self.now,
-            shown: Shown::new(self.now, self.now),
+            reply_time: ReplyTime::new(self.now, self.now),
             seed: 0,
             node: None,
             lookups: None,
@@ -239,7 +241,7 @@ impl Write<'_> {
             }
             self.state.check_overdraft(0)?;
         }
-        known_everywhere(self.state, command)?;
+        check_feature_level(self.state, command)?;
         if self.db != DbIndex::ZERO && command.flags.has(Flag::Write) {
             // `databases` may have been lowered since the connection selected it.
             self.state.settings.database(self.db.as_u8().into())?;
@@ -252,10 +254,14 @@ impl Write<'_> {
             Route::Read(run) => {
                 let seed = self.rng.next_u64();
                 let (state, db, now, user) = (&*self.state, self.db, self.now, self.user);
-                let shown = Shown::new(now, now);
-                run(&Read { state, db, now, shown, seed, node: None, lookups: None, user }, args, reply)
+                let shown = ReplyTime::new(now, now);
+                run(
+                    &Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user },
+                    args,
+                    reply,
+                )
             }
-            _ => Err(not_here(command)),
+            _ => Err(wrong_route(command)),
         }
     }
 
@@ -295,7 +301,7 @@ impl Write<'_> {
         key: &'a [u8],
         scope: Scope<'_, '_>,
     ) -> Option<EntryMut<'a>> {
-        self.announce_expired(key);
+        self.expire_if_needed(key);
         let (now, version) = (self.now, self.version);
         self.db_mut().get_mut_within(key, scope, now, version)
     }
@@ -374,7 +380,7 @@ impl Write<'_> {
 
     /// Removes a live key.
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
-        self.announce_expired(key);
+        self.expire_if_needed(key);
         let (now, version) = (self.now, self.version);
         self.db_mut().remove(key, now, version)
     }
@@ -398,7 +404,7 @@ impl Write<'_> {
     }
 
     /// A key that is about to be touched and has expired goes first, and with its event.
-    fn announce_expired(&mut self, key: &[u8]) {
+    fn expire_if_needed(&mut self, key: &[u8]) {
         let now = self.now;
         if self.events.is_wanted()
             && let Some(entry) = self.db().stored(key).filter(|entry| entry.is_expired(now))

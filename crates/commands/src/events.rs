@@ -57,7 +57,7 @@ pub struct Message {
 
 /// Something that subscribers are told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Notice {
+pub enum PubsubEvent {
     /// A key was changed, in a class that is wanted.
     Event(Event),
     /// A client has sent a message.
@@ -69,7 +69,7 @@ pub enum Notice {
 pub struct Events {
     wanted: EventClasses,
     wants_messages: bool,
-    list: Vec<Notice>,
+    list: Vec<PubsubEvent>,
 }
 
 impl Events {
@@ -87,7 +87,7 @@ impl Events {
     pub fn publish(&mut self, shard: bool, channel: &[u8], payload: &[u8]) {
         if self.wants_messages {
             let (channel, payload) = (Bytes::copy_from_slice(channel), Bytes::copy_from_slice(payload));
-            self.list.push(Notice::Message(Message { shard, channel, payload }));
+            self.list.push(PubsubEvent::Message(Message { shard, channel, payload }));
         }
     }
 
@@ -95,7 +95,7 @@ impl Events {
     #[inline]
     pub fn notify(&mut self, class: EventClass, name: &'static str, db: DbIndex, key: &[u8]) {
         if self.wanted.has(class) {
-            self.list.push(Notice::Event(Event { class, name, db, key: Bytes::copy_from_slice(key) }));
+            self.list.push(PubsubEvent::Event(Event { class, name, db, key: Bytes::copy_from_slice(key) }));
         }
     }
 
@@ -119,7 +119,7 @@ impl Events {
     }
 
     /// Takes what was collected.
-    pub fn take(&mut self) -> Vec<Notice> {
+    pub fn take(&mut self) -> Vec<PubsubEvent> {
         std::mem::take(&mut self.list)
     }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_collected() {
+    fn only_enabled_classes_are_collected() {
         for (letters, expected) in [("", 0), ("A", 0), ("K$", 1), ("Eg", 1), ("KEA", 2), ("KEl", 0)] {
             let mut events = Events::new(EventClasses::parse(letters.as_bytes()).expect("known letters"));
             events.notify(EventClass::String, "set", DbIndex::ZERO, b"key");

@@ -36,7 +36,7 @@ pub struct Evicted {
 
 /// Which keys may go.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Among {
+enum Candidates {
     All,
     /// Those that have an expiry.
     Volatile,
@@ -44,14 +44,14 @@ enum Among {
 
 /// Which of them goes first.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum First {
+enum Strategy {
     /// The one that was not used for the longest time.
-    LeastRecent,
+    Lru,
     /// The one that is used least often.
-    LeastFrequent,
+    Lfu,
     Random,
     /// The one that expires first.
-    Soonest,
+    Ttl,
 }
 
 impl State {
@@ -103,7 +103,7 @@ impl State {
         version: Version,
         events: &mut Events,
     ) -> Evicted {
-        let mut evicted = self.shrink(before_bytes, 0, rng, version, events);
+        let mut evicted = self.perform_evictions(before_bytes, 0, rng, version, events);
         evicted.is_full |= evicted.has_more && self.is_full();
         evicted
     }
@@ -116,11 +116,11 @@ impl State {
         version: Version,
         events: &mut Events,
     ) -> Evicted {
-        self.shrink(before_bytes, EVICTED_PER_ENTRY_MAX, rng, version, events)
+        self.perform_evictions(before_bytes, EVICTED_PER_ENTRY_MAX, rng, version, events)
     }
 
     /// Evicts until the limit is kept; beyond so many keys only until no more is there than before.
-    fn shrink(
+    fn perform_evictions(
         &mut self,
         before_bytes: usize,
         keys_max: u64,
@@ -133,11 +133,11 @@ impl State {
         if limit == 0 || self.used_bytes() <= limit {
             return evicted;
         }
-        let Some((among, first)) = policy(&self.settings) else {
+        let Some((among, strategy)) = policy(&self.settings) else {
             evicted.is_full = true;
             return evicted;
         };
-        let mut pool = Pool::default();
+        let mut pool = EvictionPool::default();
         loop {
             let bytes = self.used_bytes();
             if bytes <= limit {
@@ -147,7 +147,7 @@ impl State {
                 evicted.has_more = true;
                 return evicted;
             }
-            let Some((db, key)) = self.choose(among, first, rng, &mut pool) else {
+            let Some((db, key)) = self.choose(among, strategy, rng, &mut pool) else {
                 evicted.is_full = true;
                 return evicted;
             };
@@ -161,19 +161,25 @@ impl State {
     }
 
     /// The next key to go.
-    fn choose(&self, among: Among, first: First, rng: &mut Rng, pool: &mut Pool) -> Option<(DbIndex, Blob)> {
-        match first {
-            First::LeastRecent | First::LeastFrequent => loop {
-                self.fill(among, rng, pool);
+    fn choose(
+        &self,
+        among: Candidates,
+        strategy: Strategy,
+        rng: &mut Rng,
+        pool: &mut EvictionPool,
+    ) -> Option<(DbIndex, Blob)> {
+        match strategy {
+            Strategy::Lru | Strategy::Lfu => loop {
+                self.populate_pool(among, rng, pool);
                 let (_, db, key) = pool.stalest.pop()?;
                 let db_keys = self.keyspace.db(db);
                 // It may have been there twice.
                 let found = db_keys.stored(&key);
-                if found.is_some_and(|entry| among == Among::All || entry.expires().is_some()) {
+                if found.is_some_and(|entry| among == Candidates::All || entry.expires().is_some()) {
                     return Some((db, key));
                 }
             },
-            First::Random => {
+            Strategy::Random => {
                 let len = |db: &DbIndex| self.candidates(*db, among);
                 let total: usize = self.keyspace.indexes().map(|db| len(&db)).sum();
                 let mut rank = if total == 0 { return None } else { rng.index(total) };
@@ -186,7 +192,7 @@ impl State {
                 })?;
                 self.sample(db, among, rng).map(|(key, _)| (db, key.clone()))
             }
-            First::Soonest => {
+            Strategy::Ttl => {
                 let soonest = |db| self.keyspace.db(db).first_expiry().map(|(at, key)| (*at, db, key));
                 let (_, db, key) = self.keyspace.indexes().filter_map(soonest).min()?;
                 Some((db, key.clone()))
@@ -195,7 +201,7 @@ impl State {
     }
 
     /// Looks at a few keys of each database, and remembers the stalest.
-    fn fill(&self, among: Among, rng: &mut Rng, pool: &mut Pool) {
+    fn populate_pool(&self, among: Candidates, rng: &mut Rng, pool: &mut EvictionPool) {
         let clock = access_clock(&self.settings, self.clock);
         for db in self.keyspace.indexes().filter(|db| self.candidates(*db, among) > 0) {
             for _ in 0..self.settings.maxmemory_samples() {
@@ -206,36 +212,36 @@ impl State {
         }
     }
 
-    fn candidates(&self, db: DbIndex, among: Among) -> usize {
+    fn candidates(&self, db: DbIndex, among: Candidates) -> usize {
         match among {
-            Among::All => self.keyspace.db(db).len(),
-            Among::Volatile => self.keyspace.db(db).expiring_len(),
+            Candidates::All => self.keyspace.db(db).len(),
+            Candidates::Volatile => self.keyspace.db(db).expiring_len(),
         }
     }
 
-    fn sample(&self, db: DbIndex, among: Among, rng: &mut Rng) -> Option<(&Blob, &Entry)> {
+    fn sample(&self, db: DbIndex, among: Candidates, rng: &mut Rng) -> Option<(&Blob, &Entry)> {
         match among {
-            Among::All => self.keyspace.db(db).sample(rng),
-            Among::Volatile => self.keyspace.db(db).sample_expiring(rng),
+            Candidates::All => self.keyspace.db(db).sample(rng),
+            Candidates::Volatile => self.keyspace.db(db).sample_expiring(rng),
         }
     }
 }
 
 /// The stalest keys that were seen, the stalest last.
 #[derive(Default)]
-struct Pool {
+struct EvictionPool {
     stalest: Vec<(u32, DbIndex, Blob)>,
 }
 
-impl Pool {
+impl EvictionPool {
     fn offer(&mut self, staleness: u32, db: DbIndex, key: &Blob) {
-        let place = self.stalest.partition_point(|(other, ..)| *other < staleness);
-        let equal = self.stalest[place..].iter().take_while(|(other, ..)| *other == staleness);
+        let index = self.stalest.partition_point(|(other, ..)| *other < staleness);
+        let equal = self.stalest[index..].iter().take_while(|(other, ..)| *other == staleness);
         let is_known = equal.into_iter().any(|(_, other, name)| (*other, name) == (db, key));
-        if is_known || (place == 0 && self.stalest.len() == POOL_LEN) {
+        if is_known || (index == 0 && self.stalest.len() == POOL_LEN) {
             return;
         }
-        self.stalest.insert(place, (staleness, db, key.clone()));
+        self.stalest.insert(index, (staleness, db, key.clone()));
         if self.stalest.len() > POOL_LEN {
             self.stalest.remove(0);
         }
@@ -244,7 +250,7 @@ impl Pool {
 
 /// How uses of keys are noted and read under these settings, at this time.
 pub(crate) fn access_clock(settings: &Settings, now: Millis) -> AccessClock {
-    if goes_by_frequency(settings) {
+    if is_lfu_policy(settings) {
         AccessClock::frequency(now, settings.lfu_log_factor(), settings.lfu_decay_time())
     } else {
         AccessClock::time(now)
@@ -253,31 +259,30 @@ pub(crate) fn access_clock(settings: &Settings, now: Millis) -> AccessClock {
 
 /// Whether reads are worth noting: the policy goes by uses, and there is a limit. How often keys are used is asked for
 /// without a limit as well, by `redis-cli --hotkeys`.
-pub fn reads_count(settings: &Settings) -> bool {
-    goes_by_frequency(settings) || evicts_by_use(settings)
+pub fn tracks_reads(settings: &Settings) -> bool {
+    is_lfu_policy(settings) || evicts_by_access(settings)
 }
 
 /// Whether the policy is one of those that go by how often keys are used.
-pub(crate) fn goes_by_frequency(settings: &Settings) -> bool {
-    matches!(policy(settings), Some((_, First::LeastFrequent)))
+pub(crate) fn is_lfu_policy(settings: &Settings) -> bool {
+    matches!(policy(settings), Some((_, Strategy::Lfu)))
 }
 
 /// Whether there is a memory limit, at which uses of keys decide which of them go.
-pub(crate) fn evicts_by_use(settings: &Settings) -> bool {
-    settings.maxmemory() > 0
-        && matches!(policy(settings), Some((_, First::LeastRecent | First::LeastFrequent)))
+pub(crate) fn evicts_by_access(settings: &Settings) -> bool {
+    settings.maxmemory() > 0 && matches!(policy(settings), Some((_, Strategy::Lru | Strategy::Lfu)))
 }
 
 /// What goes at the memory limit; `None` where nothing does.
-fn policy(settings: &Settings) -> Option<(Among, First)> {
+fn policy(settings: &Settings) -> Option<(Candidates, Strategy)> {
     Some(match settings.maxmemory_policy() {
-        "volatile-lru" => (Among::Volatile, First::LeastRecent),
-        "volatile-lfu" => (Among::Volatile, First::LeastFrequent),
-        "volatile-random" => (Among::Volatile, First::Random),
-        "volatile-ttl" => (Among::Volatile, First::Soonest),
-        "allkeys-lru" => (Among::All, First::LeastRecent),
-        "allkeys-lfu" => (Among::All, First::LeastFrequent),
-        "allkeys-random" => (Among::All, First::Random),
+        "volatile-lru" => (Candidates::Volatile, Strategy::Lru),
+        "volatile-lfu" => (Candidates::Volatile, Strategy::Lfu),
+        "volatile-random" => (Candidates::Volatile, Strategy::Random),
+        "volatile-ttl" => (Candidates::Volatile, Strategy::Ttl),
+        "allkeys-lru" => (Candidates::All, Strategy::Lru),
+        "allkeys-lfu" => (Candidates::All, Strategy::Lfu),
+        "allkeys-random" => (Candidates::All, Strategy::Random),
         "noeviction" => return None,
         other => unreachable!("{other} is not an eviction policy in the settings table"),
     })

@@ -60,14 +60,14 @@ impl Machine {
     }
 
     /// Goes over everything that a state holds, and changes it: what was let in must not break anything later.
-    fn use_all(&mut self) {
+    fn exercise_all_keys(&mut self) {
         let db = self.state.keyspace.db(DbIndex::ZERO);
         let names: Vec<Vec<u8>> =
             db.iter(self.state.clock).map(|(name, _)| name.to_vec()).take(REQUESTS_MAX).collect();
         for name in names {
             let kind = self.run(&[b"TYPE".as_slice(), &name]);
             let Value::Simple(kind) = kind else { panic!("a type has a name: {kind:?}") };
-            let uses = USES.iter().filter(|(of, _)| of.is_empty() || of.as_bytes() == kind);
+            let uses = EXERCISES.iter().filter(|(of, _)| of.is_empty() || of.as_bytes() == kind);
             for request in uses.flat_map(|(_, requests)| requests.lines()) {
                 let request = request.split_whitespace();
                 let request: Vec<&[u8]> = request
@@ -79,14 +79,14 @@ impl Machine {
     }
 
     /// A snapshot brings back the same state.
-    fn survives(&self) {
+    fn assert_round_trip(&self) {
         let again = State::decode(self.state.capture().encode()).expect("what was just written");
         assert_eq!(again.digest(), self.state.digest(), "a snapshot brings back the same state");
     }
 }
 
 /// What is done with values of each type; an empty name is that of every type. The last takes the key away.
-const USES: &[(&str, &str)] = &[
+const EXERCISES: &[(&str, &str)] = &[
     (
         "",
         "OBJECT ENCODING KEY\nMEMORY USAGE KEY\nSORT KEY BY nosort\nDUMP KEY\nCOPY KEY other REPLACE\nEXPIRE KEY 100",
@@ -140,7 +140,7 @@ pub fn requests(lines: &[u8]) -> bool {
             machine.run(&words);
         }
     }
-    machine.survives();
+    machine.assert_round_trip();
     true
 }
 
@@ -156,9 +156,9 @@ pub fn state(mut bytes: &[u8]) -> bool {
     }
     let Ok(state) = State::decode(blocks) else { return false };
     let mut machine = Machine::new(state);
-    machine.survives();
-    machine.use_all();
-    machine.survives();
+    machine.assert_round_trip();
+    machine.exercise_all_keys();
+    machine.assert_round_trip();
     true
 }
 
@@ -167,7 +167,7 @@ pub fn payload(payload: &[u8]) -> bool {
     let Some((rest, _)) = payload.split_last_chunk::<8>() else { return false };
     let payload = [rest, &rdb::crc64(rest).to_le_bytes()].concat();
     let settings = Settings::default();
-    let shape = rdb::Shape { seed: Seed([7; 16]), settings: &settings };
+    let shape = rdb::LoadOptions { seed: Seed([7; 16]), settings: &settings };
     let Ok(value) = rdb::restore(&payload, shape) else { return false };
     let dumped = rdb::dump(&value);
     let again = rdb::restore(&dumped, shape).expect("what was just written");
@@ -175,9 +175,9 @@ pub fn payload(payload: &[u8]) -> bool {
     let mut machine = Machine::new(State::new(shape.seed));
     let reply = machine.run(&[&b"RESTORE"[..], b"key", b"0", &payload]);
     assert!(matches!(reply, Value::Simple(_)), "{reply:?}");
-    machine.survives();
-    machine.use_all();
-    machine.survives();
+    machine.assert_round_trip();
+    machine.exercise_all_keys();
+    machine.assert_round_trip();
     true
 }
 

@@ -17,8 +17,8 @@ const STARS_MAX: usize = 1000;
 /// Bytes of the pattern that may be read again behind a star: so many for each byte of the text, and so many besides. A
 /// pattern does not match beyond both, which takes a longer part between two stars, and a text that almost matches it over
 /// and over.
-const AGAIN_BYTES_PER_BYTE: usize = 256;
-const AGAIN_BYTES: usize = 1024 * 1024;
+const BACKTRACK_BYTES_PER_BYTE: usize = 256;
+const BACKTRACK_BYTES: usize = 1024 * 1024;
 
 /// True if `text` matches `pattern`.
 ///
@@ -39,7 +39,7 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     let (mut p, mut t, mut stars) = (0, 0, 0);
     // Where to go on when the rest does not match: behind the last star, one byte further in the text.
     let mut retry: Option<(usize, usize)> = None;
-    let mut again_bytes = text.len().saturating_mul(AGAIN_BYTES_PER_BYTE).saturating_add(AGAIN_BYTES);
+    let mut budget = text.len().saturating_mul(BACKTRACK_BYTES_PER_BYTE).saturating_add(BACKTRACK_BYTES);
     loop {
         if t == text.len() {
             // Every later start leaves less text for the same rest of the pattern: it cannot match either.
@@ -65,11 +65,11 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
                 t += 1;
             }
             Err(read) => {
-                let Some((behind_star, start)) = retry else { return false };
-                let Some(left) = again_bytes.checked_sub(read - behind_star) else { return false };
-                again_bytes = left;
-                retry = Some((behind_star, start + 1));
-                p = behind_star;
+                let Some((after_star, start)) = retry else { return false };
+                let Some(left) = budget.checked_sub(read - after_star) else { return false };
+                budget = left;
+                retry = Some((after_star, start + 1));
+                p = after_star;
                 t = start + 1;
             }
         }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn stars_end_where_redis_ends_them() {
+    fn the_star_limit_matches_redis() {
         let text = [b'a'; 2000];
         for (stars, end, expected) in
             [(1000, "", true), (1001, "", false), (1000, "*", true), (1000, "**b", false)]
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_not_read_again_without_end() {
+    fn backtracking_is_bounded() {
         // At each of a hundred thousand starts, half as many bytes fit, or have to be looked at.
         let text = vec![b'a'; 100_000];
         assert!(!matches(&[b"*", &[b'a'; 50_000][..], b"b"].concat(), &text));

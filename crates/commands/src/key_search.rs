@@ -39,7 +39,7 @@ fn search(command: &Command, args: Args<'_>) -> Result<KeyPositions, KeyPosition
         return Ok(search(args));
     }
     let mut found = KeyPositions::new();
-    let mut makes_sense = true;
+    let mut is_valid = true;
     for spec in command.keys.iter().filter(|spec| !spec.flags.has(KeyFlag::NotKey)) {
         let Some(begin) = begin(spec, args) else { continue };
         if begin >= args.len() && matches!(spec.begin, BeginSearch::Keyword(..)) {
@@ -49,28 +49,28 @@ fn search(command: &Command, args: Args<'_>) -> Result<KeyPositions, KeyPosition
         let flags = command.narrow_key_flags.map_or(spec.flags, |narrow| narrow(args));
         match range(spec, begin, args) {
             Some((first, last, step)) if last < args.len() && last >= first => {
-                let places = (first..=last).step_by(step.max(1));
-                found.extend(places.map(|index| KeyPosition { index, flags }));
+                let indexes = (first..=last).step_by(step.max(1));
+                found.extend(indexes.map(|index| KeyPosition { index, flags }));
             }
-            _ => makes_sense = false,
+            _ => is_valid = false,
         }
     }
     found.extend(command.own_key.and_then(|find| find(args)));
-    if makes_sense { Ok(found) } else { Err(found) }
+    if is_valid { Ok(found) } else { Err(found) }
 }
 
 /// The keys of `MIGRATE`: one, or those behind `KEYS`, where the one is empty. An option's value may be `KEYS`, too.
 pub(crate) fn keys_of_migrate(args: Args<'_>) -> KeyPositions {
     let flags = KeyFlags::of(&[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete]);
     let at = options_of_migrate(args).last().map_or(6, |(at, values)| at + 1 + values);
-    let places = match args.get(3) {
+    let indexes = match args.get(3) {
         Some(key) if at < args.len() && key.is_empty() => at + 1..args.len(),
         // Both are a mistake, which the command finds.
         Some(_) if at < args.len() => 0..0,
         Some(_) => 3..4,
         None => 0..0,
     };
-    places.map(|index| KeyPosition { index, flags }).collect()
+    indexes.map(|index| KeyPosition { index, flags }).collect()
 }
 
 /// The options of `MIGRATE` before its keys: where each stands, and how many values follow it.

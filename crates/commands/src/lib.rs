@@ -18,7 +18,6 @@
 //! Whatever else decides something about it is a field of the row: its cost, whether it waits, what `MULTI` does with it.
 
 mod acl;
-mod answering;
 mod args;
 mod bitmaps;
 mod blocking;
@@ -26,7 +25,6 @@ mod ceiling;
 mod command;
 mod config;
 mod context;
-mod duration;
 mod error;
 mod events;
 mod eviction;
@@ -42,17 +40,18 @@ mod items;
 mod key_search;
 mod keys;
 mod lists;
+mod local_node;
 mod long_double;
 mod memory;
 mod operands;
 mod pubsub;
 pub mod rdb;
+mod reply_time;
 mod sampling;
 mod scan;
 mod scripting;
 mod sets;
 pub mod settings;
-mod shown;
 mod sort;
 mod sorted_sets;
 mod state;
@@ -60,36 +59,38 @@ mod streams;
 mod strings;
 pub mod table;
 mod version;
+mod work_estimate;
 
-pub use acl::{DEFAULT_USER, Denial, Denied, PasswordHash, User, Users};
-pub use answering::{Answering, Called};
+pub use acl::{AclDenied, DEFAULT_USER, DenialReason, PasswordHash, User, Users};
 pub use args::Args;
 pub use blocking::{
-    Delivery, Ending, HandOver, HandOvers, MayWait, Service, Ticket, UNBLOCKED, Unblock, Waiter, Waiters,
+    BlockContext, PendingDeliveries, PendingDelivery, Ticket, UNBLOCKED, Unblock, UnblockOutcome,
+    UnblockSink, Unblocker, Waiter, Waiters,
 };
 pub use ceiling::MemoryCeiling;
 pub use command::{
-    Argument, ArgumentKind, BeginSearch, Categories, Category, Command, Cost, FindKeys, Flag, Flags, Group,
-    Growth, Hidden, InMulti, InPlace, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec, ReadFn, Route,
-    SessionCommand, Waits, Work, WriteFn,
+    Argument, ArgumentKind, BeginSearch, BlockMode, Categories, Category, Command, Cost, FindKeys, Flag,
+    Flags, Group, Growth, ImmediateCommand, InMulti, InScriptFn, IsShortFn, KeyFlag, KeyFlags, KeySpec,
+    ReadFn, Redaction, Route, SessionCommand, Work, WriteFn,
 };
-pub use context::{Lookups, Read, Write, WriteContext, read, read_within, write, write_or_wait};
-pub use duration::{SHORT_WORK_BYTES_MAX, work_bytes};
+pub use context::{Lookups, Read, Write, WriteContext, read, read_within, write, write_or_block};
 pub use error::Error;
-pub use events::{Event, EventClass, EventClasses, Events, Message, Notice};
-pub use eviction::{Evicted, reads_count};
+pub use events::{Event, EventClass, EventClasses, Events, Message, PubsubEvent};
+pub use eviction::{Evicted, tracks_reads};
 pub use introspection::syntax;
 pub use key_search::{KeyPosition, KeyPositions, keys};
+pub use local_node::{CallOutcome, LocalNode};
 pub use quorate_script::LogLevel;
+pub use reply_time::ReplyTime;
 pub use scripting::declares_no_writes;
 pub use settings::Settings;
-pub use shown::Shown;
 pub use state::VERSION as STATE_VERSION;
-pub use state::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions, is_pattern_of};
+pub use state::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions, pattern_matches};
 pub use state::{DecodeError, Scripts, State, StateDecoder, StateEncoder, StateSnapshot};
-pub use streams::read::{ReadWait, read_wait, settle_ids};
+pub use streams::read::{XreadBlock, resolve_last_ids, xread_block};
 pub use table::{commands, lookup, resolve};
 pub use version::redis_version;
+pub use work_estimate::{SHORT_WORK_BYTES_MAX, work_bytes};
 
 /// The version of Redis whose behaviour clients may rely on at every feature level; see [`redis_version`].
 pub const REDIS_VERSION: &str = "7.2.4";

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_redis_refuses_is_refused() {
+    fn rejects_the_same_input_as_redis() {
         for text in [
             "",
             " 1",

@@ -17,7 +17,7 @@ pub(crate) const PICKS_MAX: u64 = 1024 * 1024;
 /// number, then `write` with each one's rank.
 ///
 /// Both the count and the bytes of such a reply have a limit, as neither is bounded by what there is.
-pub(crate) fn pick(
+pub(crate) fn with_replacement(
     len: usize,
     count: u64,
     rng: &mut Rng,
@@ -42,7 +42,7 @@ pub(crate) fn pick(
 
 /// Calls `take` with `count` different elements of `len`; there are at least as many. `all` walks over them, `at`
 /// finds one by its rank.
-pub(crate) fn choose<T>(
+pub(crate) fn without_replacement<T>(
     len: usize,
     count: usize,
     rng: &mut Rng,

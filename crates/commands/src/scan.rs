@@ -5,7 +5,7 @@
 //! order and therefore good on every node, after any change and after a failover.
 //! Invariant: the work of one call is bounded by COUNT, whatever MATCH and TYPE let through.
 
-use quorate_keyspace::Cursors;
+use quorate_keyspace::CursorFormat;
 use quorate_resp::{Deferred, Reply};
 
 use crate::{Args, Error, Read, State, glob};
@@ -28,7 +28,7 @@ pub(crate) struct Options<'a> {
 
 /// What only one command of the family takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Own {
+pub(crate) enum ExtraOption {
     Nothing,
     /// `TYPE`, and which.
     Type,
@@ -39,14 +39,14 @@ pub(crate) enum Own {
 impl<'a> Options<'a> {
     /// Reads the options from argument `i` on. Only `SCAN` itself has a TYPE option.
     pub(crate) fn parse(args: Args<'a>, i: usize, types: bool) -> Result<Options<'a>, Error> {
-        Options::parse_with(args, i, if types { Own::Type } else { Own::Nothing })
+        Options::parse_with(args, i, if types { ExtraOption::Type } else { ExtraOption::Nothing })
     }
 
     /// As [`Options::parse`], with what the command has of its own.
-    pub(crate) fn parse_with(args: Args<'a>, mut i: usize, own: Own) -> Result<Options<'a>, Error> {
+    pub(crate) fn parse_with(args: Args<'a>, mut i: usize, extra: ExtraOption) -> Result<Options<'a>, Error> {
         let mut options = Options { count: COUNT_DEFAULT, pattern: None, type_name: None, names_only: false };
         while i < args.len() {
-            if let Own::NamesOnly(word) = own
+            if let ExtraOption::NamesOnly(word) = extra
                 && args.is(i, word)
             {
                 options.names_only = true;
@@ -63,7 +63,7 @@ impl<'a> Options<'a> {
             } else if args.is(i, "MATCH") {
                 // The lone star matches the empty name too, which the pattern does not.
                 options.pattern = (value != b"*").then_some(value);
-            } else if own == Own::Type && args.is(i, "TYPE") {
+            } else if extra == ExtraOption::Type && args.is(i, "TYPE") {
                 options.type_name = Some(value);
             } else {
                 return Err(Error::Syntax);
@@ -85,13 +85,13 @@ impl<'a> Options<'a> {
 }
 
 /// Which cursors clients are given: those that every member of the cluster understands, so that a walk may go on at any.
-pub(crate) fn cursors(read: &Read<'_>) -> Cursors {
-    if read.state.feature_level >= State::SHORT_CURSORS { Cursors::Short } else { Cursors::Long }
+pub(crate) fn cursor_format(read: &Read<'_>) -> CursorFormat {
+    if read.state.feature_level >= State::SHORT_CURSORS { CursorFormat::Short } else { CursorFormat::Long }
 }
 
 /// Reads a cursor as Redis does, with C's `strtoul`: an empty one is 0, a sign is accepted, and a negative
 /// number counts back from the largest.
-pub(crate) fn cursor(bytes: &[u8]) -> Result<u64, Error> {
+pub(crate) fn parse_cursor(bytes: &[u8]) -> Result<u64, Error> {
     // What follows a NUL is not seen.
     let bytes = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     let (negative, digits) = match bytes {
@@ -117,17 +117,17 @@ pub(crate) fn cursor(bytes: &[u8]) -> Result<u64, Error> {
 
 /// The elements that a call found, gathered before the next cursor is known.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct ScanReply {
     elements: Reply,
-    place: Deferred,
+    header: Deferred,
     count: usize,
 }
 
-impl Found {
+impl ScanReply {
     /// Nothing yet, to go into `reply`.
-    pub(crate) fn new(reply: &Reply) -> Found {
+    pub(crate) fn new(reply: &Reply) -> ScanReply {
         let elements = reply.nested();
-        Found { place: elements.deferred(), elements, count: 0 }
+        ScanReply { header: elements.deferred(), elements, count: 0 }
     }
 
     /// Adds an element.
@@ -138,7 +138,7 @@ impl Found {
 
     /// Writes the reply: the next cursor, and the elements.
     pub(crate) fn finish(mut self, next: u64, reply: &mut Reply) {
-        self.elements.finish_array(self.place, self.count);
+        self.elements.finish_array(self.header, self.count);
         reply.array(2);
         reply.bulk(itoa::Buffer::new().format(next).as_bytes());
         reply.append(&self.elements);
@@ -168,7 +168,7 @@ mod tests {
             ("1x", None),
             ("x", None),
         ] {
-            assert_eq!(cursor(text.as_bytes()).ok(), expected, "{text:?}");
+            assert_eq!(parse_cursor(text.as_bytes()).ok(), expected, "{text:?}");
         }
     }
 }

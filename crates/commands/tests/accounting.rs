@@ -39,7 +39,7 @@ fn five(n: usize, element: impl Fn(usize) -> String) -> String {
 }
 
 #[test]
-fn the_account_is_within_a_tenth_of_the_truth() {
+fn accounted_memory_is_within_ten_percent() {
     let text = |len: usize| "x".repeat(len);
     type Request = Box<dyn Fn(usize) -> String>;
     let mut kinds: Vec<(String, Request)> = vec![

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use quorate_commands::{
-    Args, Argument, ArgumentKind, Command, Denial, EventClasses, Events, Flag, Group, Route, State, User,
-    WriteContext, commands, resolve, write,
+    Args, Argument, ArgumentKind, Command, DenialReason, EventClasses, Events, Flag, Group, Route, State,
+    User, WriteContext, commands, resolve, write,
 };
 use quorate_conformance::random::Chance;
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
@@ -73,7 +73,7 @@ fn flattened(arguments: &'static [Argument]) -> Vec<&'static Argument> {
 }
 
 struct Generator {
-    chance: Chance,
+    rng: Chance,
     /// The option names of the command.
     tokens: Vec<&'static str>,
 }
@@ -85,37 +85,37 @@ impl Generator {
         for (at, argument) in arguments.iter().enumerate() {
             if argument.optional || argument.token.is_some() && at + 1 < arguments.len() {
                 let counts: &[usize] = if argument.optional { &[0, 0, 0, 0, 1, 2] } else { &[1, 1, 2] };
-                for _ in 0..*self.chance.pick(counts) {
+                for _ in 0..*self.rng.pick(counts) {
                     options.push(self.argument(argument));
                 }
             } else {
-                self.chance.shuffle(&mut options);
+                self.rng.shuffle(&mut options);
                 request.extend(options.drain(..).flatten());
                 request.extend(self.argument(argument));
             }
         }
-        self.chance.shuffle(&mut options);
+        self.rng.shuffle(&mut options);
         request.extend(options.concat());
         request
     }
 
     fn argument(&mut self, argument: &Argument) -> Vec<&'static str> {
         let mut words = Vec::from_iter(argument.token);
-        for _ in 0..=usize::from(argument.multiple && !argument.multiple_token && self.chance.percent(40)) {
-            let is_token = !self.tokens.is_empty() && self.chance.percent(25);
+        for _ in 0..=usize::from(argument.multiple && !argument.multiple_token && self.rng.percent(40)) {
+            let is_token = !self.tokens.is_empty() && self.rng.percent(25);
             match argument.kind {
                 ArgumentKind::PureToken => {}
                 ArgumentKind::OneOf(choices) => {
-                    let choice = self.chance.pick(choices);
+                    let choice = self.rng.pick(choices);
                     words.extend(self.argument(choice));
                 }
                 ArgumentKind::Block(parts) => words.extend(self.list(parts)),
                 ArgumentKind::Key | ArgumentKind::String if is_token => {
-                    words.push(*self.chance.pick(&self.tokens))
+                    words.push(*self.rng.pick(&self.tokens))
                 }
-                ArgumentKind::Key => words.push(*self.chance.pick(&["a", "b", "c", "d"])),
-                ArgumentKind::Pattern => words.push(*self.chance.pick(&["w*", "#", "none"])),
-                _ => words.push(*self.chance.pick(&["1", "1", "1", "2", "0"])),
+                ArgumentKind::Key => words.push(*self.rng.pick(&["a", "b", "c", "d"])),
+                ArgumentKind::Pattern => words.push(*self.rng.pick(&["w*", "#", "none"])),
+                _ => words.push(*self.rng.pick(&["1", "1", "1", "2", "0"])),
             }
         }
         words
@@ -138,8 +138,8 @@ fn least_permissions<'a>(level: u32, command: &Command, request: &[&'a str]) -> 
         let Err(denied) = user.check_at(level, command, Args::new(&args)) else {
             return Permissions { user, checked, writable };
         };
-        assert_eq!(denied.denial, Denial::Key);
-        let key = request[denied.at];
+        assert_eq!(denied.reason, DenialReason::Key);
+        let key = request[denied.arg_index];
         let access = if checked.insert(key) { "%R" } else { "%W" };
         assert!(
             access == "%R" || writable.insert(key),
@@ -161,7 +161,7 @@ fn check(level: u32, command: &Command, request: &[&str], others: Group) -> Resu
         let mut state = state(level);
         checked.iter().for_each(|key| create(&mut state, command.group, key));
         unchecked.iter().for_each(|key| create(&mut state, others, key));
-        state.keyspace.note_changes(true);
+        state.keyspace.track_changes(true);
         let reply = run(&mut state, Some(&user), request);
         for key in state.keyspace.take_changes().keys {
             let key = String::from_utf8_lossy(&key);
@@ -182,12 +182,12 @@ fn check(level: u32, command: &Command, request: &[&str], others: Group) -> Resu
 /// Checks random requests of a command; how many succeeded.
 fn check_command(level: u32, command: &'static Command) -> Result<usize, String> {
     let tokens = flattened(command.arguments).iter().filter_map(|argument| argument.token).collect();
-    let mut generator = Generator { chance: Chance::new(34, 5), tokens };
+    let mut generator = Generator { rng: Chance::new(34, 5), tokens };
     let mut succeeded = 0;
     for _ in 0..if command.flags.has(Flag::MovableKeys) { 400 } else { 25 } {
         let mut request: Vec<&str> = command.parent.into_iter().chain([command.name]).collect();
         request.extend(generator.list(command.arguments));
-        let others = *generator.chance.pick(&[command.group, Group::String, Group::List]);
+        let others = *generator.rng.pick(&[command.group, Group::String, Group::List]);
         if command.arity_fits(request.len()) {
             succeeded += usize::from(check(level, command, &request, others)?);
         }

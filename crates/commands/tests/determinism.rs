@@ -8,7 +8,7 @@
 //! `QUORATE_SEED` repeats one log, `QUORATE_LOGS` runs more of them.
 
 use quorate_commands::{
-    Answering, Args, EventClasses, Events, Notice, Route, Settings, State, WriteContext, resolve, write,
+    Args, EventClasses, Events, LocalNode, PubsubEvent, Route, Settings, State, WriteContext, resolve, write,
 };
 use quorate_conformance::random::{Chance, Generator, Known, Request};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
@@ -28,10 +28,10 @@ struct Entry {
 
 /// What an entry shows: replies to writes and to reads, and events.
 #[derive(Debug, Default, PartialEq)]
-struct Shown {
+struct Output {
     writes: Vec<u8>,
     reads: Option<Vec<u8>>,
-    events: Vec<Notice>,
+    events: Vec<PubsubEvent>,
 }
 
 /// One machine.
@@ -49,7 +49,7 @@ impl Machine {
         Machine { state: State::new(Seed([3; 16])), node, answers_reads }
     }
 
-    fn apply(&mut self, entry: &Entry) -> Shown {
+    fn apply(&mut self, entry: &Entry) -> Output {
         let mut events = Events::new(EventClasses::parse(b"KEAmn").expect("classes"));
         let mut rng = Rng::from_u64(entry.seed);
         let (mut writes, mut reads) = (Reply::new(Protocol::Resp3), Reply::new(Protocol::Resp3));
@@ -67,7 +67,7 @@ impl Machine {
             if is_write {
                 self.state.make_room(before_bytes, rng, version, &mut events);
             }
-            let node = (!is_write).then_some(&self.node as &dyn Answering);
+            let node = (!is_write).then_some(&self.node as &dyn LocalNode);
             let now = self.state.clock;
             let context = WriteContext {
                 db: *db,
@@ -83,33 +83,32 @@ impl Machine {
                 write(&mut self.state, context, command, args, reply);
             }
         }
-        self.state.keyspace.expire_slice(self.state.clock, EXPIRED_PER_ENTRY_MAX);
+        self.state.keyspace.remove_expired_keys(self.state.clock, EXPIRED_PER_ENTRY_MAX);
         let last = Version(entry.index << 20 | 0xfffff);
-        for gone in self.state.keyspace.expire_fields(self.state.clock, last, EXPIRED_PER_ENTRY_MAX) {
+        for gone in self.state.keyspace.remove_expired_fields(self.state.clock, last, EXPIRED_PER_ENTRY_MAX) {
             events.fields_expired(&gone);
         }
         self.state.evict(before_bytes, &mut Rng::from_u64(!entry.seed), last, &mut events);
         drop(self.state.keyspace.take_garbage());
         let reads = self.answers_reads.then(|| reads.as_bytes().to_vec());
-        Shown { writes: writes.as_bytes().to_vec(), reads, events: events.take() }
+        Output { writes: writes.as_bytes().to_vec(), reads, events: events.take() }
     }
 }
 
 /// A log of random commands.
 fn log(seed: u64) -> Vec<Entry> {
-    let mut chance = Chance::new(seed, 0);
+    let mut rng = Chance::new(seed, 0);
     let known = Known::default();
     let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
-    let limit = (State::BASE_BYTES + 20_000 + chance.below(200_000)).to_string();
-    let policy =
-        *chance.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl", "noeviction"]);
+    let limit = (State::BASE_BYTES + 20_000 + rng.below(200_000)).to_string();
+    let policy = *rng.pick(&["allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl", "noeviction"]);
     let settings: [&str; 6] = ["CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", &limit];
     let mut first = vec![(DbIndex::ZERO, settings.map(|word| word.as_bytes().to_vec()).to_vec())];
     let (mut time, mut db) = (1_700_000_000_000, DbIndex::ZERO);
     let mut entries = Vec::new();
     for index in 1..=ENTRIES as u64 {
         let mut requests = std::mem::take(&mut first);
-        for request in (0..1 + chance.below(20)).flat_map(|_| generator.step()) {
+        for request in (0..1 + rng.below(20)).flat_map(|_| generator.step()) {
             match request.as_slice() {
                 [name, number] if name == b"SELECT" => {
                     db = DbIndex::new(i64::from(number == b"1")).expect("a database");
@@ -117,15 +116,15 @@ fn log(seed: u64) -> Vec<Entry> {
                 _ => requests.push((db, request)),
             }
         }
-        time += [0, 1, 50, 1_000, 60_000][chance.below(5)];
+        time += [0, 1, 50, 1_000, 60_000][rng.below(5)];
         entries.push(Entry { index, time: Millis(time), seed: index ^ seed << 32, requests });
     }
     entries
 }
 
 /// Runs a log on machines that differ; tells where they come apart.
-fn difference(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String> {
-    let mut chance = Chance::new(seed, 2);
+fn divergence(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String> {
+    let mut rng = Chance::new(seed, 2);
     let mut machines = [Machine::new("1", true), Machine::new("2", false), Machine::new("3", true)];
     for entry in log(seed) {
         spoil(&mut machines[2], &entry);
@@ -145,8 +144,8 @@ fn difference(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String>
                 requests.collect::<Vec<_>>().join("\n")
             ));
         }
-        if chance.below(10) == 0 {
-            let from = chance.below(2);
+        if rng.below(10) == 0 {
+            let from = rng.below(2);
             let snapshot = machines[from].state.capture();
             machines[2].state = State::decode(snapshot.encode()).expect("a whole snapshot");
         }
@@ -155,45 +154,45 @@ fn difference(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String>
 }
 
 #[test]
-fn machines_that_share_nothing_but_the_log_stay_alike() {
+fn machines_with_the_same_log_do_not_diverge() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let logs = match number("QUORATE_SEED") {
         Some(seed) => seed..seed + 1,
         None => 0..number("QUORATE_LOGS").unwrap_or(LOGS),
     };
     for seed in logs {
-        let found = difference(seed, |_, _| ());
+        let found = divergence(seed, |_, _| ());
         assert!(found.is_none(), "QUORATE_SEED={seed} repeats it: {}", found.unwrap_or_default());
     }
 }
 
 #[test]
-fn a_machine_that_goes_its_own_way_is_found_out() {
+fn a_planted_divergence_is_detected() {
     let ahead = |machine: &mut Machine, entry: &Entry| {
         if entry.index == 30 {
             machine.state.begin(Millis(entry.time.0 + 1), u32::MAX);
         }
     };
-    assert!(difference(1, ahead).is_some(), "a clock of its own");
+    assert!(divergence(1, ahead).is_some(), "a clock of its own");
     let chosen = |machine: &mut Machine, entry: &Entry| {
         if entry.index == 30 {
             machine.state.settings.set(&[(b"zset-max-listpack-entries", b"1")]).expect("a good setting");
         }
     };
-    assert!(difference(1, chosen).is_some(), "a setting of its own");
+    assert!(divergence(1, chosen).is_some(), "a setting of its own");
 }
 
 /// Names are in no order where scores differ, and a tree that was read from a snapshot has other nodes.
 #[test]
-fn ranges_of_names_do_not_depend_on_how_a_set_grew() {
-    let mut chance = Chance::new(7, 0);
+fn lex_ranges_do_not_depend_on_the_tree_shape() {
+    let mut rng = Chance::new(7, 0);
     let entry = |index, requests: Vec<String>| Entry {
         index,
         time: Millis(1_700_000_000_000),
         seed: index,
         requests: requests.iter().map(|request| (DbIndex::ZERO, words(request))).collect(),
     };
-    let mut number = |below| chance.below(below);
+    let mut number = |below| rng.below(below);
     let adding = (0..2_000).map(|_| format!("ZADD set {} {:04}", number(50), number(10_000))).collect();
     let mut grown = Machine::new("1", true);
     grown.apply(&entry(1, adding));

@@ -111,7 +111,7 @@ fn commands_page() -> String {
 }
 
 fn command_row(page: &mut String, command: &Command) {
-    let place = match command.route {
+    let path = match command.route {
         Route::Read(_) => "read",
         Route::Write(_) => "write",
         Route::Session(_) => "node",
@@ -124,7 +124,7 @@ fn command_row(page: &mut String, command: &Command) {
     };
     let Command { since, summary, .. } = command;
     let complexity = command.cost.complexity();
-    writeln!(page, "| `{usage}` | {since} | {place} | {complexity} | {summary}{deprecated} |")
+    writeln!(page, "| `{usage}` | {since} | {path} | {complexity} | {summary}{deprecated} |")
         .expect("a string takes everything");
 }
 

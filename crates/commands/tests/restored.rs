@@ -49,19 +49,19 @@ impl Node {
 }
 
 /// Changes a few bytes, and puts the right checksum behind them.
-fn damage(payload: &mut Vec<u8>, chance: &mut Chance) {
+fn corrupt(payload: &mut Vec<u8>, rng: &mut Chance) {
     payload.truncate(payload.len() - 8);
-    for _ in 0..1 + chance.below(3) {
+    for _ in 0..1 + rng.below(3) {
         // Early bytes are lengths and counts more often than late ones. The type and the version stay.
-        let at = 1 + (chance.below(payload.len() - 3) >> chance.below(4));
-        match chance.below(4) {
-            0 => payload[at] ^= 1 << chance.below(8),
-            1 => payload[at] = chance.below(256) as u8,
-            2 => payload[at] = *chance.pick(&[0x00, 0x7f, 0x80, 0xff]),
+        let at = 1 + (rng.below(payload.len() - 3) >> rng.below(4));
+        match rng.below(4) {
+            0 => payload[at] ^= 1 << rng.below(8),
+            1 => payload[at] = rng.below(256) as u8,
+            2 => payload[at] = *rng.pick(&[0x00, 0x7f, 0x80, 0xff]),
             _ => {
                 // Numbers of fixed width, such as times and ids.
                 let end = payload.len().min(at + 8);
-                payload[at..end].fill(*chance.pick(&[0x00, 0x7f, 0x80, 0xff]));
+                payload[at..end].fill(*rng.pick(&[0x00, 0x7f, 0x80, 0xff]));
             }
         }
     }
@@ -69,7 +69,7 @@ fn damage(payload: &mut Vec<u8>, chance: &mut Chance) {
 }
 
 fn run(seed: u64) -> usize {
-    let mut chance = Chance::new(seed, 0);
+    let mut rng = Chance::new(seed, 0);
     let mut node = Node { state: State::new(Seed([3; 16])), version: 0 };
     node.state.begin(Millis(1_700_000_000_000), u32::MAX);
     let mut taken = 0;
@@ -78,15 +78,15 @@ fn run(seed: u64) -> usize {
         for request in values(None) {
             node.run(&request);
         }
-        let family = *chance.pick(FAMILIES);
-        let key = *chance.pick(family);
+        let family = *rng.pick(FAMILIES);
+        let key = *rng.pick(family);
         let Some(mut payload) = node.dump(key) else { continue };
-        damage(&mut payload, &mut chance);
+        corrupt(&mut payload, &mut rng);
         if node.run(&[&b"RESTORE"[..], key, b"0", &payload, b"REPLACE"]) != b"+OK\r\n" {
             continue;
         }
         taken += 1;
-        let (seed, known) = (chance.below(usize::MAX) as u64, Known::default());
+        let (seed, known) = (rng.below(usize::MAX) as u64, Known::default());
         let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
         for request in (0..COMMANDS).flat_map(|_| generator.step()) {
             node.run(&request);
@@ -99,7 +99,7 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-fn whatever_restore_takes_survives_what_comes_after() {
+fn accepted_payloads_never_cause_a_panic() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let runs = match number("QUORATE_SEED") {
         Some(seed) => seed..seed + 1,

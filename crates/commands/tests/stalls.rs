@@ -52,7 +52,7 @@ fn filled(add: fn(u64) -> String) -> Measured {
 }
 
 #[test]
-fn no_write_beside_a_snapshot_copies_a_huge_value() {
+fn no_write_during_a_snapshot_copies_a_huge_value() {
     for (name, add, change) in KINDS {
         let mut node = filled(add);
         let mut rng = Rng::from_u64(7);
@@ -69,7 +69,7 @@ fn no_write_beside_a_snapshot_copies_a_huge_value() {
 }
 
 #[test]
-fn no_write_beside_a_snapshot_copies_more_than_a_bucket_of_small_values() {
+fn no_write_during_a_snapshot_copies_more_than_a_bucket() {
     // About as many bytes as a small value has: its neighbours are copied with it.
     let set = |n: u64, what: &str| format!("HSET key:{n} a {n:0>60} b {n:0>60} c {n:0>60} d {what}");
     let mut node = Measured::new();
@@ -101,7 +101,7 @@ fn no_removal_of_a_huge_value_frees_it_at_once() {
         |node| {
             drop(run(node, "PEXPIRE key 1"));
             let (allocated, freed) = (allocated_bytes(), freed_bytes());
-            let expired = node.state.keyspace.expire_slice(Millis(Measured::NOW.0 + 1), 10);
+            let expired = node.state.keyspace.remove_expired_keys(Millis(Measured::NOW.0 + 1), 10);
             assert_eq!(expired.len(), 1);
             let garbage = node.state.keyspace.take_garbage();
             (allocated_bytes() - allocated, freed_bytes() - freed, garbage)

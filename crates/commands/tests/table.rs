@@ -41,7 +41,7 @@ fn every_command_of_redis_has_a_row() {
 }
 
 #[test]
-fn rows_make_sense() {
+fn rows_are_consistent() {
     for command in rows() {
         let name = command.full_name();
         assert_ne!(command.arity, 0, "{name}");
@@ -135,7 +135,7 @@ fn error_codes_lead_their_texts() {
 }
 
 #[test]
-fn settings_make_sense() {
+fn settings_are_consistent() {
     let mut names = BTreeSet::new();
     for setting in settings() {
         for name in [Some(setting.name), setting.alias].into_iter().flatten() {
@@ -174,7 +174,7 @@ fn a_nodes_settings_are_its_own() {
 }
 
 #[test]
-fn what_values_make_long_is_not_bounded() {
+fn commands_that_scale_with_their_values_are_unbounded() {
     let is_bounded = |name: &str| {
         let row = rows().find(|command| command.full_name() == name);
         row.unwrap_or_else(|| panic!("{name} is a command")).cost.is_bounded

@@ -25,7 +25,8 @@ use std::fmt::Write as _;
 
 use bytes::BytesMut;
 use quorate_commands::{
-    Args, Event, EventClasses, Events, Notice, Read, Route, Shown, State, WriteContext, read, resolve, write,
+    Args, Event, EventClasses, Events, PubsubEvent, Read, ReplyTime, Route, State, WriteContext, read,
+    resolve, write,
 };
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
@@ -44,7 +45,7 @@ pub enum Server {
 }
 
 impl Server {
-    fn leaves_out(self, marks: &str) -> bool {
+    fn skips(self, marks: &str) -> bool {
         let is_redis = matches!(self, Server::Redis | Server::NewerRedis);
         (self != Server::BareState && marks.contains('!'))
             || (is_redis && marks.contains('?'))
@@ -87,7 +88,7 @@ pub fn replay(script: &str, target: &mut dyn Target) -> Result<String, String> {
             let (marks, request) = request.split_at(marks_len);
             let args = split(request).ok_or_else(|| fail("unbalanced quotes"))?;
             out.push_str(line);
-            if target.server().leaves_out(marks) {
+            if target.server().skips(marks) {
                 effects = Effects::Kept;
             } else {
                 effects = Effects::Replaced;
@@ -103,7 +104,7 @@ pub fn replay(script: &str, target: &mut dyn Target) -> Result<String, String> {
             out.push_str(line);
         } else {
             effects = Effects::None;
-            direct(line, target).ok_or_else(|| fail("neither request nor directive"))?;
+            apply_directive(line, target).ok_or_else(|| fail("neither request nor directive"))?;
             out.push_str(line);
         }
         out.push('\n');
@@ -123,7 +124,7 @@ fn is_directive(line: &str) -> bool {
     DIRECTIVES.iter().any(|directive| line.starts_with(directive))
 }
 
-fn direct(line: &str, target: &mut dyn Target) -> Option<()> {
+fn apply_directive(line: &str, target: &mut dyn Target) -> Option<()> {
     match line.split_once(' ') {
         None if line == "resp2" => target.protocol(Protocol::Resp2),
         None if line == "resp3" => target.protocol(Protocol::Resp3),
@@ -270,7 +271,7 @@ impl Local {
     pub const EPOCH: Millis = Millis(1_700_000_000_000);
 
     /// Runs a request; its reply as it is sent, and the keyspace events.
-    pub fn answer(&mut self, args: &[Vec<u8>]) -> (Vec<u8>, Vec<Event>) {
+    pub fn execute(&mut self, args: &[Vec<u8>]) -> (Vec<u8>, Vec<Event>) {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let args = Args::new(&args);
         let mut reply = Reply::new(self.protocol);
@@ -281,8 +282,9 @@ impl Local {
         match resolve(args) {
             Err(error) => reply.error(&error.to_string()),
             Ok(command) if matches!(command.route, Route::Read(_)) => {
-                let (state, shown) = (&self.state, Shown::new(now, now));
-                let context = Read { state, db, now, shown, seed, node: None, lookups: None, user: None };
+                let (state, shown) = (&self.state, ReplyTime::new(now, now));
+                let context =
+                    Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user: None };
                 read(&context, command, args, &mut reply);
             }
             Ok(command) => {
@@ -301,8 +303,8 @@ impl Local {
             }
         }
         let events = events.take().into_iter().filter_map(|notice| match notice {
-            Notice::Event(event) => Some(event),
-            Notice::Message(_) => None,
+            PubsubEvent::Event(event) => Some(event),
+            PubsubEvent::Message(_) => None,
         });
         (reply.take().to_vec(), events.collect())
     }
@@ -310,7 +312,7 @@ impl Local {
 
 impl Target for Local {
     fn request(&mut self, args: &[Vec<u8>]) -> (Value, Vec<String>) {
-        let (reply, events) = self.answer(args);
+        let (reply, events) = self.execute(args);
         let mut bytes = BytesMut::from(&reply[..]);
         let value = Value::decode(&mut bytes).expect("replies are well formed").expect("and whole");
         assert!(bytes.is_empty(), "a command has one reply");
@@ -348,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_comes_back_with_its_replies() {
+    fn replay_fills_in_replies() {
         let script = "# A comment\n> SET a \"x y\\x00\" PX 50\nevents KEA\n> DEL a\n\n> SET t 1 PX 50\ntime +50\n> GET t\nwrong\n\
                       db 1\nresp2\n>~ MGET a b\n";
         let answered = replay(script, &mut Local::default()).expect("a valid script");
@@ -360,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_are_nothing_are_refused() {
+    fn invalid_lines_are_rejected() {
         for script in ["nonsense\n", "time 5\n", "time +x\n", "db x\n", "> GET \"a\n", "\nOK\n"] {
             let error = replay(script, &mut Local::default()).expect_err(script);
             assert!(error.starts_with("line "), "{error}");

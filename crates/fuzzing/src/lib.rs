@@ -35,7 +35,7 @@ pub const INPUT_BYTES_MAX: usize = 64 << 10;
 /// One input in so many is as long as an input may be.
 const LONG_ONE_IN: u64 = 100;
 /// Valid inputs are cut at no more places than this.
-const CUTS_MAX: usize = 64;
+const TRUNCATIONS_MAX: usize = 64;
 
 /// A parser: whether it accepts these bytes. It panics if anything is wrong with what it accepts.
 pub type Accepts = fn(&[u8]) -> bool;
@@ -47,8 +47,8 @@ pub struct Parser {
     accepts: Accepts,
     valid: Vec<Vec<u8>>,
     words: Vec<Vec<u8>>,
-    is_whole: bool,
-    bytes_at_once: u64,
+    rejects_truncated: bool,
+    bytes_base: u64,
     bytes_per_byte: u64,
 }
 
@@ -65,8 +65,8 @@ impl Parser {
             accepts,
             valid,
             words: Vec::new(),
-            is_whole: false,
-            bytes_at_once: 1 << 20,
+            rejects_truncated: false,
+            bytes_base: 1 << 20,
             bytes_per_byte: 200,
         }
     }
@@ -80,15 +80,15 @@ impl Parser {
 
     /// An input that ends early is refused, wherever it ends.
     #[must_use]
-    pub fn refuses_cuts(mut self) -> Parser {
-        self.is_whole = true;
+    pub fn rejects_truncated(mut self) -> Parser {
+        self.rejects_truncated = true;
         self
     }
 
     /// What the parser may allocate for an input, all in all: so many bytes, and so many for each byte of it.
     #[must_use]
-    pub fn allocates(mut self, bytes_at_once: u64, bytes_per_byte: u64) -> Parser {
-        (self.bytes_at_once, self.bytes_per_byte) = (bytes_at_once, bytes_per_byte);
+    pub fn allocates(mut self, bytes_base: u64, bytes_per_byte: u64) -> Parser {
+        (self.bytes_base, self.bytes_per_byte) = (bytes_base, bytes_per_byte);
         self
     }
 
@@ -98,13 +98,13 @@ impl Parser {
     /// The parser does not stand one of them. The message has the smallest input found that shows it, and the line that
     /// repeats it.
     pub fn fuzz(self, inputs: u64) {
-        if let Some(folder) = std::env::var_os("QUORATE_CORPUS") {
-            return self.write_corpus(&Path::new(&folder).join(self.name));
+        if let Some(dir) = std::env::var_os("QUORATE_CORPUS") {
+            return self.write_corpus(&Path::new(&dir).join(self.name));
         }
         measure::assert_counted();
         let seeds = seeds(inputs);
         if seeds.end - seeds.start != 1 {
-            self.examples();
+            self.check_examples();
         }
         for seed in seeds {
             let input = self.input(seed);
@@ -123,25 +123,25 @@ impl Parser {
             mutate::lengthen(&mut input, &mut chance);
         }
         for _ in 0..=chance.below(4) {
-            mutator.change(&mut input, &mut chance);
+            mutator.mutate(&mut input, &mut chance);
         }
         input.truncate(INPUT_BYTES_MAX);
         input
     }
 
     /// Valid inputs are accepted as they are. So the corpus really leads into the parser.
-    fn examples(&self) {
+    fn check_examples(&self) {
         for valid in &self.valid {
             match self.try_on(valid) {
                 Ok(true) => {}
                 Ok(false) => panic!("this input is not accepted:\n{}", text(valid)),
                 Err(reason) => self.fail(valid, &reason, None),
             }
-            let step = valid.len().div_ceil(CUTS_MAX).max(1);
+            let step = valid.len().div_ceil(TRUNCATIONS_MAX).max(1);
             for cut in (0..valid.len()).step_by(step).chain(valid.len().checked_sub(1)) {
                 match self.try_on(&valid[..cut]) {
                     Ok(accepted) => assert!(
-                        !(accepted && self.is_whole),
+                        !(accepted && self.rejects_truncated),
                         "cut at {cut} of {}, it is accepted:\n{}",
                         valid.len(),
                         text(&valid[..cut])
@@ -154,13 +154,13 @@ impl Parser {
 
     /// Whether the parser accepts an input, or what is wrong with the parser.
     fn try_on(&self, input: &[u8]) -> Result<bool, String> {
-        let bytes_max = self.bytes_at_once + self.bytes_per_byte * input.len() as u64;
+        let bytes_max = self.bytes_base + self.bytes_per_byte * input.len() as u64;
         measure::run(self.accepts, input, bytes_max)
     }
 
     fn fail(&self, input: &[u8], reason: &str, seed: Option<u64>) -> ! {
         let smallest = shrink::shrink(input, |input| self.try_on(input).is_err());
-        let mut said = format!(
+        let mut message = format!(
             "{}: {reason}\nthe smallest input that does it, {} bytes:\n{}",
             self.name,
             smallest.len(),
@@ -168,18 +168,18 @@ impl Parser {
         );
         if let Some(seed) = seed {
             let package = std::env::var("CARGO_PKG_NAME").unwrap_or_default();
-            write!(said, "\nreplay: QUORATE_SEED={seed} cargo test -p {package} {}", test_name())
+            write!(message, "\nreplay: QUORATE_SEED={seed} cargo test -p {package} {}", test_name())
                 .expect("a string takes everything");
         }
-        panic!("{said}");
+        panic!("{message}");
     }
 
-    fn write_corpus(&self, folder: &Path) {
-        std::fs::create_dir_all(folder).expect("a folder that can be made");
+    fn write_corpus(&self, dir: &Path) {
+        std::fs::create_dir_all(dir).expect("a folder that can be made");
         // Several tests may have examples for one parser.
         let test = test_name().replace("::", "-");
         for (number, valid) in self.valid.iter().enumerate() {
-            std::fs::write(folder.join(format!("{test}-{number}")), valid)
+            std::fs::write(dir.join(format!("{test}-{number}")), valid)
                 .expect("a folder that can be written");
         }
     }
@@ -198,9 +198,9 @@ fn seeds(inputs: u64) -> Range<u64> {
     }
     match std::env::var("QUORATE_SEEDS") {
         Err(_) => 0..inputs * std::env::var("QUORATE_FUZZ").map_or(1, |times| number(&times)),
-        Ok(wish) => match wish.split_once("..") {
+        Ok(text) => match text.split_once("..") {
             Some((first, end)) => number(first)..number(end),
-            None => 0..number(&wish),
+            None => 0..number(&text),
         },
     }
 }

@@ -17,7 +17,7 @@ use tikv_jemalloc_ctl::thread;
 use crate::Accepts;
 
 /// For the longest input, without optimisation.
-const TIME_MAX: Duration = Duration::from_secs(10);
+const CPU_TIME_MAX: Duration = Duration::from_secs(10);
 
 thread_local! {
     /// Panics here are expected: they are told once, in the end.
@@ -26,12 +26,12 @@ thread_local! {
 
 /// Whether the parser accepts the input, or what is wrong with the parser.
 pub(crate) fn run(accepts: Accepts, input: &[u8], bytes_max: u64) -> Result<bool, String> {
-    be_silent();
-    let (bytes_before, time_before) = (allocated_bytes(), processor_time());
+    install_panic_hook();
+    let (bytes_before, time_before) = (allocated_bytes(), cpu_time());
     IS_SILENT.set(true);
     let accepted = panic::catch_unwind(AssertUnwindSafe(|| accepts(input)));
     IS_SILENT.set(false);
-    let (bytes, time) = (allocated_bytes() - bytes_before, processor_time().saturating_sub(time_before));
+    let (bytes, time) = (allocated_bytes() - bytes_before, cpu_time().saturating_sub(time_before));
     let accepted = accepted.map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -43,7 +43,7 @@ pub(crate) fn run(accepts: Accepts, input: &[u8], bytes_max: u64) -> Result<bool
             input.len()
         ));
     }
-    if time > TIME_MAX {
+    if time > CPU_TIME_MAX {
         return Err(format!("{} bytes take the parser {time:?}", input.len()));
     }
     Ok(accepted)
@@ -64,14 +64,14 @@ fn allocated_bytes() -> u64 {
 }
 
 /// Time that this thread has had a processor, where the system tells it.
-pub(crate) fn processor_time() -> Duration {
-    let told = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let nanos = told.split(' ').next().and_then(|nanos| nanos.parse().ok());
+pub(crate) fn cpu_time() -> Duration {
+    let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let nanos = schedstat.split(' ').next().and_then(|nanos| nanos.parse().ok());
     Duration::from_nanos(nanos.unwrap_or_default())
 }
 
 /// Lets this thread panic without a word while a parser runs.
-fn be_silent() {
+fn install_panic_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = panic::take_hook();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::{Chance, INPUT_BYTES_MAX};
 
 /// Numbers at which something ends, as they are typed.
-const TYPED: &[&str] = &[
+const TEXT_NUMBERS: &[&str] = &[
     "0",
     "-0",
     "1",
@@ -56,7 +56,7 @@ const TYPED: &[&str] = &[
 ];
 
 /// The same in bytes.
-const WORDS: &[u64] = &[
+const BINARY_NUMBERS: &[u64] = &[
     0,
     1,
     2,
@@ -100,10 +100,10 @@ pub(crate) struct Mutator<'a> {
 
 impl Mutator<'_> {
     /// Makes one change.
-    pub(crate) fn change(&self, input: &mut Vec<u8>, chance: &mut Chance) {
+    pub(crate) fn mutate(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         match chance.below(16) {
-            0 | 1 => self.change_counted(input, chance),
-            2 | 3 => change_typed_number(input, chance),
+            0 | 1 => self.change_length_prefixed(input, chance),
+            2 | 3 => change_text_number(input, chance),
             4 | 5 => change_number(input, chance),
             6 => self.splice(input, chance),
             7 => change_lines(input, chance),
@@ -150,15 +150,15 @@ impl Mutator<'_> {
     }
 
     /// Changes a part that has its length in front of it, and the length as well. So what is around it stays whole.
-    fn change_counted(&self, input: &mut Vec<u8>, chance: &mut Chance) {
+    fn change_length_prefixed(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         for _ in 0..16 {
             let at = chance.below(input.len());
-            let Some((length, body)) = counted_at(input, at, chance) else { continue };
+            let Some((length, body)) = length_prefix_at(input, at, chance) else { continue };
             let mut part = input[body.clone()].to_vec();
             self.change_bytes(&mut part, chance);
             let count = match &length {
-                Length::Typed(_) => part.len().to_string().into_bytes(),
-                Length::Word(range, is_big) => {
+                Length::Text(_) => part.len().to_string().into_bytes(),
+                Length::Binary(range, is_big) => {
                     let mut word = (part.len() as u64).to_le_bytes()[..range.len()].to_vec();
                     if *is_big {
                         word.reverse();
@@ -166,9 +166,9 @@ impl Mutator<'_> {
                     word
                 }
             };
-            let (Length::Typed(place) | Length::Word(place, _)) = length;
+            let (Length::Text(prefix) | Length::Binary(prefix, _)) = length;
             input.splice(body, part);
-            input.splice(place, count);
+            input.splice(prefix, count);
             return;
         }
         self.change_bytes(input, chance);
@@ -178,19 +178,19 @@ impl Mutator<'_> {
 /// Where the length of a part is.
 enum Length {
     /// In digits.
-    Typed(Range<usize>),
+    Text(Range<usize>),
     /// In bytes, and whether the highest comes first.
-    Word(Range<usize>, bool),
+    Binary(Range<usize>, bool),
 }
 
 /// What could be a length here, with as many bytes behind it.
-fn counted_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Length, Range<usize>)> {
+fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Length, Range<usize>)> {
     let digits = input[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     if digits > 0 && input[at + digits..].starts_with(b"\r\n") {
         let start = at + digits + 2;
         let count: usize = std::str::from_utf8(&input[at..at + digits]).ok()?.parse().ok()?;
         let end = start.checked_add(count).filter(|end| *end <= input.len())?;
-        return Some((Length::Typed(at..at + digits), start..end));
+        return Some((Length::Text(at..at + digits), start..end));
     }
     let (width, is_big) = (*chance.pick(&WIDTHS), chance.below(4) == 0);
     let mut word = [0; 8];
@@ -201,7 +201,7 @@ fn counted_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Length, R
     let count = usize::try_from(u64::from_le_bytes(word)).ok().filter(|count| *count > 0)?;
     let start = at + width;
     let end = start.checked_add(count).filter(|end| *end <= input.len())?;
-    Some((Length::Word(at..start, is_big), start..end))
+    Some((Length::Binary(at..start, is_big), start..end))
 }
 
 /// Sets a number that is written in bytes, to an odd one or to one beside it.
@@ -209,9 +209,9 @@ fn change_number(input: &mut [u8], chance: &mut Chance) {
     let width = *chance.pick(&WIDTHS);
     let Some(last) = input.len().checked_sub(width) else { return };
     let at = chance.below(last + 1);
-    let place = &mut input[at..at + width];
+    let bytes = &mut input[at..at + width];
     let mut word = [0; 8];
-    word[..width].copy_from_slice(place);
+    word[..width].copy_from_slice(bytes);
     let is_big = chance.below(4) == 0;
     if is_big {
         word[..width].reverse();
@@ -220,21 +220,21 @@ fn change_number(input: &mut [u8], chance: &mut Chance) {
     let number = match chance.below(4) {
         0 => number.wrapping_add(1 + chance.below(3) as u64),
         1 => number.wrapping_sub(1 + chance.below(3) as u64),
-        _ => *chance.pick(WORDS),
+        _ => *chance.pick(BINARY_NUMBERS),
     };
-    place.copy_from_slice(&number.to_le_bytes()[..width]);
+    bytes.copy_from_slice(&number.to_le_bytes()[..width]);
     if is_big {
-        place.reverse();
+        bytes.reverse();
     }
 }
 
 /// Puts an odd number in the place of one that is written in digits.
-fn change_typed_number(input: &mut Vec<u8>, chance: &mut Chance) {
+fn change_text_number(input: &mut Vec<u8>, chance: &mut Chance) {
     let from = chance.below(input.len());
     let is_digit = |byte: &u8| byte.is_ascii_digit();
     let Some(start) = input[from..].iter().position(is_digit).map(|skipped| from + skipped) else { return };
     let end = start + input[start..].iter().take_while(|byte| is_digit(byte)).count();
-    input.splice(start..end, chance.pick(TYPED).bytes());
+    input.splice(start..end, chance.pick(TEXT_NUMBERS).bytes());
 }
 
 /// Takes a line away, says one twice, or puts one elsewhere.

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use crate::measure::processor_time;
+use crate::measure::cpu_time;
 
 /// So many inputs are tried, at most, and for so long.
 const TRIES_MAX: usize = 3000;
 const TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The smallest input found that does it.
-pub(crate) fn shrink(input: &[u8], does_it: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    let begun = processor_time();
-    let does_it = |input: &[u8]| processor_time().saturating_sub(begun) < TIME_MAX && does_it(input);
+pub(crate) fn shrink(input: &[u8], fails: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+    let begun = cpu_time();
+    let fails = |input: &[u8]| cpu_time().saturating_sub(begun) < TIME_MAX && fails(input);
     let mut smallest = input.to_vec();
     let mut tries = 0;
     let mut piece = smallest.len().div_ceil(2);
@@ -21,7 +21,7 @@ pub(crate) fn shrink(input: &[u8], does_it: impl Fn(&[u8]) -> bool) -> Vec<u8> {
             let end = (at + piece).min(smallest.len());
             let without = [&smallest[..at], &smallest[end..]].concat();
             tries += 1;
-            if does_it(&without) {
+            if fails(&without) {
                 smallest = without;
             } else {
                 at = end;
@@ -37,7 +37,7 @@ pub(crate) fn shrink(input: &[u8], does_it: impl Fn(&[u8]) -> bool) -> Vec<u8> {
         let mut plain = smallest.clone();
         plain[at] = if smallest[at].is_ascii_graphic() { b'0' } else { 0 };
         tries += 1;
-        if does_it(&plain) {
+        if fails(&plain) {
             smallest = plain;
         }
     }

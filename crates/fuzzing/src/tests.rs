@@ -19,44 +19,44 @@ fn failure(parser: Parser, inputs: u64) -> String {
 }
 
 #[test]
-fn what_a_parser_does_not_stand_is_found_and_made_small() {
+fn panic_is_found_and_shrunk() {
     let valid = vec![b"\x03abc\x05hello\x00\x02yz".to_vec()];
-    let said = failure(Parser::new("test", parts, valid).words(["x"]), 20_000);
-    assert!(said.contains("an x"), "{said}");
+    let message = failure(Parser::new("test", parts, valid).words(["x"]), 20_000);
+    assert!(message.contains("an x"), "{message}");
     assert!(
-        said.contains(
+        message.contains(
             r#"3 bytes:
 b"\x02x0""#
         ),
-        "{said}"
+        "{message}"
     );
-    assert!(said.contains("QUORATE_SEED="), "{said}");
+    assert!(message.contains("QUORATE_SEED="), "{message}");
 }
 
 #[test]
-fn what_allocates_more_than_its_input_is_worth_is_found() {
-    let believes = |input: &[u8]| {
+fn excessive_allocation_is_found() {
+    let trusts_length = |input: &[u8]| {
         let length = input.first_chunk().map_or(0, |length| u32::from_le_bytes(*length)) as usize;
         drop(std::hint::black_box(Vec::<u8>::with_capacity(length)));
         length + 4 == input.len()
     };
-    let said = failure(Parser::new("test", believes, vec![b"\x03\0\0\0abc".to_vec()]), 20_000);
-    assert!(said.contains("allocate"), "{said}");
+    let message = failure(Parser::new("test", trusts_length, vec![b"\x03\0\0\0abc".to_vec()]), 20_000);
+    assert!(message.contains("allocate"), "{message}");
 }
 
 #[test]
-fn a_cut_that_is_accepted_is_found() {
-    let said = failure(Parser::new("test", parts, vec![b"\x01a\x01b".to_vec()]).refuses_cuts(), 0);
-    assert!(said.starts_with("cut at 0 of 4"), "{said}");
+fn accepted_truncation_is_found() {
+    let message = failure(Parser::new("test", parts, vec![b"\x01a\x01b".to_vec()]).rejects_truncated(), 0);
+    assert!(message.starts_with("cut at 0 of 4"), "{message}");
 }
 
 #[test]
-fn an_example_that_is_refused_is_found() {
+fn rejected_example_is_found() {
     assert!(failure(Parser::new("test", parts, vec![b"\x09a".to_vec()]), 0).contains("not accepted"));
 }
 
 #[test]
-fn a_seed_makes_its_input_whatever_ran_before() {
+fn input_depends_only_on_seed() {
     let parser = Parser::new("test", parts, vec![b"\x03abc\x05hello".to_vec(), b"\x01a".to_vec()]);
     let inputs: Vec<_> = (0..300).map(|seed| parser.input(seed)).collect();
     assert!((0..300).rev().all(|seed| parser.input(seed) == inputs[seed as usize]));

@@ -2,27 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use crate::verdict::{Kind, Verdict};
-use crate::{Action, Operation, Reply, Rules};
+use crate::verdict::{AnomalyKind, Verdict};
+use crate::{Action, Operation, Reply, Tolerances};
 
 /// A pause of all replies that is longer than this counts as a time without a leader, in microseconds.
 const PAUSE_MIN: u64 = 100_000;
 
 /// When keys end that live for a time.
-pub(crate) struct Ends {
-    rules: Rules,
+pub(crate) struct ExpiryBounds {
+    rules: Tolerances,
     /// The end of each time without a reply, and how much such time there was until then.
     pauses: Vec<(u64, u64)>,
 }
 
-impl Ends {
-    pub(crate) fn new(operations: &[Operation], rules: &Rules) -> Self {
-        let mut overs: Vec<u64> =
-            operations.iter().filter(|operation| operation.reply().is_some()).map(Operation::over).collect();
-        overs.sort_unstable();
+impl ExpiryBounds {
+    pub(crate) fn new(operations: &[Operation], rules: &Tolerances) -> Self {
+        let mut completions: Vec<u64> = operations
+            .iter()
+            .filter(|operation| operation.reply().is_some())
+            .map(Operation::completed)
+            .collect();
+        completions.sort_unstable();
         let mut pauses = Vec::new();
         let mut sum = 0;
-        for pair in overs.windows(2).filter(|pair| pair[1] - pair[0] > PAUSE_MIN) {
+        for pair in completions.windows(2).filter(|pair| pair[1] - pair[0] > PAUSE_MIN) {
             sum += pair[1] - pair[0];
             pauses.push((pair[1], sum));
         }
@@ -51,42 +54,53 @@ impl Ends {
 }
 
 #[derive(Default)]
-struct Lent {
+struct ExpiringKey {
     set: Option<(usize, u64)>,
-    looks: Vec<usize>,
+    reads: Vec<usize>,
 }
 
-pub(crate) fn check(operations: &[Operation], rules: &Rules, verdict: &mut Verdict) {
-    let mut keys: BTreeMap<&str, Lent> = BTreeMap::new();
+pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut Verdict) {
+    let mut keys: BTreeMap<&str, ExpiringKey> = BTreeMap::new();
     for (at, operation) in operations.iter().enumerate() {
         match &operation.action {
             Action::Lend { key, ttl_ms } => keys.entry(key).or_default().set = Some((at, *ttl_ms)),
             Action::Look { key } if operation.reply().is_some() => {
-                keys.entry(key).or_default().looks.push(at)
+                keys.entry(key).or_default().reads.push(at)
             }
             _ => {}
         }
     }
-    let ends = Ends::new(if keys.is_empty() { &[] } else { operations }, rules);
-    for (key, mut lent) in keys {
-        lent.looks.sort_by_key(|at| operations[*at].called);
-        look(operations, &ends, key, &lent, verdict);
+    let bounds = ExpiryBounds::new(if keys.is_empty() { &[] } else { operations }, rules);
+    for (key, mut history) in keys {
+        history.reads.sort_by_key(|at| operations[*at].called);
+        check_key(operations, &bounds, key, &history, verdict);
     }
 }
 
-fn look(operations: &[Operation], ends: &Ends, key: &str, lent: &Lent, verdict: &mut Verdict) {
+fn check_key(
+    operations: &[Operation],
+    bounds: &ExpiryBounds,
+    key: &str,
+    history: &ExpiringKey,
+    verdict: &mut Verdict,
+) {
     let is_there = |at: &usize| !matches!(operations[*at].reply(), Some(Reply::Nil));
-    let seen = lent.looks.iter().find(|at| is_there(at));
-    let Some((set, ttl_ms)) = lent.set else {
+    let seen = history.reads.iter().find(|at| is_there(at));
+    let Some((set, ttl_ms)) = history.set else {
         if let Some(seen) = seen {
-            verdict.add(Kind::NeverWritten, key, format!("{key}: the key was read but never set"), &[*seen]);
+            verdict.add(
+                AnomalyKind::NeverWritten,
+                key,
+                format!("{key}: the key was read but never set"),
+                &[*seen],
+            );
         }
         return;
     };
-    if operations[set].is_refused() {
+    if operations[set].is_rejected() {
         if let Some(seen) = seen {
             verdict.add(
-                Kind::AbortedRead,
+                AnomalyKind::AbortedRead,
                 key,
                 format!("{key}: the key was read, but its write was rejected"),
                 &[set, *seen],
@@ -97,32 +111,32 @@ fn look(operations: &[Operation], ends: &Ends, key: &str, lent: &Lent, verdict: 
     if operations[set].reply().is_none() {
         return;
     }
-    let (called, over) = (operations[set].called, operations[set].over());
+    let (called, over) = (operations[set].called, operations[set].completed());
     let mut gone: Option<usize> = None;
-    for at in &lent.looks {
-        let look = &operations[*at];
+    for at in &history.reads {
+        let read = &operations[*at];
         if is_there(at) {
-            if look.called > ends.latest(over, ttl_ms, look.called) {
+            if read.called > bounds.latest(over, ttl_ms, read.called) {
                 let text = format!("{key}: the key still existed long after its TTL of {ttl_ms} ms");
-                verdict.add(Kind::Late, key, text, &[set, *at]);
+                verdict.add(AnomalyKind::Late, key, text, &[set, *at]);
                 return;
             }
-            if let Some(gone) = gone.filter(|gone| operations[*gone].over() < look.called) {
+            if let Some(gone) = gone.filter(|gone| operations[*gone].completed() < read.called) {
                 verdict.add(
-                    Kind::Late,
+                    AnomalyKind::Late,
                     key,
                     format!("{key}: the key reappeared after it had expired"),
                     &[set, gone, *at],
                 );
                 return;
             }
-        } else if look.called > over {
-            if look.over() < ends.earliest(called, ttl_ms) {
+        } else if read.called > over {
+            if read.completed() < bounds.earliest(called, ttl_ms) {
                 let text = format!("{key}: the key disappeared before its TTL of {ttl_ms} ms elapsed");
-                verdict.add(Kind::Early, key, text, &[set, *at]);
+                verdict.add(AnomalyKind::Early, key, text, &[set, *at]);
                 return;
             }
-            if gone.is_none_or(|gone| look.over() < operations[gone].over()) {
+            if gone.is_none_or(|gone| read.completed() < operations[gone].completed()) {
                 gone = Some(*at);
             }
         }

@@ -19,7 +19,7 @@ use crate::{Fault, History, Operation};
 const VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Header {
     quorate_history: u32,
     #[serde(default)]
     title: String,
@@ -40,7 +40,7 @@ pub enum FileError {
     /// A line, counted from 1, is not what it should be.
     Line(usize, serde_json::Error),
     /// It has no head, or one of a later version.
-    Head,
+    Header,
 }
 
 impl fmt::Display for FileError {
@@ -48,7 +48,7 @@ impl fmt::Display for FileError {
         match self {
             Self::Io(error) => write!(f, "cannot read the history: {error}"),
             Self::Line(line, error) => write!(f, "invalid history record on line {line}: {error}"),
-            Self::Head => write!(f, "not a history file, or written by a later version"),
+            Self::Header => write!(f, "not a history file, or written by a later version"),
         }
     }
 }
@@ -67,7 +67,7 @@ impl From<io::Error> for FileError {
 /// Those of the writer.
 pub fn write(history: &History, mut out: impl Write) -> io::Result<()> {
     let head =
-        Head { quorate_history: VERSION, title: history.title.clone(), servers: history.servers.clone() };
+        Header { quorate_history: VERSION, title: history.title.clone(), servers: history.servers.clone() };
     line(&mut out, &head)?;
     for fault in &history.faults {
         line(&mut out, &FaultLine { fault: fault.clone() })?;
@@ -88,9 +88,9 @@ fn line(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
 pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
     let mut text = String::new();
     input.read_line(&mut text)?;
-    let head: Head = serde_json::from_str(&text).map_err(|_| FileError::Head)?;
+    let head: Header = serde_json::from_str(&text).map_err(|_| FileError::Header)?;
     if head.quorate_history != VERSION {
-        return Err(FileError::Head);
+        return Err(FileError::Header);
     }
     let mut history = History { title: head.title, servers: head.servers, ..History::default() };
     for number in 2.. {
@@ -101,7 +101,7 @@ pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
         let read = if text.starts_with("{\"fault\"") {
             serde_json::from_str::<FaultLine>(&text).map(|line| history.faults.push(line.fault))
         } else {
-            serde_json::from_str(&text).and_then(possible).map(|operation| history.operations.push(operation))
+            serde_json::from_str(&text).and_then(validate).map(|operation| history.operations.push(operation))
         };
         match read {
             Err(_) if !text.ends_with('\n') => break,
@@ -112,8 +112,8 @@ pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
 }
 
 /// What all checkers take for granted.
-fn possible(operation: Operation) -> serde_json::Result<Operation> {
-    if operation.left() < operation.called {
+fn validate(operation: Operation) -> serde_json::Result<Operation> {
+    if operation.returned() < operation.called {
         return Err(serde::de::Error::custom("the operation ends before it starts"));
     }
     Ok(operation)
@@ -122,7 +122,7 @@ fn possible(operation: Operation) -> serde_json::Result<Operation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Action, Ask, Outcome, Reply};
+    use crate::{Action, KeyOp, Outcome, Reply};
 
     fn history() -> History {
         let operation =
@@ -133,8 +133,8 @@ mod tests {
             title: "a \"title\"\n".into(),
             servers: vec!["127.0.0.1:7001".into()],
             operations: vec![
-                operation(key(Ask::Get), Outcome::Answered(9, Reply::Nil)),
-                operation(key(Ask::Compare(None, "b".into())), Outcome::Answered(9, nested)),
+                operation(key(KeyOp::Get), Outcome::Answered(9, Reply::Nil)),
+                operation(key(KeyOp::Compare(None, "b".into())), Outcome::Answered(9, nested)),
                 operation(Action::Pop { queue: "q".into(), waits: true }, Outcome::Unknown(7)),
                 operation(Action::Transaction(Vec::new()), Outcome::Refused(8, "ERR no".into())),
             ],
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_history_is_read_again() {
+    fn history_round_trips() {
         let mut bytes = Vec::new();
         write(&history(), &mut bytes).expect("written");
         assert_eq!(read(&bytes[..]).expect("a history"), history());
@@ -156,9 +156,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_history_is_refused() {
-        assert!(matches!(read(&b""[..]), Err(FileError::Head)));
-        assert!(matches!(read(&b"{\"quorate_history\":2}\n"[..]), Err(FileError::Head)));
+    fn invalid_files_are_rejected() {
+        assert!(matches!(read(&b""[..]), Err(FileError::Header)));
+        assert!(matches!(read(&b"{\"quorate_history\":2}\n"[..]), Err(FileError::Header)));
         assert!(matches!(read(&b"{\"quorate_history\":1}\n{}\n"[..]), Err(FileError::Line(2, _))));
         let mut early = history();
         early.operations[0].outcome = Outcome::Unknown(4);

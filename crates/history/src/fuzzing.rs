@@ -1,6 +1,6 @@
 //! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`.
 
-use crate::{Rules, judge, read, write};
+use crate::{Tolerances, check_history, read, write};
 
 /// The file of a history: what is read is the same after it was written again, and every checker judges it.
 pub fn history(bytes: &[u8]) -> bool {
@@ -8,7 +8,7 @@ pub fn history(bytes: &[u8]) -> bool {
     let mut written = Vec::new();
     write(&history, &mut written).expect("memory takes everything");
     assert_eq!(read(&written[..]).expect("what was just written"), history);
-    let _ = judge(&history, &Rules::default());
+    let _ = check_history(&history, &Tolerances::default());
     true
 }
 
@@ -17,7 +17,7 @@ mod tests {
     use quorate_fuzzing::{Allocator, Parser};
 
     use super::*;
-    use crate::{Action, Ask, Fault, History, Operation, Outcome, Reply, Step};
+    use crate::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
 
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
@@ -28,12 +28,12 @@ mod tests {
         let entry = || Reply::List(vec![Reply::List(vec![Reply::text("1-0"), Reply::text("v")])]);
         let key = |ask| Action::Key { key: name("k"), ask };
         let [stream, group, queue, channel, lock] = ["s", "g", "q", "c", "l"].map(str::to_owned);
-        let asked = [
-            (key(Ask::Set(name("5"))), Reply::text("OK")),
-            (key(Ask::Increment(1)), Reply::Integer(6)),
-            (key(Ask::Compare(Some(name("6")), name("a"))), Reply::Integer(1)),
-            (key(Ask::Append(name("b"))), Reply::Integer(2)),
-            (key(Ask::Get), Reply::text("ab")),
+        let exchanges = [
+            (key(KeyOp::Set(name("5"))), Reply::text("OK")),
+            (key(KeyOp::Increment(1)), Reply::Integer(6)),
+            (key(KeyOp::Compare(Some(name("6")), name("a"))), Reply::Integer(1)),
+            (key(KeyOp::Append(name("b"))), Reply::Integer(2)),
+            (key(KeyOp::Get), Reply::text("ab")),
             (
                 Action::Transaction(vec![Step::Append(name("t"), name("1")), Step::Read(name("t"))]),
                 Reply::List(vec![Reply::Integer(1), Reply::List(vec![Reply::text("1")])]),
@@ -58,7 +58,7 @@ mod tests {
             (Action::Receive { channel: channel.clone() }, Reply::text("m")),
             (Action::Announce { channel, messages: vec![name("n"), name("o")] }, Reply::Integer(1)),
         ];
-        let operations = (0_u32..).zip(asked).map(|(number, (action, reply))| {
+        let operations = (0_u32..).zip(exchanges).map(|(number, (action, reply))| {
             let called = 10 * u64::from(number);
             Operation {
                 client: 1,

@@ -19,30 +19,30 @@ mod expiry;
 mod file;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
-mod handed;
 mod keys;
 mod locks;
 mod messages;
 mod operation;
 mod queues;
+mod redelivery;
 mod streams;
 mod transactions;
 mod verdict;
 
 pub use file::{FileError, read, write};
-pub use operation::{Action, Ask, Fault, History, Operation, Outcome, Reply, Step};
-pub use verdict::{Anomaly, Kind, Undecided, Verdict};
+pub use operation::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
+pub use verdict::{Anomaly, AnomalyKind, Undecided, Verdict};
 
 /// What is normal for the store that is judged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rules {
+pub struct Tolerances {
     /// By how much the store's clock may run faster or slower than that of the history: a part in so many.
     pub drift: u64,
     /// How long after its time a key may still be seen, in microseconds, while requests are answered.
     pub late_micros: u64,
 }
 
-impl Default for Rules {
+impl Default for Tolerances {
     /// Quorate corrects its clock by a sixteenth; a busy machine is granted a second.
     fn default() -> Self {
         Self { drift: 16, late_micros: 1_000_000 }
@@ -50,14 +50,14 @@ impl Default for Rules {
 }
 
 /// Judges a history by all checkers.
-pub fn judge(history: &History, rules: &Rules) -> Verdict {
+pub fn check_history(history: &History, tolerances: &Tolerances) -> Verdict {
     let mut verdict = Verdict::of(history);
     let operations = &history.operations;
     keys::check(operations, &mut verdict);
     transactions::check(operations, &mut verdict);
     queues::check(operations, &mut verdict);
-    expiry::check(operations, rules, &mut verdict);
-    locks::check(operations, rules, &mut verdict);
+    expiry::check(operations, tolerances, &mut verdict);
+    locks::check(operations, tolerances, &mut verdict);
     streams::check(operations, &mut verdict);
     messages::check(operations, &mut verdict);
     verdict

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::expiry::Ends;
-use crate::verdict::{Kind, Verdict};
-use crate::{Action, Operation, Reply, Rules};
+use crate::expiry::ExpiryBounds;
+use crate::verdict::{AnomalyKind, Verdict};
+use crate::{Action, Operation, Reply, Tolerances};
 
 #[derive(Default)]
 struct Lock<'a> {
@@ -19,49 +19,55 @@ struct Lock<'a> {
     released: HashMap<&'a str, Vec<usize>>,
 }
 
-pub(crate) fn check(operations: &[Operation], rules: &Rules, verdict: &mut Verdict) {
+pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut Verdict) {
     let mut locks: BTreeMap<&str, Lock<'_>> = BTreeMap::new();
     let mut order: Vec<usize> = (0..operations.len()).collect();
     order.sort_by_key(|at| operations[*at].called);
     for at in order {
         let operation = &operations[at];
         match &operation.action {
-            Action::Acquire { lock, token, ttl_ms } if !operation.is_refused() => {
+            Action::Acquire { lock, token, ttl_ms } if !operation.is_rejected() => {
                 let lock = locks.entry(lock).or_default();
                 match operation.reply() {
                     Some(Reply::Nil) => lock.failed.push(at),
                     _ => lock.taken.push((at, token, *ttl_ms)),
                 }
             }
-            Action::Release { lock, token } if !operation.is_refused() => {
+            Action::Release { lock, token } if !operation.is_rejected() => {
                 locks.entry(lock).or_default().released.entry(token).or_default().push(at);
             }
             _ => {}
         }
     }
-    let ends = Ends::new(if locks.is_empty() { &[] } else { operations }, rules);
+    let bounds = ExpiryBounds::new(if locks.is_empty() { &[] } else { operations }, rules);
     for (name, lock) in &locks {
-        held(operations, &ends, name, lock, verdict);
-        free(operations, &ends, name, lock, verdict);
+        check_exclusion(operations, &bounds, name, lock, verdict);
+        check_availability(operations, &bounds, name, lock, verdict);
     }
 }
 
 /// Nobody else gets it while somebody surely has it, and the holder can give it back.
-fn held(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verdict: &mut Verdict) {
+fn check_exclusion(
+    operations: &[Operation],
+    bounds: &ExpiryBounds,
+    name: &str,
+    lock: &Lock<'_>,
+    verdict: &mut Verdict,
+) {
     for (number, (at, token, ttl_ms)) in lock.taken.iter().enumerate() {
         let holder = &operations[*at];
         if holder.reply().is_none() {
             continue;
         }
-        let end = ends.earliest(holder.called, *ttl_ms);
+        let end = bounds.earliest(holder.called, *ttl_ms);
         let release = lock.released.get(token).map(|released| released[0]);
         let until = release.map_or(end, |release| end.min(operations[release].called));
         let others =
             lock.taken[number + 1..].iter().take_while(|(other, ..)| operations[*other].called < until);
         for (other, ..) in others {
-            if operations[*other].called > holder.over() && operations[*other].over() < until {
+            if operations[*other].called > holder.completed() && operations[*other].completed() < until {
                 let text = format!("{name}: the lock was acquired while another client held it");
-                verdict.add(Kind::HeldByTwo, name, text, &[*at, *other]);
+                verdict.add(AnomalyKind::HeldByTwo, name, text, &[*at, *other]);
                 break;
             }
         }
@@ -70,17 +76,23 @@ fn held(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verd
             // Somebody else may have released it under the same token.
             let others = &lock.released[token][1..];
             let was_gone = operation.reply() == Some(&Reply::Integer(0))
-                && others.first().is_none_or(|other| operations[*other].called > operation.over());
-            if was_gone && operation.called > holder.over() && operation.over() < end {
+                && others.first().is_none_or(|other| operations[*other].called > operation.completed());
+            if was_gone && operation.called > holder.completed() && operation.completed() < end {
                 let text = format!("{name}: the holder lost the lock before its TTL elapsed");
-                verdict.add(Kind::Early, name, text, &[*at, release]);
+                verdict.add(AnomalyKind::Early, name, text, &[*at, release]);
             }
         }
     }
 }
 
 /// A client that does not get it is told so because another may have it.
-fn free(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verdict: &mut Verdict) {
+fn check_availability(
+    operations: &[Operation],
+    bounds: &ExpiryBounds,
+    name: &str,
+    lock: &Lock<'_>,
+    verdict: &mut Verdict,
+) {
     for failed in &lock.failed {
         let attempt = &operations[*failed];
         let may_have = |(at, token, ttl_ms): &&(usize, &str, u64)| {
@@ -91,18 +103,18 @@ fn free(operations: &[Operation], ends: &Ends, name: &str, lock: &Lock<'_>, verd
             let released = lock.released.get(token).into_iter().flatten();
             let given_back = released
                 .filter(|release| operations[**release].reply() == Some(&Reply::Integer(1)))
-                .map(|release| operations[*release].over())
+                .map(|release| operations[*release].completed())
                 .min();
-            let end = ends.latest(holder.over(), *ttl_ms, attempt.called);
+            let end = bounds.latest(holder.completed(), *ttl_ms, attempt.called);
             attempt.called <= given_back.unwrap_or(u64::MAX).min(end)
         };
-        let begun = lock.taken.partition_point(|(at, ..)| operations[*at].called <= attempt.over());
+        let begun = lock.taken.partition_point(|(at, ..)| operations[*at].called <= attempt.completed());
         // The last ones are the most likely.
         if !lock.taken[..begun].iter().rev().any(|taken| may_have(&taken)) {
             let last: Vec<usize> = lock.taken[..begun].last().map(|(at, ..)| *at).into_iter().collect();
             let text =
                 format!("{name}: the lock could not be acquired, although it was released or had expired");
-            verdict.add(Kind::Late, name, text, &[last, vec![*failed]].concat());
+            verdict.add(AnomalyKind::Late, name, text, &[last, vec![*failed]].concat());
         }
     }
 }

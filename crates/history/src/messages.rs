@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::verdict::{Kind, Verdict};
+use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply};
 
 #[derive(Default)]
@@ -24,8 +24,8 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
                 published.entry(channel).or_default().insert(message, (at, 0));
             }
             Action::Announce { channel, messages } => {
-                let places = messages.iter().enumerate();
-                let sent = places.map(|(place, message)| (message.as_str(), (at, place)));
+                let positions = messages.iter().enumerate();
+                let sent = positions.map(|(position, message)| (message.as_str(), (at, position)));
                 published.entry(channel).or_default().extend(sent);
             }
             Action::Subscribe { channel } if operation.reply().is_some() => {
@@ -41,11 +41,17 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     for ((channel, _), mut subscription) in subscriptions {
         // Those that arrive at the same time are in their order in the history.
         subscription.received.sort_by_key(|at| operations[*at].called);
-        listen(operations, channel, &subscription, published.get(channel).unwrap_or(&none), verdict);
+        check_subscription(
+            operations,
+            channel,
+            &subscription,
+            published.get(channel).unwrap_or(&none),
+            verdict,
+        );
     }
 }
 
-fn listen(
+fn check_subscription(
     operations: &[Operation],
     channel: &str,
     subscription: &Subscription,
@@ -56,31 +62,31 @@ fn listen(
     // The last publisher that began, of those whose messages have arrived.
     let mut last: Option<(u64, usize)> = None;
     // Of each publisher, the last of its messages that has arrived.
-    let mut places: HashMap<usize, usize> = HashMap::new();
+    let mut positions: HashMap<usize, usize> = HashMap::new();
     for at in &subscription.received {
         let message = operations[*at].reply().and_then(Reply::as_text).unwrap_or_default();
-        let Some((publish, place)) = published.get(message) else {
+        let Some((publish, position)) = published.get(message) else {
             let text = format!("{channel}: {message} was received but never published");
-            verdict.add(Kind::NeverWritten, channel, text, &[*at]);
+            verdict.add(AnomalyKind::NeverWritten, channel, text, &[*at]);
             continue;
         };
-        if operations[*publish].is_refused() {
+        if operations[*publish].is_rejected() {
             let text = format!("{channel}: {message} was received, but its PUBLISH was rejected");
-            verdict.add(Kind::AbortedRead, channel, text, &[*publish, *at]);
+            verdict.add(AnomalyKind::AbortedRead, channel, text, &[*publish, *at]);
         }
         if let Some(first) = arrived.insert(message, *at) {
             let text = format!("{channel}: {message} was received twice on one connection");
-            verdict.add(Kind::HandedOutTwice, channel, text, &[*publish, first, *at]);
+            verdict.add(AnomalyKind::HandedOutTwice, channel, text, &[*publish, first, *at]);
             continue;
         }
-        if let Some((_, later)) = last.filter(|(called, _)| *called > operations[*publish].over()) {
+        if let Some((_, later)) = last.filter(|(called, _)| *called > operations[*publish].completed()) {
             let text = format!("{channel}: {message} was received after a message that was published later");
-            verdict.add(Kind::OutOfOrder, channel, text, &[*publish, later, *at]);
+            verdict.add(AnomalyKind::OutOfOrder, channel, text, &[*publish, later, *at]);
         }
-        if places.insert(*publish, *place).is_some_and(|before| before > *place) {
+        if positions.insert(*publish, *position).is_some_and(|before| before > *position) {
             let text =
                 format!("{channel}: {message} was received after a later message of the same transaction");
-            verdict.add(Kind::OutOfOrder, channel, text, &[*publish, *at]);
+            verdict.add(AnomalyKind::OutOfOrder, channel, text, &[*publish, *at]);
         }
         last = last.max(Some((operations[*publish].called, *publish)));
     }
@@ -88,18 +94,18 @@ fn listen(
     let mut missed: Vec<usize> = published
         .iter()
         .filter(|(message, _)| !arrived.contains_key(*message))
-        .filter(|(_, (publish, place))| {
-            let has_more = places.get(publish).is_some_and(|last| place < last);
-            has_more || operations[*publish].over() < until
+        .filter(|(_, (publish, position))| {
+            let has_more = positions.get(publish).is_some_and(|last| position < last);
+            has_more || operations[*publish].completed() < until
         })
         .map(|(_, (publish, _))| *publish)
         .filter(|publish| operations[*publish].reply().is_some())
-        .filter(|publish| operations[*publish].called > operations[begun].over())
+        .filter(|publish| operations[*publish].called > operations[begun].completed())
         .collect();
     missed.sort_unstable();
     missed.dedup();
     for publish in missed {
         let text = format!("{channel}: a message was skipped, but a later one was received");
-        verdict.add(Kind::Lost, channel, text, &[begun, publish, later]);
+        verdict.add(AnomalyKind::Lost, channel, text, &[begun, publish, later]);
     }
 }

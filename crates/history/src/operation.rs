@@ -85,7 +85,7 @@ pub enum Action {
         /// The key.
         key: String,
         /// What of it.
-        ask: Ask,
+        ask: KeyOp,
     },
     /// Appends to and reads of lists, as one: strictly serialisable. The reply holds one for each step.
     Transaction(Vec<Step>),
@@ -204,7 +204,7 @@ pub enum Action {
 /// What is asked of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum KeyOp {
     /// `GET`
     Get,
     /// `SET`
@@ -257,7 +257,7 @@ pub enum Step {
 
 impl Operation {
     /// When it was surely over: never, if its outcome is unknown.
-    pub fn over(&self) -> u64 {
+    pub fn completed(&self) -> u64 {
         match &self.outcome {
             Outcome::Answered(at, _) | Outcome::Refused(at, _) => *at,
             Outcome::Unknown(_) => u64::MAX,
@@ -265,7 +265,7 @@ impl Operation {
     }
 
     /// When the client went on.
-    pub fn left(&self) -> u64 {
+    pub fn returned(&self) -> u64 {
         match &self.outcome {
             Outcome::Answered(at, _) | Outcome::Refused(at, _) | Outcome::Unknown(at) => *at,
         }
@@ -280,7 +280,7 @@ impl Operation {
     }
 
     /// Whether an error reply said that it never takes effect.
-    pub fn is_refused(&self) -> bool {
+    pub fn is_rejected(&self) -> bool {
         matches!(self.outcome, Outcome::Refused(..))
     }
 }
@@ -363,7 +363,7 @@ impl fmt::Display for Action {
     }
 }
 
-impl fmt::Display for Ask {
+impl fmt::Display for KeyOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Get => f.write_str("get"),

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::handed::{Replies, SILENCE_MIN};
-use crate::verdict::{Kind, Verdict};
+use crate::redelivery::{NODE_TIMEOUT_MIN, ReplyTimes};
+use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Outcome, Reply};
 
 #[derive(Default)]
@@ -33,18 +33,18 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
         match &operation.action {
             Action::Push { queue, elements } => {
                 let pushed =
-                    elements.iter().enumerate().map(|(place, element)| (element.as_str(), (at, place)));
+                    elements.iter().enumerate().map(|(position, element)| (element.as_str(), (at, position)));
                 queues.entry(queue).or_default().pushed.extend(pushed);
             }
             Action::Pop { queue, waits } => {
                 let queue = queues.entry(queue).or_default();
                 let is_open = matches!(operation.outcome, Outcome::Unknown(_));
-                let over = if is_open { u64::MAX } else { operation.left() };
-                if *waits && over.saturating_sub(operation.called) >= SILENCE_MIN {
+                let over = if is_open { u64::MAX } else { operation.returned() };
+                if *waits && over.saturating_sub(operation.called) >= NODE_TIMEOUT_MIN {
                     queue.long.push((over, operation.called));
                 }
                 match operation.reply() {
-                    None if operation.is_refused() => {}
+                    None if operation.is_rejected() => {}
                     None => queue.unanswered.push(operation.called),
                     Some(Reply::Text(element)) => queue.popped.entry(element).or_default().push(at),
                     Some(_) => queue.empty.push(at),
@@ -53,44 +53,44 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             _ => {}
         }
     }
-    let replies = if queues.is_empty() { Replies::default() } else { Replies::of(operations) };
+    let replies = if queues.is_empty() { ReplyTimes::default() } else { ReplyTimes::of(operations) };
     for (name, queue) in &mut queues {
         queue.unanswered.sort_unstable();
         queue.long.sort_unstable();
-        handed_out(operations, name, queue, &replies, verdict);
-        missing(operations, name, queue, verdict);
+        check_deliveries(operations, name, queue, &replies, verdict);
+        check_missing(operations, name, queue, verdict);
     }
 }
 
-fn handed_out(
+fn check_deliveries(
     operations: &[Operation],
     name: &str,
     queue: &mut Queue<'_>,
-    replies: &Replies,
+    replies: &ReplyTimes,
     verdict: &mut Verdict,
 ) {
     let mut popped: Vec<_> = queue.popped.iter_mut().collect();
     popped.sort_by_key(|(_, pops)| operations[pops[0]].called);
     for (element, pops) in popped {
-        pops.sort_by_key(|at| operations[*at].over());
+        pops.sort_by_key(|at| operations[*at].completed());
         match queue.pushed.get(element) {
             None => {
                 let text = format!("{name}: {element} was popped but never pushed");
-                verdict.add(Kind::NeverWritten, name, text, pops);
+                verdict.add(AnomalyKind::NeverWritten, name, text, pops);
             }
-            Some((push, _)) if operations[*push].is_refused() => {
+            Some((push, _)) if operations[*push].is_rejected() => {
                 let text = format!("{name}: {element} was popped, but its push was rejected");
-                verdict.add(Kind::AbortedRead, name, text, &[*push, pops[0]]);
+                verdict.add(AnomalyKind::AbortedRead, name, text, &[*push, pops[0]]);
             }
             Some((push, _)) => {
                 let is_wrong = |pair: &&[usize]| {
                     let (first, second) = (&operations[pair[0]], &operations[pair[1]]);
                     !(matches!(first.action, Action::Pop { waits: true, .. })
-                        && replies.may_repeat(first, second))
+                        && replies.may_redeliver(first, second))
                 };
                 if let Some(pair) = pops.windows(2).find(is_wrong) {
                     let text = format!("{name}: {element} was delivered twice");
-                    verdict.add(Kind::HandedOutTwice, name, text, &[*push, pair[0], pair[1]]);
+                    verdict.add(AnomalyKind::HandedOutTwice, name, text, &[*push, pair[0], pair[1]]);
                 }
             }
         }
@@ -98,12 +98,12 @@ fn handed_out(
 }
 
 /// The earliest end among operations that began after a time.
-struct Earliest {
+struct EarliestCompletion {
     /// When each began; when the first of it and all later ones was over, and which.
     from: Vec<(u64, u64, usize)>,
 }
 
-impl Earliest {
+impl EarliestCompletion {
     fn new(mut from: Vec<(u64, u64, usize)>) -> Self {
         from.sort_unstable();
         let mut first = (u64::MAX, 0);
@@ -120,26 +120,26 @@ impl Earliest {
     }
 }
 
-fn missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mut Verdict) {
-    let empty = queue.empty.iter().map(|at| (operations[*at].called, operations[*at].over(), *at));
-    let empty = Earliest::new(empty.collect());
+fn check_missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mut Verdict) {
+    let empty = queue.empty.iter().map(|at| (operations[*at].called, operations[*at].completed(), *at));
+    let empty = EarliestCompletion::new(empty.collect());
     let first_pop = |element: &&str| queue.popped.get(element).map(|pops| pops[0]);
     let got = queue.pushed.iter().filter_map(|(element, (push, _))| {
         let pop = first_pop(element)?;
-        Some((operations[*push].called, operations[pop].over(), pop))
+        Some((operations[*push].called, operations[pop].completed(), pop))
     });
-    let later = Earliest::new(got.collect());
+    let later = EarliestCompletion::new(got.collect());
 
     // When each missing element was surely not there, and the pop that shows it.
     let mut missing = Vec::new();
-    for (element, (push, place)) in &queue.pushed {
+    for (element, (push, position)) in &queue.pushed {
         if operations[*push].reply().is_none() {
             continue;
         }
-        let over = operations[*push].over();
+        let over = operations[*push].completed();
         let Action::Push { elements, .. } = &operations[*push].action else { continue };
-        let behind = elements[place + 1..].iter().filter_map(|element| first_pop(&element.as_str()));
-        let behind = behind.map(|pop| (operations[pop].over(), pop)).min();
+        let behind = elements[position + 1..].iter().filter_map(|element| first_pop(&element.as_str()));
+        let behind = behind.map(|pop| (operations[pop].completed(), pop)).min();
         let Some((absent, shown_by)) =
             [empty.after(over), later.after(over), behind].into_iter().flatten().min()
         else {
@@ -165,11 +165,11 @@ fn missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdict: &mu
         match pop {
             None => {
                 let text = format!("{name}: {element} was pushed but never delivered");
-                verdict.add(Kind::Lost, name, text, &[push, shown_by]);
+                verdict.add(AnomalyKind::Lost, name, text, &[push, shown_by]);
             }
             Some(pop) => {
                 let text = format!("{name}: {element} was delivered after an element that was pushed later");
-                verdict.add(Kind::OutOfOrder, name, text, &[push, shown_by, pop]);
+                verdict.add(AnomalyKind::OutOfOrder, name, text, &[push, shown_by, pop]);
             }
         }
     }

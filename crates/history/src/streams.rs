@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::handed::Replies;
-use crate::verdict::{Kind, Verdict};
+use crate::redelivery::ReplyTimes;
+use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply};
 
 /// A consumer that got no answer may hold entries for so long, in microseconds: until the store knows that it has gone.
-const HELD_MAX: u64 = 10_000_000;
+const PENDING_DELIVERY_MAX: u64 = 10_000_000;
 
 type Id = (u64, u64);
 
@@ -16,7 +16,7 @@ type Id = (u64, u64);
 struct Group {
     delivered: Vec<usize>,
     claimed: Vec<usize>,
-    confirmed: Vec<usize>,
+    acked: Vec<usize>,
     pending: Vec<usize>,
     /// When the last consumer without an answer gave up.
     unanswered: u64,
@@ -45,11 +45,11 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
                 let group = streams.entry(stream).or_default().groups.entry(group).or_default();
                 let operations = match &operation.action {
                     Action::Deliver { .. } if !is_answered => {
-                        group.unanswered = group.unanswered.max(operation.left());
+                        group.unanswered = group.unanswered.max(operation.returned());
                         continue;
                     }
                     // A client that confirms an entry has heard of it somehow.
-                    Action::Confirm { .. } => &mut group.confirmed,
+                    Action::Confirm { .. } => &mut group.acked,
                     _ if !is_answered => continue,
                     Action::Deliver { .. } => &mut group.delivered,
                     Action::Claim { .. } => &mut group.claimed,
@@ -60,14 +60,14 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             _ => {}
         }
     }
-    let replies = if streams.is_empty() { Replies::default() } else { Replies::of(operations) };
+    let replies = if streams.is_empty() { ReplyTimes::default() } else { ReplyTimes::of(operations) };
     for (name, stream) in &streams {
-        ids(operations, name, stream, verdict);
-        entries(operations, name, stream, verdict);
+        check_ids(operations, name, stream, verdict);
+        check_entries(operations, name, stream, verdict);
         for group in stream.groups.values() {
-            deliveries(operations, name, group, &replies, verdict);
-            confirmations(operations, name, group, verdict);
-            missing(operations, name, stream, group, verdict);
+            check_deliveries(operations, name, group, &replies, verdict);
+            check_acks(operations, name, group, verdict);
+            check_missing(operations, name, stream, group, verdict);
         }
     }
 }
@@ -87,79 +87,89 @@ fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Who adds an entry after another one was acknowledged gets a later id.
-fn ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
+fn check_ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
     let mut added: Vec<(Id, usize)> = stream
         .added
         .values()
         .filter_map(|at| Some((id(operations[*at].reply()?.as_text()?)?, *at)))
         .collect();
     added.sort_by_key(|(_, at)| operations[*at].called);
-    let mut overs = added.clone();
-    overs.sort_by_key(|(_, at)| operations[*at].over());
-    let mut overs = overs.into_iter().peekable();
+    let mut completions = added.clone();
+    completions.sort_by_key(|(_, at)| operations[*at].completed());
+    let mut completions = completions.into_iter().peekable();
     let mut highest: Option<(Id, usize)> = None;
     for (id, at) in added {
-        while let Some(over) = overs.next_if(|(_, over)| operations[*over].over() < operations[at].called) {
+        while let Some(over) =
+            completions.next_if(|(_, over)| operations[*over].completed() < operations[at].called)
+        {
             highest = highest.max(Some(over));
         }
         if let Some((_, earlier)) = highest.filter(|(highest, _)| *highest >= id) {
             let text = format!("{name}: an entry's id is not greater than that of an earlier entry");
-            verdict.add(Kind::OutOfOrder, name, text, &[earlier, at]);
+            verdict.add(AnomalyKind::OutOfOrder, name, text, &[earlier, at]);
         }
     }
 }
 
 /// A read of the stream shows all that was acknowledged, and nothing else.
-fn entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
+fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
     for read in &stream.read {
         let seen: HashMap<&str, &str> = pairs(&operations[*read]).map(|(id, value)| (value, id)).collect();
         for (value, add) in &stream.added {
             let add_operation = &operations[*add];
             match seen.get(value) {
-                None if add_operation.over() < operations[*read].called && !add_operation.is_refused() => {
+                None if add_operation.completed() < operations[*read].called
+                    && !add_operation.is_rejected() =>
+                {
                     let text = format!("{name}: {value} was added but is missing");
-                    verdict.add(Kind::Lost, name, text, &[*add, *read]);
+                    verdict.add(AnomalyKind::Lost, name, text, &[*add, *read]);
                 }
-                Some(_) if add_operation.is_refused() => {
+                Some(_) if add_operation.is_rejected() => {
                     let text = format!("{name}: {value} is present, but its XADD was rejected");
-                    verdict.add(Kind::AbortedRead, name, text, &[*add, *read]);
+                    verdict.add(AnomalyKind::AbortedRead, name, text, &[*add, *read]);
                 }
                 Some(id) if add_operation.reply().is_some_and(|reply| reply.as_text() != Some(id)) => {
                     let text = format!("{name}: {value} has a different id than XADD returned");
-                    verdict.add(Kind::Duplicate, name, text, &[*add, *read]);
+                    verdict.add(AnomalyKind::Duplicate, name, text, &[*add, *read]);
                 }
                 _ => {}
             }
         }
         if let Some(value) = seen.keys().find(|value| !stream.added.contains_key(*value)) {
             let text = format!("{name}: {value} is present but was never added");
-            verdict.add(Kind::NeverWritten, name, text, &[*read]);
+            verdict.add(AnomalyKind::NeverWritten, name, text, &[*read]);
         }
     }
 }
 
 /// A new entry is given out once, unless the server cannot know that the first reply has arrived.
-fn deliveries(operations: &[Operation], name: &str, group: &Group, replies: &Replies, verdict: &mut Verdict) {
+fn check_deliveries(
+    operations: &[Operation],
+    name: &str,
+    group: &Group,
+    replies: &ReplyTimes,
+    verdict: &mut Verdict,
+) {
     let mut first: HashMap<&str, usize> = HashMap::new();
     let mut delivered = group.delivered.clone();
-    delivered.sort_by_key(|at| operations[*at].over());
+    delivered.sort_by_key(|at| operations[*at].completed());
     for at in delivered {
         for (id, _) in pairs(&operations[at]) {
             let Some(earlier) = first.insert(id, at) else { continue };
             let operation = &operations[earlier];
             let waits = matches!(operation.action, Action::Deliver { waits: true, .. });
-            if !(waits && replies.may_repeat(operation, &operations[at])) {
+            if !(waits && replies.may_redeliver(operation, &operations[at])) {
                 let text = format!("{name}: {id} was delivered as a new entry twice");
-                verdict.add(Kind::HandedOutTwice, name, text, &[earlier, at]);
+                verdict.add(AnomalyKind::HandedOutTwice, name, text, &[earlier, at]);
             }
         }
     }
 }
 
 /// What was confirmed is over.
-fn confirmations(operations: &[Operation], name: &str, group: &Group, verdict: &mut Verdict) {
+fn check_acks(operations: &[Operation], name: &str, group: &Group, verdict: &mut Verdict) {
     let mut confirmed: HashMap<&str, usize> = HashMap::new();
-    for at in &group.confirmed {
+    for at in &group.acked {
         if let (Action::Confirm { id, .. }, Some(Reply::Integer(1))) =
             (&operations[*at].action, operations[*at].reply())
         {
@@ -172,23 +182,29 @@ fn confirmations(operations: &[Operation], name: &str, group: &Group, verdict: &
     });
     let claimed = group.claimed.iter().flat_map(|at| pairs(&operations[*at]).map(|(id, _)| (id, *at)));
     for (id, at) in pending.chain(claimed) {
-        let before = |confirm: &&usize| operations[**confirm].over() < operations[at].called;
+        let before = |confirm: &&usize| operations[**confirm].completed() < operations[at].called;
         if let Some(confirm) = confirmed.get(id).filter(before) {
             let text = format!("{name}: {id} was acknowledged but is pending again");
-            verdict.add(Kind::HandedOutTwice, name, text, &[*confirm, at]);
+            verdict.add(AnomalyKind::HandedOutTwice, name, text, &[*confirm, at]);
         }
     }
 }
 
 /// What was never given to anybody is pending, or still to be given out.
-fn missing(operations: &[Operation], name: &str, stream: &Stream<'_>, group: &Group, verdict: &mut Verdict) {
+fn check_missing(
+    operations: &[Operation],
+    name: &str,
+    stream: &Stream<'_>,
+    group: &Group,
+    verdict: &mut Verdict,
+) {
     // A list of what is pending, and after it somebody who found nothing new.
     let empty = group.delivered.iter().filter(|at| pairs(&operations[**at]).next().is_none());
     let Some(empty) = empty.max_by_key(|at| operations[**at].called) else { return };
     let settled = |at: &&usize| {
         let pending = &operations[**at];
-        pending.over() < operations[*empty].called
-            && group.unanswered.saturating_add(HELD_MAX) < pending.called
+        pending.completed() < operations[*empty].called
+            && group.unanswered.saturating_add(PENDING_DELIVERY_MAX) < pending.called
     };
     let Some(pending) = group.pending.iter().filter(settled).max_by_key(|at| operations[**at].called) else {
         return;
@@ -197,15 +213,16 @@ fn missing(operations: &[Operation], name: &str, stream: &Stream<'_>, group: &Gr
     let mut known: HashSet<&str> = given.map(|(id, _)| id).collect();
     let ids = operations[*pending].reply().map(Reply::parts).unwrap_or_default();
     known.extend(ids.iter().filter_map(Reply::as_text));
-    known.extend(group.confirmed.iter().filter_map(|at| match &operations[*at].action {
+    known.extend(group.acked.iter().filter_map(|at| match &operations[*at].action {
         Action::Confirm { id, .. } => Some(id.as_str()),
         _ => None,
     }));
-    for add in stream.added.values().filter(|add| operations[**add].over() < operations[*pending].called) {
+    for add in stream.added.values().filter(|add| operations[**add].completed() < operations[*pending].called)
+    {
         let id = operations[*add].reply().and_then(Reply::as_text);
         if let Some(id) = id.filter(|id| !known.contains(id)) {
             let text = format!("{name}: {id} was never delivered and is not pending");
-            verdict.add(Kind::Lost, name, text, &[*add, *pending, *empty]);
+            verdict.add(AnomalyKind::Lost, name, text, &[*add, *pending, *empty]);
         }
     }
 }

@@ -13,7 +13,7 @@ const DESCRIBED_MAX: usize = 10;
 /// What kind of fault of the store shows in an anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum AnomalyKind {
     /// No order of the operations on a key explains the replies: a stale read, a lost write, one done twice.
     NotLinearizable,
     /// A read that contradicts another, or that no order of appends explains.
@@ -52,7 +52,7 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anomaly {
     /// Its kind.
-    pub kind: Kind,
+    pub kind: AnomalyKind,
     /// Which key, queue, stream or channel.
     pub about: String,
     /// What is wrong, in a sentence.
@@ -80,7 +80,7 @@ pub struct Verdict {
     /// How many have an unknown outcome.
     pub unknown: usize,
     /// How many anomalies there are of each kind.
-    pub counts: BTreeMap<Kind, usize>,
+    pub counts: BTreeMap<AnomalyKind, usize>,
     /// The first of each kind.
     pub anomalies: Vec<Anomaly>,
     /// What could not be judged.
@@ -101,16 +101,22 @@ impl Verdict {
     }
 
     /// Whether no anomaly was found.
-    pub fn holds(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         self.counts.is_empty()
     }
 
     /// Whether another one of this kind would be described.
-    pub(crate) fn describes(&self, kind: Kind) -> bool {
+    pub(crate) fn describes(&self, kind: AnomalyKind) -> bool {
         self.counts.get(&kind).is_none_or(|count| *count < DESCRIBED_MAX)
     }
 
-    pub(crate) fn add(&mut self, kind: Kind, about: &str, text: impl Into<String>, operations: &[usize]) {
+    pub(crate) fn add(
+        &mut self,
+        kind: AnomalyKind,
+        about: &str,
+        text: impl Into<String>,
+        operations: &[usize],
+    ) {
         if self.describes(kind) {
             let mut operations = operations.to_vec();
             operations.sort_unstable();
@@ -151,7 +157,7 @@ impl fmt::Display for Verdict {
                 undecided.about, undecided.operations
             )?;
         }
-        if self.holds() {
+        if self.is_valid() {
             return writeln!(f, "no anomaly");
         }
         for (kind, count) in &self.counts {
@@ -161,7 +167,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for AnomalyKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotLinearizable => "not linearizable",

@@ -1,6 +1,8 @@
 //! Histories written by hand: what is right passes, and of what is wrong the verdict names the operations that show it.
 
-use quorate_history::{Action, Ask, History, Kind, Operation, Outcome, Reply, Rules, Step, judge};
+use quorate_history::{
+    Action, AnomalyKind, History, KeyOp, Operation, Outcome, Reply, Step, Tolerances, check_history,
+};
 
 /// A history of operations that need a client each.
 fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
@@ -16,34 +18,34 @@ fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
 }
 
 /// Checks what is found, and which operations show it.
-fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(Kind, &[usize])]) {
+fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(AnomalyKind, &[usize])]) {
     let history = history(operations);
-    let verdict = judge(&history, &Rules::default());
-    let found: Vec<(Kind, &[usize])> =
+    let verdict = check_history(&history, &Tolerances::default());
+    let found: Vec<(AnomalyKind, &[usize])> =
         verdict.anomalies.iter().map(|anomaly| (anomaly.kind, anomaly.operations.as_slice())).collect();
     assert_eq!(found, expected, "{what}: {}", verdict.describe(&history));
 }
 
-fn key(called: u64, over: u64, ask: Ask, reply: Reply) -> (u64, Action, Outcome) {
+fn key(called: u64, over: u64, ask: KeyOp, reply: Reply) -> (u64, Action, Outcome) {
     let outcome = if over == 0 { Outcome::Unknown(called) } else { Outcome::Answered(over, reply) };
     (called, Action::Key { key: "k".into(), ask }, outcome)
 }
 
 fn set(called: u64, over: u64, value: &str) -> (u64, Action, Outcome) {
-    key(called, over, Ask::Set(value.into()), Reply::text("OK"))
+    key(called, over, KeyOp::Set(value.into()), Reply::text("OK"))
 }
 
 fn get(called: u64, over: u64, value: &str) -> (u64, Action, Outcome) {
-    key(called, over, Ask::Get, if value.is_empty() { Reply::Nil } else { Reply::text(value) })
+    key(called, over, KeyOp::Get, if value.is_empty() { Reply::Nil } else { Reply::text(value) })
 }
 
 fn increment(called: u64, over: u64, sum: i64) -> (u64, Action, Outcome) {
-    key(called, over, Ask::Increment(1), Reply::Integer(sum))
+    key(called, over, KeyOp::Increment(1), Reply::Integer(sum))
 }
 
 #[test]
 fn keys_are_linearizable() {
-    let wrong = Kind::NotLinearizable;
+    let wrong = AnomalyKind::NotLinearizable;
     check("concurrent with a write", vec![set(1, 9, "a"), get(2, 3, ""), get(4, 5, "a")], &[]);
     check("no answer, and late", vec![set(1, 0, "a"), get(2, 3, ""), set(4, 5, "b"), get(6, 7, "a")], &[]);
     check(
@@ -63,23 +65,23 @@ fn keys_are_linearizable() {
     let once = vec![increment(1, 0, 0), increment(3, 4, 3)];
     check("one without an answer that counts twice", once, &[(wrong, &[1])]);
     // Only the write without an answer explains why the comparison fails.
-    let compare = |old: &str, done| Ask::Compare(Some(old.into()), format!("{done}"));
+    let compare = |old: &str, done| KeyOp::Compare(Some(old.into()), format!("{done}"));
     let compared = vec![set(1, 2, "a"), set(3, 0, "b"), key(5, 6, compare("a", 0), Reply::Integer(0))];
     check("a comparison", compared, &[]);
 }
 
 /// Transactions in a line each: `a1` appends, `a?12` has read 1 and 2.
 fn transaction(called: u64, over: u64, steps: &str) -> (u64, Action, Outcome) {
-    let (mut asked, mut replies) = (Vec::new(), Vec::new());
+    let (mut parsed, mut replies) = (Vec::new(), Vec::new());
     for step in steps.split_whitespace() {
         let (list, rest) = step.split_at(1);
         match rest.strip_prefix('?') {
             Some(read) => {
-                asked.push(Step::Read(list.into()));
+                parsed.push(Step::Read(list.into()));
                 replies.push(Reply::List(read.chars().map(Reply::text).collect()));
             }
             None => {
-                asked.push(Step::Append(list.into(), rest.into()));
+                parsed.push(Step::Append(list.into(), rest.into()));
                 replies.push(Reply::Integer(1));
             }
         }
@@ -89,11 +91,11 @@ fn transaction(called: u64, over: u64, steps: &str) -> (u64, Action, Outcome) {
         1 => Outcome::Refused(called + 1, "ERR".into()),
         _ => Outcome::Answered(over, Reply::List(replies)),
     };
-    (called, Action::Transaction(asked), outcome)
+    (called, Action::Transaction(parsed), outcome)
 }
 
 /// What it is, the transactions, and what is found.
-type Case = (&'static str, &'static [(u64, u64, &'static str)], &'static [(Kind, &'static [usize])]);
+type Case = (&'static str, &'static [(u64, u64, &'static str)], &'static [(AnomalyKind, &'static [usize])]);
 
 #[test]
 fn transactions_are_strictly_serialisable() {
@@ -101,27 +103,35 @@ fn transactions_are_strictly_serialisable() {
         ("one after the other", &[(2, 3, "a1 b?"), (4, 5, "a?1 b2"), (6, 7, "a?1 b?2")], &[]),
         ("no answer, and seen", &[(2, 0, "a1 b2"), (4, 5, "a?1 b?2")], &[]),
         ("no answer, and not seen", &[(2, 0, "a1 b2"), (4, 5, "a? b?")], &[]),
-        ("two writers", &[(2, 90, "a1 b1"), (3, 90, "a2 b2"), (4, 90, "a?12 b?21")], &[(Kind::G0, &[0, 1])]),
-        ("a refused one", &[(2, 1, "a1"), (4, 5, "a?1")], &[(Kind::AbortedRead, &[0, 1])]),
+        (
+            "two writers",
+            &[(2, 90, "a1 b1"), (3, 90, "a2 b2"), (4, 90, "a?12 b?21")],
+            &[(AnomalyKind::G0, &[0, 1])],
+        ),
+        ("a refused one", &[(2, 1, "a1"), (4, 5, "a?1")], &[(AnomalyKind::AbortedRead, &[0, 1])]),
         (
             "half of one",
             &[(2, 90, "a1 a2"), (3, 90, "a?1"), (91, 92, "a?12")],
-            &[(Kind::IntermediateRead, &[0, 1]), (Kind::GSingle, &[0, 1])],
+            &[(AnomalyKind::IntermediateRead, &[0, 1]), (AnomalyKind::GSingle, &[0, 1])],
         ),
-        ("two that saw each other", &[(2, 90, "a1 b?1"), (3, 90, "b1 a?1")], &[(Kind::G1c, &[0, 1])]),
+        ("two that saw each other", &[(2, 90, "a1 b?1"), (3, 90, "b1 a?1")], &[(AnomalyKind::G1c, &[0, 1])]),
         (
             "read skew",
             &[(2, 90, "a1 b1"), (3, 90, "a?1 b?"), (91, 92, "a?1 b?1")],
-            &[(Kind::GSingle, &[0, 1])],
+            &[(AnomalyKind::GSingle, &[0, 1])],
         ),
-        ("write skew", &[(2, 90, "a? b1"), (3, 90, "b? a1"), (91, 92, "a?1 b?1")], &[(Kind::G2, &[0, 1])]),
-        ("a stale read", &[(2, 3, "a1"), (4, 5, "a?"), (6, 7, "a?1")], &[(Kind::GSingle, &[0, 1])]),
-        ("a lost append", &[(2, 3, "a1"), (4, 5, "a?")], &[(Kind::GSingle, &[0, 1])]),
-        ("an append twice", &[(2, 3, "a1"), (4, 5, "a?11")], &[(Kind::Duplicate, &[0, 1])]),
+        (
+            "write skew",
+            &[(2, 90, "a? b1"), (3, 90, "b? a1"), (91, 92, "a?1 b?1")],
+            &[(AnomalyKind::G2, &[0, 1])],
+        ),
+        ("a stale read", &[(2, 3, "a1"), (4, 5, "a?"), (6, 7, "a?1")], &[(AnomalyKind::GSingle, &[0, 1])]),
+        ("a lost append", &[(2, 3, "a1"), (4, 5, "a?")], &[(AnomalyKind::GSingle, &[0, 1])]),
+        ("an append twice", &[(2, 3, "a1"), (4, 5, "a?11")], &[(AnomalyKind::Duplicate, &[0, 1])]),
         (
             "another list",
             &[(2, 3, "a1"), (4, 90, "a2"), (5, 90, "a?12"), (91, 92, "a?2")],
-            &[(Kind::IncompatibleOrder, &[0, 1, 2, 3])],
+            &[(AnomalyKind::IncompatibleOrder, &[0, 1, 2, 3])],
         ),
     ];
     for (what, transactions, expected) in cases {
@@ -149,36 +159,40 @@ fn pop(called: u64, element: &str) -> (u64, Action, Outcome) {
 }
 
 #[test]
-fn queues_hand_out_each_element_once() {
+fn queues_deliver_each_element_once() {
     check("in order", vec![push(1, "ab"), pop(3, "a"), pop(5, "b"), pop(7, "-")], &[]);
-    check("lost", vec![push(1, "ab"), pop(3, "b"), pop(5, "-")], &[(Kind::Lost, &[0, 1])]);
+    check("lost", vec![push(1, "ab"), pop(3, "b"), pop(5, "-")], &[(AnomalyKind::Lost, &[0, 1])]);
     check("with a reply that was lost", vec![push(1, "ab"), pop(3, "?"), pop(5, "b"), pop(7, "-")], &[]);
     let two = vec![push(1, "abc"), pop(3, "?"), pop(5, "c"), pop(7, "-")];
-    check("one lost reply explains one element", two, &[(Kind::Lost, &[0, 2])]);
+    check("one lost reply explains one element", two, &[(AnomalyKind::Lost, &[0, 2])]);
     check(
         "overtaken",
         vec![push(1, "a"), push(3, "b"), pop(5, "b"), pop(7, "a")],
-        &[(Kind::OutOfOrder, &[0, 2, 3])],
+        &[(AnomalyKind::OutOfOrder, &[0, 2, 3])],
     );
     let back = vec![push(1, "a"), push(3, "b"), pop(5, "?"), pop(7, "b"), pop(9, "a")];
     check("put back after its client had gone", back, &[]);
-    check("passed over", vec![push(1, "a"), pop(3, "-"), pop(5, "a")], &[(Kind::OutOfOrder, &[0, 1, 2])]);
-    check("nobody pushed it", vec![pop(3, "a")], &[(Kind::NeverWritten, &[0])]);
+    check(
+        "passed over",
+        vec![push(1, "a"), pop(3, "-"), pop(5, "a")],
+        &[(AnomalyKind::OutOfOrder, &[0, 1, 2])],
+    );
+    check("nobody pushed it", vec![pop(3, "a")], &[(AnomalyKind::NeverWritten, &[0])]);
     check("twice, and the first reply may have been lost", vec![push(1, "a"), pop(3, "a"), pop(5, "a")], &[]);
 
     // The first client has asked again on the same connection, so the server knows that it got the element.
     let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(5, "a"), pop(7, "-")]);
     twice.operations[3].connection = 1;
-    let verdict = judge(&twice, &Rules::default());
-    assert_eq!(verdict.counts.keys().copied().collect::<Vec<_>>(), [Kind::HandedOutTwice]);
+    let verdict = check_history(&twice, &Tolerances::default());
+    assert_eq!(verdict.counts.keys().copied().collect::<Vec<_>>(), [AnomalyKind::HandedOutTwice]);
 }
 
 #[test]
-fn an_element_is_taken_back_only_from_a_server_that_may_have_been_silent() {
+fn redelivery_requires_a_possible_node_timeout() {
     let holds = |again, next| {
         let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(again, "a"), pop(next, "-")]);
         twice.operations[3].connection = 1;
-        judge(&twice, &Rules::default()).holds()
+        check_history(&twice, &Tolerances::default()).is_valid()
     };
     assert!(holds(4_000_000, 5_000_000));
     assert!(!holds(1_000_000, 5_000_000), "too soon");
@@ -187,15 +201,15 @@ fn an_element_is_taken_back_only_from_a_server_that_may_have_been_silent() {
     let slow = |over| (3, pop(3, "c").1, Outcome::Answered(over, Reply::text("c")));
     check("it got another", vec![push(1, "abc"), slow(4_000_000), pop(5, "b"), pop(7, "a")], &[]);
     let quick = vec![push(1, "abc"), slow(20), pop(5, "b"), pop(7, "a")];
-    check("too soon for that", quick, &[(Kind::OutOfOrder, &[0, 2, 3])]);
+    check("too soon for that", quick, &[(AnomalyKind::OutOfOrder, &[0, 2, 3])]);
     let after =
         vec![push(1, "c"), slow(4_000_000), push(5_000_000, "ab"), pop(6_000_000, "b"), pop(7_000_000, "a")];
-    check("it was over by then", after, &[(Kind::OutOfOrder, &[2, 3, 4])]);
+    check("it was over by then", after, &[(AnomalyKind::OutOfOrder, &[2, 3, 4])]);
     check("and lost that one", vec![push(1, "abc"), pop(3, "?"), pop(5, "b"), pop(7, "a"), pop(9, "-")], &[]);
 }
 
 #[test]
-fn a_key_may_outlive_its_time_while_nobody_is_answered() {
+fn key_may_outlive_its_ttl_during_an_outage() {
     let lend = Action::Lend { key: "k".into(), ttl_ms: 100 };
     let set = (1, lend, Outcome::Answered(2, Reply::text("OK")));
     let look = (3_000_000, Action::Look { key: "k".into() }, Outcome::Answered(4_000_000, Reply::text("k")));
@@ -203,7 +217,7 @@ fn a_key_may_outlive_its_time_while_nobody_is_answered() {
 }
 
 #[test]
-fn locks_and_keys_last_their_time() {
+fn locks_and_keys_respect_their_ttl() {
     let ms = 1000;
     let acquire = |called: u64, token: &str, is_free: bool| {
         let reply = if is_free { Reply::text("OK") } else { Reply::Nil };
@@ -218,28 +232,40 @@ fn locks_and_keys_last_their_time() {
         vec![acquire(1, "a", true), acquire(3, "b", false), release(50, "a", 1), acquire(52, "b", true)];
     check("in turns", turns, &[]);
     check("after its time", vec![acquire(1, "a", true), acquire(102, "b", true), release(104, "a", 0)], &[]);
-    check("held by two", vec![acquire(1, "a", true), acquire(50, "b", true)], &[(Kind::HeldByTwo, &[0, 1])]);
-    check("taken away", vec![acquire(1, "a", true), release(50, "a", 0)], &[(Kind::Early, &[0, 1])]);
+    check(
+        "held by two",
+        vec![acquire(1, "a", true), acquire(50, "b", true)],
+        &[(AnomalyKind::HeldByTwo, &[0, 1])],
+    );
+    check("taken away", vec![acquire(1, "a", true), release(50, "a", 0)], &[(AnomalyKind::Early, &[0, 1])]);
     let free = vec![acquire(1, "a", true), release(50, "a", 1), acquire(60, "b", false)];
-    check("free, and refused", free, &[(Kind::Late, &[0, 2])]);
+    check("free, and refused", free, &[(AnomalyKind::Late, &[0, 2])]);
 
-    let lend = |called: u64| {
+    let set_with_ttl = |called: u64| {
         let action = Action::Lend { key: "k".into(), ttl_ms: 100 };
         (called * ms, action, Outcome::Answered((called + 1) * ms, Reply::text("OK")))
     };
-    let look = |called: u64, is_there: bool| {
+    let read = |called: u64, is_there: bool| {
         let reply = if is_there { Reply::text("v") } else { Reply::Nil };
         (called * ms, Action::Look { key: "k".into() }, Outcome::Answered((called + 1) * ms, reply))
     };
-    check("as long as it should", vec![lend(1), look(3, true), look(92, true), look(103, false)], &[]);
-    check("gone early", vec![lend(1), look(50, false)], &[(Kind::Early, &[0, 1])]);
-    check("back again", vec![lend(1), look(101, false), look(103, true)], &[(Kind::Late, &[0, 1, 2])]);
-    let mut late = vec![lend(1)];
+    check(
+        "as long as it should",
+        vec![set_with_ttl(1), read(3, true), read(92, true), read(103, false)],
+        &[],
+    );
+    check("gone early", vec![set_with_ttl(1), read(50, false)], &[(AnomalyKind::Early, &[0, 1])]);
+    check(
+        "back again",
+        vec![set_with_ttl(1), read(101, false), read(103, true)],
+        &[(AnomalyKind::Late, &[0, 1, 2])],
+    );
+    let mut late = vec![set_with_ttl(1)];
     // Somebody is answered all the time, so there is a leader.
     late.extend((0..40).map(|i| get(50 * ms * i + 1, 50 * ms * i + 2, "")));
-    late.push(look(1900, true));
-    check("there long after", late, &[(Kind::Late, &[0, 41])]);
-    check("there as long as nobody is answered", vec![lend(1), look(1900, true)], &[]);
+    late.push(read(1900, true));
+    check("there long after", late, &[(AnomalyKind::Late, &[0, 41])]);
+    check("there as long as nobody is answered", vec![set_with_ttl(1), read(1900, true)], &[]);
 }
 
 #[test]
@@ -258,10 +284,14 @@ fn messages_arrive_in_their_order() {
         for operation in &mut history.operations {
             operation.connection = matches!(operation.action, Action::Announce { .. }).into();
         }
-        judge(&history, &Rules::default()).counts.keys().copied().collect::<Vec<_>>()
+        check_history(&history, &Tolerances::default()).counts.keys().copied().collect::<Vec<_>>()
     };
     assert_eq!(found(&["a", "b", "c"]), []);
     assert_eq!(found(&["a"]), [], "the others may be on their way");
-    assert_eq!(found(&["a", "c"]), [Kind::Lost]);
-    assert_eq!(found(&["a", "c", "b"]), [Kind::OutOfOrder], "those that were sent as one have an order");
+    assert_eq!(found(&["a", "c"]), [AnomalyKind::Lost]);
+    assert_eq!(
+        found(&["a", "c", "b"]),
+        [AnomalyKind::OutOfOrder],
+        "those that were sent as one have an order"
+    );
 }

@@ -2,20 +2,20 @@
 
 mod simulated;
 
-use quorate_history::{Kind, Rules, judge};
+use quorate_history::{AnomalyKind, Tolerances, check_history};
 use simulated::run;
-use simulated::store::Fault;
+use simulated::store::Bug;
 
 /// The simulated store's clock is that of the history.
-const RULES: Rules = Rules { drift: 16, late_micros: 1_000 };
+const RULES: Tolerances = Tolerances { drift: 16, late_micros: 1_000 };
 
 #[test]
-fn a_right_store_always_passes() {
+fn correct_store_always_passes() {
     for seed in 0..20 {
         let history = run(seed, 3_000, None);
-        let verdict = judge(&history, &RULES);
+        let verdict = check_history(&history, &RULES);
         assert!(
-            verdict.holds() && verdict.undecided.is_empty(),
+            verdict.is_valid() && verdict.undecided.is_empty(),
             "seed {seed}: {}",
             verdict.describe(&history)
         );
@@ -24,30 +24,30 @@ fn a_right_store_always_passes() {
 }
 
 #[test]
-fn each_fault_of_a_store_is_found() {
-    let faults: [(Fault, &[Kind]); 18] = [
-        (Fault::StaleRead, &[Kind::NotLinearizable]),
-        (Fault::LostWrite, &[Kind::NotLinearizable]),
-        (Fault::IncrementTwice, &[Kind::NotLinearizable]),
-        (Fault::RefusedWriteTaken, &[Kind::NotLinearizable, Kind::AbortedRead]),
-        (Fault::LostAppend, &[Kind::IncompatibleOrder]),
-        (Fault::HalfTransaction, &[Kind::IntermediateRead]),
-        (Fault::LostElement, &[Kind::Lost]),
-        (Fault::ElementTwice, &[Kind::HandedOutTwice]),
-        (Fault::ElementOvertaken, &[Kind::OutOfOrder]),
-        (Fault::EarlyExpiry, &[Kind::Early]),
-        (Fault::LateExpiry, &[Kind::Late]),
-        (Fault::LockForTwo, &[Kind::HeldByTwo]),
-        (Fault::LostEntry, &[Kind::Lost]),
-        (Fault::EntryTwice, &[Kind::HandedOutTwice]),
-        (Fault::ConfirmationLost, &[Kind::HandedOutTwice]),
-        (Fault::MessageLost, &[Kind::Lost]),
-        (Fault::MessageTwice, &[Kind::HandedOutTwice]),
-        (Fault::MessagesSwapped, &[Kind::OutOfOrder]),
+fn every_injected_bug_is_found() {
+    let faults: [(Bug, &[AnomalyKind]); 18] = [
+        (Bug::StaleRead, &[AnomalyKind::NotLinearizable]),
+        (Bug::LostWrite, &[AnomalyKind::NotLinearizable]),
+        (Bug::IncrementTwice, &[AnomalyKind::NotLinearizable]),
+        (Bug::RefusedWriteTaken, &[AnomalyKind::NotLinearizable, AnomalyKind::AbortedRead]),
+        (Bug::LostAppend, &[AnomalyKind::IncompatibleOrder]),
+        (Bug::HalfTransaction, &[AnomalyKind::IntermediateRead]),
+        (Bug::LostElement, &[AnomalyKind::Lost]),
+        (Bug::ElementTwice, &[AnomalyKind::HandedOutTwice]),
+        (Bug::ElementOvertaken, &[AnomalyKind::OutOfOrder]),
+        (Bug::EarlyExpiry, &[AnomalyKind::Early]),
+        (Bug::LateExpiry, &[AnomalyKind::Late]),
+        (Bug::LockForTwo, &[AnomalyKind::HeldByTwo]),
+        (Bug::LostEntry, &[AnomalyKind::Lost]),
+        (Bug::EntryTwice, &[AnomalyKind::HandedOutTwice]),
+        (Bug::ConfirmationLost, &[AnomalyKind::HandedOutTwice]),
+        (Bug::MessageLost, &[AnomalyKind::Lost]),
+        (Bug::MessageTwice, &[AnomalyKind::HandedOutTwice]),
+        (Bug::MessagesSwapped, &[AnomalyKind::OutOfOrder]),
     ];
     for (fault, kinds) in faults {
         let history = run(1, 6_000, Some(fault));
-        let verdict = judge(&history, &RULES);
+        let verdict = check_history(&history, &RULES);
         for kind in kinds {
             println!("{fault:?}: {verdict}");
             let shown = verdict.anomalies.iter().find(|anomaly| anomaly.kind == *kind);
@@ -60,11 +60,11 @@ fn each_fault_of_a_store_is_found() {
 /// How long it takes: `cargo test --release -p quorate-history -- --ignored --nocapture`.
 #[test]
 #[ignore = "a measurement"]
-fn a_long_history_is_judged_in_seconds() {
+fn long_history_is_checked_in_seconds() {
     let count = std::env::var("OPERATIONS").map_or(300_000, |count| count.parse().expect("a number"));
     let history = run(1, count, None);
     let start = std::time::Instant::now();
-    let verdict = judge(&history, &RULES);
+    let verdict = check_history(&history, &RULES);
     println!("{} operations in {:?}", history.operations.len(), start.elapsed());
-    assert!(verdict.holds() && verdict.undecided.is_empty(), "{verdict}");
+    assert!(verdict.is_valid() && verdict.undecided.is_empty(), "{verdict}");
 }

@@ -31,7 +31,7 @@ pub enum AccessClock {
 }
 
 /// The counter of a new key, so that it is not the first to go.
-const COUNTER_NEW: u8 = 5;
+const INITIAL_COUNTER: u8 = 5;
 
 impl AccessClock {
     /// Notes times.
@@ -45,22 +45,22 @@ impl AccessClock {
     }
 
     /// What is noted for a new key.
-    pub(crate) fn created(self) -> u32 {
+    pub(crate) fn initial(self) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
-            AccessClock::Frequency { minutes, .. } => noted(minutes, COUNTER_NEW),
+            AccessClock::Frequency { minutes, .. } => pack_lfu(minutes, INITIAL_COUNTER),
         }
     }
 
     /// What is noted for a key that is used once more; `chance` is any number that is as good as random.
-    pub(crate) fn used(self, before: u32, chance: u64) -> u32 {
+    pub(crate) fn after_access(self, before: u32, random: u64) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
             AccessClock::Frequency { minutes, log_factor, .. } => {
                 let counter = self.counter(before);
-                let above = u64::from(counter.saturating_sub(COUNTER_NEW));
-                let raised = chance.is_multiple_of(above * u64::from(log_factor) + 1);
-                noted(minutes, counter.saturating_add(u8::from(raised)))
+                let above = u64::from(counter.saturating_sub(INITIAL_COUNTER));
+                let raised = random.is_multiple_of(above * u64::from(log_factor) + 1);
+                pack_lfu(minutes, counter.saturating_add(u8::from(raised)))
             }
         }
     }
@@ -69,7 +69,7 @@ impl AccessClock {
     pub fn idle_for(self, idle_seconds: u32) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds.wrapping_sub(idle_seconds),
-            AccessClock::Frequency { .. } => self.created(),
+            AccessClock::Frequency { .. } => self.initial(),
         }
     }
 
@@ -77,7 +77,7 @@ impl AccessClock {
     pub fn with_counter(self, counter: u8) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
-            AccessClock::Frequency { minutes, .. } => noted(minutes, counter),
+            AccessClock::Frequency { minutes, .. } => pack_lfu(minutes, counter),
         }
     }
 
@@ -95,14 +95,14 @@ impl AccessClock {
 
     /// The counter of a key by now (OBJECT FREQ).
     pub fn counter(self, accessed: u32) -> u8 {
-        let AccessClock::Frequency { minutes, decay_minutes, .. } = self else { return COUNTER_NEW };
+        let AccessClock::Frequency { minutes, decay_minutes, .. } = self else { return INITIAL_COUNTER };
         let elapsed = u32::from(minutes.wrapping_sub((accessed >> 8) as u16));
         let periods = elapsed.checked_div(decay_minutes).unwrap_or(0);
         (accessed as u8).saturating_sub(u8::try_from(periods).unwrap_or(u8::MAX))
     }
 
     /// Whether it makes a difference to note another use of a key now.
-    pub fn is_news(self, accessed: u32) -> bool {
+    pub fn needs_update(self, accessed: u32) -> bool {
         match self {
             AccessClock::Time(seconds) => accessed != seconds,
             AccessClock::Frequency { .. } => true,
@@ -128,7 +128,7 @@ fn seconds(now: Millis) -> u32 {
     (now.0 / 1000) as u32
 }
 
-fn noted(minutes: u16, counter: u8) -> u32 {
+fn pack_lfu(minutes: u16, counter: u8) -> u32 {
     u32::from(minutes) << 8 | u32::from(counter)
 }
 
@@ -138,25 +138,25 @@ mod tests {
 
     #[test]
     fn idle_time_is_the_time_since_the_last_use() {
-        let then = AccessClock::time(Millis(50_000)).created();
+        let then = AccessClock::time(Millis(50_000)).initial();
         let now = AccessClock::time(Millis(62_999));
         assert_eq!(now.idle_seconds(then), 12);
-        assert_eq!(now.idle_seconds(now.used(then, 1)), 0);
+        assert_eq!(now.idle_seconds(now.after_access(then, 1)), 0);
         assert_eq!(now.idle_seconds(now.idle_for(40)), 40);
         assert_eq!(AccessClock::time(Millis(40_000)).idle_seconds(then), 0, "a use in the future is one now");
     }
 
     #[test]
-    fn a_counter_grows_with_the_logarithm_of_uses_and_sinks_with_time() {
+    fn lfu_counter_grows_logarithmically_and_decays() {
         let clock = AccessClock::frequency(Millis(600_000), 10, 1);
-        let mut accessed = clock.created();
+        let mut accessed = clock.initial();
         assert_eq!(clock.counter(accessed), 5);
-        accessed = clock.used(accessed, 17);
+        accessed = clock.after_access(accessed, 17);
         assert_eq!(clock.counter(accessed), 6, "the first use always counts");
-        assert_eq!(clock.used(accessed, 12), accessed, "one in eleven");
-        assert_eq!(clock.counter(clock.used(accessed, 22)), 7);
+        assert_eq!(clock.after_access(accessed, 12), accessed, "one in eleven");
+        assert_eq!(clock.counter(clock.after_access(accessed, 22)), 7);
         let top = clock.with_counter(255);
-        assert_eq!(clock.counter(clock.used(top, 0)), 255);
+        assert_eq!(clock.counter(clock.after_access(top, 0)), 255);
         let later = AccessClock::frequency(Millis(600_000 + 7 * 60_000), 10, 1);
         assert_eq!(later.counter(top), 248);
         assert_eq!(later.counter(accessed), 0);

@@ -12,16 +12,16 @@ use std::sync::Arc;
 /// The awaited keys of one database.
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedKeys {
-    keys: BTreeMap<Arc<[u8]>, Waits>,
+    keys: BTreeMap<Arc<[u8]>, KeyState>,
     changed: Vec<Arc<[u8]>>,
 }
 
 #[derive(Debug)]
-struct Waits {
+struct KeyState {
     /// How many wait.
     count: usize,
     /// The key is among the changed.
-    is_noted: bool,
+    is_changed: bool,
 }
 
 impl AwaitedKeys {
@@ -32,7 +32,7 @@ impl AwaitedKeys {
             return shared;
         }
         let shared: Arc<[u8]> = key.into();
-        self.keys.insert(Arc::clone(&shared), Waits { count: 1, is_noted: false });
+        self.keys.insert(Arc::clone(&shared), KeyState { count: 1, is_changed: false });
         shared
     }
 
@@ -46,24 +46,24 @@ impl AwaitedKeys {
 
     /// A key was changed, set or removed.
     #[inline]
-    pub(crate) fn note(&mut self, key: &[u8]) {
+    pub(crate) fn mark_changed(&mut self, key: &[u8]) {
         if !self.keys.is_empty() {
-            self.note_awaited(key);
+            self.mark_if_awaited(key);
         }
     }
 
-    fn note_awaited(&mut self, key: &[u8]) {
+    fn mark_if_awaited(&mut self, key: &[u8]) {
         let Some(waits) = self.keys.get_mut(key) else { return };
-        if !std::mem::replace(&mut waits.is_noted, true) {
+        if !std::mem::replace(&mut waits.is_changed, true) {
             let (shared, _) = self.keys.get_key_value(key).expect("the awaited key was just found");
             self.changed.push(Arc::clone(shared));
         }
     }
 
     /// Every key may have changed.
-    pub(crate) fn note_all(&mut self) {
+    pub(crate) fn mark_all_changed(&mut self) {
         for (key, waits) in &mut self.keys {
-            if !std::mem::replace(&mut waits.is_noted, true) {
+            if !std::mem::replace(&mut waits.is_changed, true) {
                 self.changed.push(Arc::clone(key));
             }
         }
@@ -86,7 +86,7 @@ impl AwaitedKeys {
     pub(crate) fn truncate_changed(&mut self, len: usize) {
         for key in self.changed.drain(len..) {
             if let Some(waits) = self.keys.get_mut(&key) {
-                waits.is_noted = false;
+                waits.is_changed = false;
             }
         }
     }
@@ -96,7 +96,7 @@ impl AwaitedKeys {
         for key in &changed {
             // Those who waited may have gone since.
             if let Some(waits) = self.keys.get_mut(key) {
-                waits.is_noted = false;
+                waits.is_changed = false;
             }
         }
         changed
@@ -112,26 +112,26 @@ mod tests {
     }
 
     #[test]
-    fn awaited_keys_are_noted_once_and_in_order() {
+    fn changed_keys_are_reported_once_and_in_order() {
         let mut waited = AwaitedKeys::default();
-        waited.note(b"a");
+        waited.mark_changed(b"a");
         assert!(!waited.has_changed());
         for key in [b"c", b"a", b"b", b"a"] {
             waited.add(key);
         }
         for key in [b"b", b"a", b"x", b"b"] {
-            waited.note(key);
+            waited.mark_changed(key);
         }
         assert_eq!(taken(&mut waited), ["b", "a"]);
         assert!(taken(&mut waited).is_empty());
-        waited.note(b"b");
-        waited.note_all();
+        waited.mark_changed(b"b");
+        waited.mark_all_changed();
         assert_eq!(taken(&mut waited), ["b", "a", "c"]);
         waited.remove(b"a");
-        waited.note(b"a");
+        waited.mark_changed(b"a");
         assert_eq!(taken(&mut waited), ["a"], "one of two still waits");
         waited.remove(b"a");
-        waited.note(b"a");
+        waited.mark_changed(b"a");
         assert!(!waited.has_changed());
     }
 }

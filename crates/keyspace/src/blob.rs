@@ -1,6 +1,6 @@
 //! Immutable bytes, the short ones in place: a key, a field, a short string.
 //!
-//! Up to 23 bytes live inside the value itself. Up to [`OWN_BYTES_MAX`] are an allocation of their own, which a
+//! Up to 23 bytes live inside the value itself. Up to [`UNSHARED_BYTES_MAX`] are an allocation of their own, which a
 //! clone copies: the counts of references would take 16 bytes more of each, and a bucket of keys is copied for a
 //! snapshot once, at a few microseconds. More are shared, the longest as a buffer that can grow in place.
 
@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::slots;
+use crate::size_class;
 
 /// Immutable bytes, 24 bytes in size, cheap to clone. Compared by content.
 #[derive(Clone)]
@@ -19,14 +19,14 @@ pub struct Blob(Repr);
 const INLINE_BYTES_MAX: usize = 23;
 /// The longest bytes of which a clone is a copy, here and in small values: so the copy of a bucket of 64 pairs stays
 /// a matter of microseconds.
-pub(crate) const OWN_BYTES_MAX: usize = 256;
+pub(crate) const UNSHARED_BYTES_MAX: usize = 256;
 /// The longest bytes beside their counts; of longer ones the first change in place must not copy them.
 const SHARED_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone)]
 enum Repr {
     Inline { len: InlineLen, data: [u8; INLINE_BYTES_MAX] },
-    Own(Box<[u8]>),
+    Boxed(Box<[u8]>),
     Shared(Arc<[u8]>),
     Large(Arc<Vec<u8>>),
 }
@@ -55,23 +55,23 @@ impl InlineLen {
 }
 
 /// Where bytes of a length are kept.
-enum Home {
+enum StorageClass {
     Inline,
-    Own,
+    Boxed,
     Shared,
     Large,
 }
 
-impl Home {
-    fn of(len: usize) -> Home {
+impl StorageClass {
+    fn of(len: usize) -> StorageClass {
         if len <= INLINE_BYTES_MAX {
-            Home::Inline
-        } else if len <= OWN_BYTES_MAX {
-            Home::Own
+            StorageClass::Inline
+        } else if len <= UNSHARED_BYTES_MAX {
+            StorageClass::Boxed
         } else if len <= SHARED_BYTES_MAX {
-            Home::Shared
+            StorageClass::Shared
         } else {
-            Home::Large
+            StorageClass::Large
         }
     }
 }
@@ -82,18 +82,18 @@ impl Blob {
 
     /// A copy of these bytes.
     pub fn new(bytes: &[u8]) -> Blob {
-        match Home::of(bytes.len()) {
-            Home::Inline => Blob::inline(bytes),
-            Home::Own => Blob(Repr::Own(bytes.into())),
-            Home::Shared => Blob(Repr::Shared(bytes.into())),
-            Home::Large => Blob(Repr::Large(Arc::new(bytes.to_vec()))),
+        match StorageClass::of(bytes.len()) {
+            StorageClass::Inline => Blob::inline(bytes),
+            StorageClass::Boxed => Blob(Repr::Boxed(bytes.into())),
+            StorageClass::Shared => Blob(Repr::Shared(bytes.into())),
+            StorageClass::Large => Blob(Repr::Large(Arc::new(bytes.to_vec()))),
         }
     }
 
     /// A copy of these bytes that its clones share, for what is kept in two places.
     pub(crate) fn shared(bytes: &[u8]) -> Blob {
-        match Home::of(bytes.len()) {
-            Home::Inline => Blob::inline(bytes),
+        match StorageClass::of(bytes.len()) {
+            StorageClass::Inline => Blob::inline(bytes),
             _ => Blob(Repr::Shared(bytes.into())),
         }
     }
@@ -108,7 +108,7 @@ impl Blob {
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Repr::Inline { len, data } => &data[..*len as usize],
-            Repr::Own(bytes) => bytes,
+            Repr::Boxed(bytes) => bytes,
             Repr::Shared(bytes) => bytes,
             Repr::Large(bytes) => bytes,
         }
@@ -118,32 +118,32 @@ impl Blob {
     pub(crate) fn into_buffer(self) -> Arc<Vec<u8>> {
         match self.0 {
             Repr::Large(bytes) => bytes,
-            Repr::Own(bytes) => Arc::new(bytes.into_vec()),
+            Repr::Boxed(bytes) => Arc::new(bytes.into_vec()),
             repr => Arc::new(Blob(repr).as_bytes().to_vec()),
         }
     }
 
     /// Bytes of heap behind a blob of this length: a function of content, for accounting.
     pub(crate) fn heap_bytes(len: usize) -> usize {
-        match Home::of(len) {
-            Home::Inline => 0,
-            Home::Own => slots::class_bytes(len),
-            Home::Shared => slots::class_bytes(COUNTS_BYTES + len),
-            Home::Large => 48 + slots::class_bytes(len),
+        match StorageClass::of(len) {
+            StorageClass::Inline => 0,
+            StorageClass::Boxed => size_class::round_up(len),
+            StorageClass::Shared => size_class::round_up(REFCOUNT_BYTES + len),
+            StorageClass::Large => 48 + size_class::round_up(len),
         }
     }
 
     /// As [`Blob::heap_bytes`], of one that was made to be shared.
     pub(crate) fn shared_heap_bytes(len: usize) -> usize {
-        match Home::of(len) {
-            Home::Inline => 0,
-            _ => slots::class_bytes(COUNTS_BYTES + len),
+        match StorageClass::of(len) {
+            StorageClass::Inline => 0,
+            _ => size_class::round_up(REFCOUNT_BYTES + len),
         }
     }
 }
 
 /// The counts of references in front of shared bytes.
-const COUNTS_BYTES: usize = 16;
+const REFCOUNT_BYTES: usize = 16;
 
 impl Default for Blob {
     fn default() -> Blob {
@@ -174,11 +174,11 @@ impl From<&[u8]> for Blob {
 impl From<Vec<u8>> for Blob {
     /// Keeps the vector's allocation where it is the right one.
     fn from(mut bytes: Vec<u8>) -> Blob {
-        match Home::of(bytes.len()) {
-            Home::Inline => Blob::inline(&bytes),
-            Home::Own => Blob(Repr::Own(bytes.into_boxed_slice())),
-            Home::Shared => Blob(Repr::Shared(bytes.into())),
-            Home::Large => {
+        match StorageClass::of(bytes.len()) {
+            StorageClass::Inline => Blob::inline(&bytes),
+            StorageClass::Boxed => Blob(Repr::Boxed(bytes.into_boxed_slice())),
+            StorageClass::Shared => Blob(Repr::Shared(bytes.into())),
+            StorageClass::Large => {
                 bytes.shrink_to_fit();
                 Blob(Repr::Large(Arc::new(bytes)))
             }

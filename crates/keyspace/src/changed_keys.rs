@@ -18,17 +18,17 @@ pub struct Changes {
 /// The notes of one database, for two who want to know, each in its own time.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedKeys {
-    is_on: bool,
-    changes: Changes,
-    is_followed: bool,
-    followed: Changes,
+    is_tracking: bool,
+    tracked: Changes,
+    is_feeding: bool,
+    feed: Changes,
 }
 
 /// The notes of a [`ChangedKeys`] from before a journal began.
 #[derive(Debug)]
-pub(crate) struct Noted {
-    changes: Changes,
-    followed: Changes,
+pub(crate) struct SavedChanges {
+    tracked: Changes,
+    feed: Changes,
 }
 
 impl Changes {
@@ -37,13 +37,13 @@ impl Changes {
         !self.all && self.keys.is_empty()
     }
 
-    pub(crate) fn add(&mut self, mut other: Changes) {
+    pub(crate) fn merge(&mut self, mut other: Changes) {
         self.all |= other.all;
         self.keys.append(&mut other.keys);
-        self.bound();
+        self.enforce_limit();
     }
 
-    fn bound(&mut self) {
+    fn enforce_limit(&mut self) {
         if self.all || self.keys.len() > KEYS_MAX {
             self.all = true;
             self.keys = Vec::new();
@@ -53,67 +53,67 @@ impl Changes {
 
 impl ChangedKeys {
     /// Begins to note changes, or ends it and forgets what was noted.
-    pub(crate) fn set(&mut self, on: bool) {
-        self.is_on = on;
-        self.changes = Changes::default();
+    pub(crate) fn set_tracking(&mut self, on: bool) {
+        self.is_tracking = on;
+        self.tracked = Changes::default();
     }
 
     /// As [`ChangedKeys::set`], for those who follow.
-    pub(crate) fn set_followed(&mut self, on: bool) {
-        self.is_followed = on;
-        self.followed = Changes::default();
+    pub(crate) fn set_feeding(&mut self, on: bool) {
+        self.is_feeding = on;
+        self.feed = Changes::default();
     }
 
     #[inline]
-    pub(crate) fn note(&mut self, key: &[u8]) {
-        if self.is_on && !self.changes.all {
-            self.changes.keys.push(key.into());
-            self.changes.bound();
+    pub(crate) fn record(&mut self, key: &[u8]) {
+        if self.is_tracking && !self.tracked.all {
+            self.tracked.keys.push(key.into());
+            self.tracked.enforce_limit();
         }
         // Taken after every entry, so that the entry bounds it.
-        if self.is_followed && !self.followed.all {
-            self.followed.keys.push(key.into());
+        if self.is_feeding && !self.feed.all {
+            self.feed.keys.push(key.into());
         }
     }
 
-    pub(crate) fn note_all(&mut self) {
-        if self.is_on {
-            self.changes.all = true;
-            self.changes.bound();
+    pub(crate) fn record_all(&mut self) {
+        if self.is_tracking {
+            self.tracked.all = true;
+            self.tracked.enforce_limit();
         }
-        if self.is_followed {
-            self.followed = Changes { all: true, keys: Vec::new() };
+        if self.is_feeding {
+            self.feed = Changes { all: true, keys: Vec::new() };
         }
     }
 
     /// Takes all notes out, so that later ones can be discarded by themselves.
-    pub(crate) fn set_aside(&mut self) -> Noted {
-        Noted { changes: self.take(), followed: self.take_followed() }
+    pub(crate) fn save(&mut self) -> SavedChanges {
+        SavedChanges { tracked: self.take_tracked(), feed: self.take_feed() }
     }
 
     /// Puts earlier notes back in place of the present ones.
-    pub(crate) fn reset(&mut self, earlier: Noted) {
-        (self.changes, self.followed) = (earlier.changes, earlier.followed);
+    pub(crate) fn restore(&mut self, earlier: SavedChanges) {
+        (self.tracked, self.feed) = (earlier.tracked, earlier.feed);
     }
 
     /// Puts earlier notes back in front of the present ones.
-    pub(crate) fn prepend(&mut self, earlier: Noted) {
-        let Noted { changes, mut followed } = self.set_aside();
-        self.reset(earlier);
-        self.changes.add(changes);
-        if self.followed.all || followed.all {
-            self.followed = Changes { all: true, keys: Vec::new() };
+    pub(crate) fn prepend(&mut self, earlier: SavedChanges) {
+        let SavedChanges { tracked: changes, feed: mut followed } = self.save();
+        self.restore(earlier);
+        self.tracked.merge(changes);
+        if self.feed.all || followed.all {
+            self.feed = Changes { all: true, keys: Vec::new() };
         } else {
-            self.followed.keys.append(&mut followed.keys);
+            self.feed.keys.append(&mut followed.keys);
         }
     }
 
-    pub(crate) fn take_followed(&mut self) -> Changes {
-        std::mem::take(&mut self.followed)
+    pub(crate) fn take_feed(&mut self) -> Changes {
+        std::mem::take(&mut self.feed)
     }
 
-    pub(crate) fn take(&mut self) -> Changes {
-        std::mem::take(&mut self.changes)
+    pub(crate) fn take_tracked(&mut self) -> Changes {
+        std::mem::take(&mut self.tracked)
     }
 }
 
@@ -122,30 +122,30 @@ mod tests {
     use crate::{DbIndex, Keyspace, Millis, Seed, Value, Version};
 
     #[test]
-    fn those_who_follow_are_told_apart_and_by_database() {
+    fn feed_changes_are_separate_and_per_database() {
         let mut keyspace = Keyspace::new(Seed([1; 16]));
         let (db, now, version) = (DbIndex::ZERO, Millis(10), Version(1));
         let other = DbIndex::new(3).expect("there is");
-        keyspace.follow_changes(true);
+        keyspace.feed_changes(true);
         keyspace.db_mut(db).set(b"a", Value::integer(1), None, version);
         keyspace.db_mut(other).set(b"b", Value::integer(1), None, version);
         assert!(keyspace.take_changes().is_empty());
-        let followed = keyspace.take_followed();
+        let followed = keyspace.take_feed_changes();
         assert_eq!(followed.iter().map(|(db, _)| *db).collect::<Vec<_>>(), [db, other]);
         assert_eq!(followed[1].1.keys, [b"b"[..].into()]);
-        assert!(keyspace.take_followed().is_empty());
+        assert!(keyspace.take_feed_changes().is_empty());
         keyspace.db_mut(other).flush(now, version);
-        assert!(keyspace.take_followed().iter().all(|(db, changes)| *db == other && changes.all));
-        keyspace.follow_changes(false);
+        assert!(keyspace.take_feed_changes().iter().all(|(db, changes)| *db == other && changes.all));
+        keyspace.feed_changes(false);
         keyspace.flush_all(now, version);
-        assert!(keyspace.take_followed().is_empty());
+        assert!(keyspace.take_feed_changes().is_empty());
     }
 
     #[test]
-    fn what_changes_is_noted_while_somebody_wants_to_know() {
+    fn changes_are_recorded_only_while_tracking() {
         let mut keyspace = Keyspace::new(Seed([1; 16]));
         let mut change = |on: bool, work: &dyn Fn(&mut Keyspace)| {
-            keyspace.note_changes(on);
+            keyspace.track_changes(on);
             work(&mut keyspace);
             keyspace.take_changes()
         };
@@ -164,7 +164,7 @@ mod tests {
         );
         assert!(change(true, &|all| drop(all.db_mut(db).get_mut(b"x", now, version))).is_empty());
         assert!(change(true, &|all| drop(all.db_mut(db).remove(b"x", now, version))).is_empty());
-        assert_eq!(change(true, &|all| drop(all.expire_slice(Millis(20), 9))).keys, [b"b"[..].into()]);
+        assert_eq!(change(true, &|all| drop(all.remove_expired_keys(Millis(20), 9))).keys, [b"b"[..].into()]);
         let renamed = change(true, &|all| {
             all.db_mut(db).rename(b"a", b"c", now, version);
         });

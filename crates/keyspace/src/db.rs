@@ -5,7 +5,7 @@
 //! [`crate::Keyspace::expire_fields`] reaches it.
 //!
 //! Look-ups take `now`: a key whose expiry is not after it does not exist, though it is still
-//! stored and counted until a write finds it or [`crate::Keyspace::expire_slice`] reaches it.
+//! stored and counted until a write finds it or [`crate::Keyspace::remove_expired_keys`] reaches it.
 //! Both happen at apply, so that what is stored is the same on every node.
 
 mod entry_mut;
@@ -23,7 +23,7 @@ use crate::garbage::GarbageBin;
 use crate::keyspace::Garbage;
 use crate::removals::{Removals, SLOTS};
 use crate::{
-    AccessClock, Blob, CowMap, CowTree, Cursors, Entry, HashValue, Millis, Rng, Seed, TreeItem, Value,
+    AccessClock, Blob, CowMap, CowTree, CursorFormat, Entry, HashValue, Millis, Rng, Seed, TreeItem, Value,
     Version,
 };
 
@@ -107,21 +107,21 @@ impl Db {
         now: Millis,
         version: Version,
     ) -> Option<EntryMut<'a>> {
-        self.awaited_keys.note(key);
-        self.open(key, scope, now, version)
+        self.awaited_keys.mark_changed(key);
+        self.entry_mut(key, scope, now, version)
     }
 
     /// As [`Db::get_mut`], for a change that nobody who waits for the key could be waiting for.
-    pub fn get_mut_unnoticed<'a>(
+    pub fn get_mut_without_wakeup<'a>(
         &'a mut self,
         key: &'a [u8],
         now: Millis,
         version: Version,
     ) -> Option<EntryMut<'a>> {
-        self.open(key, Scope::Value, now, version)
+        self.entry_mut(key, Scope::Value, now, version)
     }
 
-    fn open<'a>(
+    fn entry_mut<'a>(
         &'a mut self,
         key: &'a [u8],
         scope: Scope<'_, '_>,
@@ -129,14 +129,14 @@ impl Db {
         version: Version,
     ) -> Option<EntryMut<'a>> {
         let hash = self.map.seed().hash(key);
-        if self.bury_expired(hash, key, now) {
+        if self.remove_if_expired(hash, key, now) {
             return None;
         }
         self.save(hash, key, scope);
         let entry = self.map.get_mut_hashed(hash, key)?;
-        self.changed_keys.note(key);
+        self.changed_keys.record(key);
         entry.set_version(version);
-        entry.set_accessed(self.access.used(entry.accessed(), chance(hash, version)));
+        entry.set_accessed(self.access.after_access(entry.accessed(), pseudo_random(hash, version)));
         let before_bytes = entry.accounted_bytes(key.len());
         let fields_before = entry.first_field_expiry();
         Some(EntryMut {
@@ -164,11 +164,11 @@ impl Db {
         let accessed = match (self.access, self.map.get_hashed(hash, key)) {
             // What takes the place of a value goes on with its frequency.
             (AccessClock::Frequency { .. }, Some((_, old))) => {
-                self.access.used(old.accessed(), chance(hash, version))
+                self.access.after_access(old.accessed(), pseudo_random(hash, version))
             }
-            _ => self.access.created(),
+            _ => self.access.initial(),
         };
-        self.changed_keys.note(key);
+        self.changed_keys.record(key);
         self.put_hashed(hash, key, Entry::new(value, expires, version, accessed))
     }
 
@@ -179,7 +179,7 @@ impl Db {
 
     fn put_hashed(&mut self, hash: u64, key: &[u8], entry: Entry) -> Option<Entry> {
         self.save_replaced(hash, key);
-        self.awaited_keys.note(key);
+        self.awaited_keys.mark_changed(key);
         let expires = entry.expires();
         let fields = entry.first_field_expiry();
         let bytes = entry.accounted_bytes(key.len());
@@ -188,10 +188,10 @@ impl Db {
         let old = self.map.insert_hashed(hash, key, entry);
         if let Some(old) = &old {
             self.accounted_bytes -= old.accounted_bytes(key.len());
-            self.note_garbage(old.value());
+            self.defer_free(old.value());
         }
         let fields_before = old.as_ref().and_then(Entry::first_field_expiry);
-        move_place(&mut self.field_expiries, key, fields_before, fields, || Blob::new(key));
+        update_expiry_index(&mut self.field_expiries, key, fields_before, fields, || Blob::new(key));
         self.move_expiry(key, old.as_ref().and_then(Entry::expires), expires);
         old
     }
@@ -204,7 +204,7 @@ impl Db {
         else {
             return false;
         };
-        let accessed = self.access.used(entry.accessed(), chance(hash, version));
+        let accessed = self.access.after_access(entry.accessed(), pseudo_random(hash, version));
         // Most uses follow another within the clock's unit; a change would copy what a snapshot shares.
         if accessed != entry.accessed() {
             self.save(hash, key, Scope::Metadata);
@@ -217,26 +217,26 @@ impl Db {
     /// kept for [`crate::Keyspace::take_garbage`] as well.
     pub fn remove(&mut self, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
         let entry = self.take(key, now, version)?;
-        self.note_garbage(entry.value());
+        self.defer_free(entry.value());
         Some(entry)
     }
 
     /// Removes a key whose value lives on under another (RENAME, MOVE).
     pub fn take(&mut self, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
         let hash = self.map.seed().hash(key);
-        if self.bury_expired(hash, key, now) {
+        if self.remove_if_expired(hash, key, now) {
             return None;
         }
         let entry = self.unlink(hash, key)?;
-        self.changed_keys.note(key);
-        self.note_removal(hash, version);
+        self.changed_keys.record(key);
+        self.record_removal(hash, version);
         Some(entry)
     }
 
     /// Removes the key where it is stored but expired at `now`; whether it was. Commands that emit
     /// `expired` events call it before their change.
     pub fn remove_expired(&mut self, key: &[u8], now: Millis) -> bool {
-        self.bury_expired(self.map.seed().hash(key), key, now)
+        self.remove_if_expired(self.map.seed().hash(key), key, now)
     }
 
     /// Moves a key's value and expiry to another name, replacing what was there. False where the
@@ -295,7 +295,7 @@ impl Db {
         &self,
         cursor: u64,
         count: usize,
-        cursors: Cursors,
+        cursors: CursorFormat,
         now: Millis,
         mut visit: impl FnMut(&[u8], &Entry),
     ) -> u64 {
@@ -348,7 +348,9 @@ impl Db {
             // nothing was written.
             Some((_, entry)) if !entry.is_expired(now) => {
                 let version = entry.version().max(self.removals.swapped()).0 << 1 | 1;
-                Version(version ^ if entry.has_expiring_fields() { expired_mark(entry, now) } else { 0 })
+                Version(
+                    version ^ if entry.has_expiring_fields() { expired_fields_mark(entry, now) } else { 0 },
+                )
             }
             // As if it were removed already, so that the physical removal shows nothing.
             Some((_, entry)) => Version(entry.version().max(removed).0 << 1),
@@ -360,9 +362,9 @@ impl Db {
     pub fn flush(&mut self, now: Millis, version: Version) -> usize {
         let len = self.map.len();
         self.save_all(self.accounted_bytes);
-        self.changed_keys.note_all();
-        self.awaited_keys.note_all();
-        note_live(&self.map, &mut self.removals, now, version);
+        self.changed_keys.record_all();
+        self.awaited_keys.mark_all_changed();
+        record_removals(&self.map, &mut self.removals, now, version);
         let empty = Keys::new(self.map.seed());
         let (keys, expiries) = (std::mem::replace(&mut self.map, empty), std::mem::take(&mut self.expiries));
         let field_expiries = std::mem::take(&mut self.field_expiries);
@@ -392,20 +394,20 @@ impl Db {
         self.save_all(0);
         other.save_all(0);
         for removals in [&mut self.removals, &mut other.removals] {
-            removals.note_swap(version);
+            removals.record_swap(version);
         }
-        note_live(&self.map, &mut self.removals, now, version);
-        note_live(&other.map, &mut self.removals, now, version);
-        note_live(&self.map, &mut other.removals, now, version);
-        note_live(&other.map, &mut other.removals, now, version);
+        record_removals(&self.map, &mut self.removals, now, version);
+        record_removals(&other.map, &mut self.removals, now, version);
+        record_removals(&self.map, &mut other.removals, now, version);
+        record_removals(&other.map, &mut other.removals, now, version);
         std::mem::swap(self, other);
-        self.changed_keys.note_all();
-        other.changed_keys.note_all();
+        self.changed_keys.record_all();
+        other.changed_keys.record_all();
         std::mem::swap(&mut self.journal, &mut other.journal);
         std::mem::swap(&mut self.removals, &mut other.removals);
         std::mem::swap(&mut self.awaited_keys, &mut other.awaited_keys);
-        self.awaited_keys.note_all();
-        other.awaited_keys.note_all();
+        self.awaited_keys.mark_all_changed();
+        other.awaited_keys.mark_all_changed();
     }
 
     /// From now on changes of this key are noted, until [`Db::release_key`] was called as often. Gives the key, of
@@ -425,13 +427,13 @@ impl Db {
     }
 
     /// Whether an awaited key has changed since [`Db::take_changed`].
-    pub fn has_changed(&self) -> bool {
+    pub fn has_ready_keys(&self) -> bool {
         self.awaited_keys.has_changed()
     }
 
     /// The awaited keys that were changed, set or removed since the last call, each once, in the order of their first
     /// change. Where all keys went at once they are in their own order.
-    pub fn take_changed(&mut self) -> Vec<Arc<[u8]>> {
+    pub fn take_ready_keys(&mut self) -> Vec<Arc<[u8]>> {
         self.awaited_keys.take_changed()
     }
 
@@ -443,7 +445,7 @@ impl Db {
     /// Removes the key that expires first.
     pub(crate) fn remove_first_expiry(&mut self) -> Option<Blob> {
         let (at, key) = self.expiries.first()?.clone();
-        let buried = self.bury_expired(self.map.seed().hash(&key), &key, at);
+        let buried = self.remove_if_expired(self.map.seed().hash(&key), &key, at);
         assert!(buried, "the expiry index matches the stored keys and their expiry times");
         Some(key)
     }
@@ -477,7 +479,7 @@ impl Db {
         let hash = self.map.seed().hash(key);
         let ended = self.map.get_hashed(hash, key).filter(|(_, entry)| entry.value().is_emptied(now));
         if let Some(fields) = ended.and_then(|(_, entry)| entry.value().as_hash()).map(HashValue::len) {
-            self.bury_expired(hash, key, now);
+            self.remove_if_expired(hash, key, now);
             return (fields, true);
         }
         self.save(hash, key, Scope::Value);
@@ -485,11 +487,11 @@ impl Db {
         let before_bytes = entry.accounted_bytes(key.len());
         let before = entry.first_field_expiry();
         let removed = entry.value_mut().as_hash_mut().map_or(0, |hash| hash.remove_expired(now, max));
-        let first = entry.note_field_expiry();
+        let first = entry.refresh_field_expiry();
         entry.set_version(version);
         self.accounted_bytes = self.accounted_bytes - before_bytes + entry.accounted_bytes(key.len());
-        move_place(&mut self.field_expiries, key, before, first, || Blob::new(key));
-        self.changed_keys.note(key);
+        update_expiry_index(&mut self.field_expiries, key, before, first, || Blob::new(key));
+        self.changed_keys.record(key);
         (removed, false)
     }
 
@@ -501,34 +503,34 @@ impl Db {
     fn unlink(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         self.save(hash, key, Scope::Value);
         let entry = self.map.remove_hashed(hash, key)?;
-        self.awaited_keys.note(key);
+        self.awaited_keys.mark_changed(key);
         self.accounted_bytes -= entry.accounted_bytes(key.len());
         self.move_expiry(key, entry.expires(), None);
-        move_place(&mut self.field_expiries, key, entry.first_field_expiry(), None, || Blob::EMPTY);
+        update_expiry_index(&mut self.field_expiries, key, entry.first_field_expiry(), None, || Blob::EMPTY);
         Some(entry)
     }
 
     /// Removes the key where it is stored but expired; whether it was. It was gone before: the
     /// removal is noted with the entry's own version, as `key_version` answered since it expired.
-    fn bury_expired(&mut self, hash: u64, key: &[u8], now: Millis) -> bool {
+    fn remove_if_expired(&mut self, hash: u64, key: &[u8], now: Millis) -> bool {
         if !self.map.get_hashed(hash, key).is_some_and(|(_, entry)| entry.is_expired(now)) {
             return false;
         }
-        self.changed_keys.note(key);
+        self.changed_keys.record(key);
         let entry = self.unlink(hash, key).expect("the key was just found");
-        self.note_removal(hash, entry.version());
-        self.note_garbage(entry.value());
+        self.record_removal(hash, entry.version());
+        self.defer_free(entry.value());
         true
     }
 
     fn move_expiry(&mut self, key: &[u8], old: Option<Millis>, new: Option<Millis>) {
         let stored = || self.map.get_key_value(key).expect("only stored keys get an expiry").0.clone();
-        move_place(&mut self.expiries, key, old, new, stored);
+        update_expiry_index(&mut self.expiries, key, old, new, stored);
     }
 
     /// Keeps a share of a value that is slow to free, so that nobody else drops the last one; see [`GarbageBin`].
-    fn note_garbage(&mut self, value: &Value) {
-        if value.is_heavy() {
+    fn defer_free(&mut self, value: &Value) {
+        if value.is_slow_to_free() {
             let share = || Garbage::Value(value.clone());
             self.garbage.keep(self.accounted_bytes, value.heap_bytes(), share);
         }
@@ -536,7 +538,7 @@ impl Db {
 }
 
 /// Moves a key to another place in an index of expiries, or into it, or out of it; `name` is the key to keep there.
-fn move_place(
+fn update_expiry_index(
     index: &mut CowTree<(Millis, Blob)>,
     key: &[u8],
     old: Option<Millis>,
@@ -561,26 +563,26 @@ fn move_place(
 
 /// What tells a hash from itself before more of its fields expired, as long as they are stored: their removal changes its
 /// version. The lowest bit is left alone.
-fn expired_mark(entry: &Entry, now: Millis) -> u64 {
+fn expired_fields_mark(entry: &Entry, now: Millis) -> u64 {
     let expired = entry.value().as_hash().map_or(0, |hash| hash.expired_len(now));
     (expired as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !1
 }
 
 /// A number as good as random that is the same on every node.
-fn chance(hash: u64, version: Version) -> u64 {
+fn pseudo_random(hash: u64, version: Version) -> u64 {
     (hash ^ version.0).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
 /// Notes the removal of keys that exist, for WATCH on those that come to be missing; of each by itself where there
 /// are few, else of all that could be.
-fn note_live(map: &CowMap<Entry>, removals: &mut Removals, now: Millis, version: Version) {
+fn record_removals(map: &CowMap<Entry>, removals: &mut Removals, now: Millis, version: Version) {
     if map.len() > SLOTS {
-        return removals.raise(version);
+        return removals.raise_floor(version);
     }
     for (key, entry) in map.iter() {
         // An expired key was gone before.
         let version = if entry.is_expired(now) { entry.version() } else { version };
-        removals.note(map.seed().hash(key), version);
+        removals.record(map.seed().hash(key), version);
     }
 }
 

@@ -25,5 +25,5 @@ pub enum Error {
     Truncated(&'static str),
     /// Something that no keyspace encodes.
     #[error("corrupt keyspace snapshot: {0}")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
 }

@@ -23,8 +23,8 @@ impl GarbageBin {
     /// Keeps something of this size beside so many bytes that are still stored. Where there is no room it is freed here
     /// and now.
     pub(crate) fn keep(&mut self, stored_bytes: usize, bytes: usize, garbage: impl FnOnce() -> Garbage) {
-        let is_little = self.bytes <= SURPLUS_BYTES_MAX;
-        if is_little || stored_bytes + self.bytes + bytes <= self.before_bytes + SURPLUS_BYTES_MAX {
+        let is_small = self.bytes <= SURPLUS_BYTES_MAX;
+        if is_small || stored_bytes + self.bytes + bytes <= self.before_bytes + SURPLUS_BYTES_MAX {
             self.bytes += bytes;
             self.items.push(garbage());
         }

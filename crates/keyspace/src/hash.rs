@@ -4,24 +4,24 @@
 //! the plain one with the last such field. What is stored includes fields that have expired, until somebody removes
 //! them; [`HashValue::at`] shows a hash without them.
 
-mod at;
+mod live;
 #[cfg(test)]
 mod tests;
 mod timed_pack;
 mod timed_table;
 
-pub use at::{HashAt, HashIter, HashRanks};
+pub use live::{HashIter, HashRanks, LiveHash};
 pub(crate) use timed_pack::Record;
 use timed_pack::{TimedIter, TimedPack};
 pub(crate) use timed_table::TimedTable;
 
-use crate::blob::OWN_BYTES_MAX;
+use crate::blob::UNSHARED_BYTES_MAX;
 use crate::packed::{self, Packed, PackedIter};
-use crate::small::{Form, Repr};
-use crate::{Blob, CowMap, Cursors, Millis, Seed, slots};
+use crate::small::{MutableForm, Repr};
+use crate::{Blob, CowMap, CursorFormat, Millis, Seed, size_class};
 
 /// The latest time at which a field may expire, in the year 4199: as in Redis.
-pub(crate) const LATEST: Millis = Millis((1 << 46) - 1);
+pub(crate) const FIELD_EXPIRY_MAX: Millis = Millis((1 << 46) - 1);
 
 /// A hash. It begins packed, in order of insertion as Redis' listpack, becomes a table when it
 /// passes a limit, and never goes back. A clone takes constant time.
@@ -153,7 +153,14 @@ impl HashValue {
         self.put(field, value, true, limits, seed)
     }
 
-    fn put(&mut self, field: &[u8], value: &[u8], keeps: bool, limits: HashLimits, seed: Seed) -> bool {
+    fn put(
+        &mut self,
+        field: &[u8],
+        value: &[u8],
+        keeps_expiry: bool,
+        limits: HashLimits,
+        seed: Seed,
+    ) -> bool {
         self.repr.change(|hash| {
             let long = field.len().max(value.len()) > limits.value_bytes_max;
             if long {
@@ -163,11 +170,11 @@ impl HashValue {
                 Shared::Packed(packed) => packed.insert(field, value),
                 Shared::Table(table) => table.insert(field, value),
                 Shared::TimedPack(pack) => {
-                    let expires = pack.get(field).filter(|_| keeps).and_then(|record| record.expires);
+                    let expires = pack.get(field).filter(|_| keeps_expiry).and_then(|record| record.expires);
                     pack.insert(field, value, expires)
                 }
                 Shared::TimedTable(timed) => {
-                    if !keeps {
+                    if !keeps_expiry {
                         timed.set_expires(field, None);
                     }
                     timed.table.insert(field, value)
@@ -205,7 +212,7 @@ impl HashValue {
     /// Gives a field that is stored another expiry, or none; whether it is there. What is later than fields can expire
     /// becomes the latest such time, and what is earlier than 1970 that year's beginning.
     pub fn set_expires(&mut self, field: &[u8], expires: Option<Millis>) -> bool {
-        let expires = expires.map(|at| at.clamp(Millis(0), LATEST));
+        let expires = expires.map(|at| at.clamp(Millis(0), FIELD_EXPIRY_MAX));
         match self.expires(field) {
             None => return false,
             Some(old) if old == expires => return true,
@@ -266,8 +273,8 @@ impl HashValue {
     }
 
     /// The hash as it is at a time: without the fields that have expired.
-    pub fn at(&self, now: Millis) -> HashAt<'_> {
-        HashAt::new(self, now)
+    pub fn at(&self, now: Millis) -> LiveHash<'_> {
+        LiveHash::new(self, now)
     }
 
     /// The pair of this rank in iteration order, for uniform sampling (HRANDFIELD).
@@ -309,7 +316,7 @@ impl HashValue {
         &self,
         cursor: u64,
         count: usize,
-        cursors: Cursors,
+        cursors: CursorFormat,
         mut visit: impl FnMut(&[u8], &[u8]),
     ) -> u64 {
         match self.view() {
@@ -339,13 +346,13 @@ impl HashValue {
     /// Bytes of heap behind the value: an estimate that depends on content and encoding alone.
     pub fn heap_bytes(&self) -> usize {
         match &self.repr {
-            Repr::Small(data) => slots::class_bytes(data.len()),
+            Repr::Small(data) => size_class::round_up(data.len()),
             Repr::Shared(shared) => {
                 HEAD_BYTES
                     + match &**shared {
-                        Shared::Packed(packed) => slots::class_bytes(packed.data().len()),
+                        Shared::Packed(packed) => size_class::round_up(packed.data().len()),
                         Shared::Table(table) => TABLE_BYTES + table.heap_bytes,
-                        Shared::TimedPack(pack) => TIMED_PACK_BYTES + slots::class_bytes(pack.data().len()),
+                        Shared::TimedPack(pack) => TIMED_PACK_BYTES + size_class::round_up(pack.data().len()),
                         Shared::TimedTable(timed) => TIMED_TABLE_BYTES + timed.heap_bytes(),
                     }
             }
@@ -376,7 +383,7 @@ impl HashValue {
 
     pub(crate) fn from_table(map: CowMap<Blob>) -> HashValue {
         let mut table = Table { map: CowMap::new(map.seed()), heap_bytes: 0, encoded_bytes: 0 };
-        map.iter().for_each(|(field, value)| table.count(field, value));
+        map.iter().for_each(|(field, value)| table.add_size(field, value));
         HashValue { repr: Repr::of(Shared::Table(Box::new(Table { map, ..table }))) }
     }
 
@@ -409,18 +416,18 @@ impl Default for Shared {
     }
 }
 
-impl Form for Shared {
-    fn of_small(data: Vec<u8>) -> Shared {
+impl MutableForm for Shared {
+    fn from_small(data: Vec<u8>) -> Shared {
         Shared::Packed(Packed::of(data))
     }
 
     fn is_small(&self) -> bool {
-        matches!(self, Shared::Packed(packed) if packed.data().len() <= OWN_BYTES_MAX)
+        matches!(self, Shared::Packed(packed) if packed.data().len() <= UNSHARED_BYTES_MAX)
     }
 
     fn into_small(self) -> Result<Box<[u8]>, Shared> {
         match self {
-            Shared::Packed(packed) if packed.data().len() <= OWN_BYTES_MAX => {
+            Shared::Packed(packed) if packed.data().len() <= UNSHARED_BYTES_MAX => {
                 Ok(packed.into_data().into_boxed_slice())
             }
             hash => Err(hash),
@@ -428,7 +435,7 @@ impl Form for Shared {
     }
 
     /// Takes the plain form again where no field expires any more.
-    fn settle(&mut self) {
+    fn normalize(&mut self) {
         if let Shared::TimedPack(pack) = self
             && let Some(packed) = pack.to_plain()
         {
@@ -485,10 +492,10 @@ impl Shared {
 impl Table {
     /// True where the field is new.
     fn insert(&mut self, field: &[u8], value: &[u8]) -> bool {
-        self.count(field, value);
+        self.add_size(field, value);
         match self.map.insert(field, Blob::new(value)) {
             Some(old) => {
-                self.discount(field, &old);
+                self.subtract_size(field, &old);
                 false
             }
             None => true,
@@ -498,19 +505,19 @@ impl Table {
     fn remove(&mut self, field: &[u8]) -> bool {
         match self.map.remove(field) {
             Some(old) => {
-                self.discount(field, &old);
+                self.subtract_size(field, &old);
                 true
             }
             None => false,
         }
     }
 
-    fn count(&mut self, field: &[u8], value: &[u8]) {
+    fn add_size(&mut self, field: &[u8], value: &[u8]) {
         self.heap_bytes += pair_bytes(field.len(), value.len());
         self.encoded_bytes += packed::encoded_bytes(field.len()) + packed::encoded_bytes(value.len());
     }
 
-    fn discount(&mut self, field: &[u8], value: &[u8]) {
+    fn subtract_size(&mut self, field: &[u8], value: &[u8]) {
         self.heap_bytes -= pair_bytes(field.len(), value.len());
         self.encoded_bytes -= packed::encoded_bytes(field.len()) + packed::encoded_bytes(value.len());
     }

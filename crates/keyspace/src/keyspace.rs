@@ -19,8 +19,8 @@ pub struct Keyspace {
     indexes: Vec<DbIndex>,
     /// What a read sees of a database that is not allocated.
     unallocated: Db,
-    notes_changes: bool,
-    is_followed: bool,
+    is_tracking: bool,
+    is_feeding: bool,
     /// While changes can be rolled back: the databases that have a journal.
     journaled: Option<SmallVec<[DbIndex; 4]>>,
 }
@@ -33,8 +33,8 @@ impl Keyspace {
             dbs: (0..DATABASES).map(|_| Db::new(seed)).collect(),
             indexes: DbIndex::all().take(DATABASES).collect(),
             unallocated: Db::new(seed),
-            notes_changes: false,
-            is_followed: false,
+            is_tracking: false,
+            is_feeding: false,
             journaled: None,
         }
     }
@@ -69,8 +69,8 @@ impl Keyspace {
     fn allocate(&mut self, position: usize, index: DbIndex) -> usize {
         let mut db = Db::new(self.seed);
         db.set_access_clock(self.unallocated.access_clock());
-        db.changed_keys.set(self.notes_changes);
-        db.changed_keys.set_followed(self.is_followed);
+        db.changed_keys.set_tracking(self.is_tracking);
+        db.changed_keys.set_feeding(self.is_feeding);
         self.dbs.insert(position, db);
         self.indexes.insert(position, index);
         position
@@ -122,36 +122,36 @@ impl Keyspace {
 
     /// Has changed keys noted from now on, or not; [`Keyspace::take_changes`] tells them. What is stored does not
     /// depend on it.
-    pub fn note_changes(&mut self, on: bool) {
-        if on != self.notes_changes {
-            self.notes_changes = on;
-            self.dbs.iter_mut().for_each(|db| db.changed_keys.set(on));
+    pub fn track_changes(&mut self, on: bool) {
+        if on != self.is_tracking {
+            self.is_tracking = on;
+            self.dbs.iter_mut().for_each(|db| db.changed_keys.set_tracking(on));
         }
     }
 
     /// What has changed since this was last asked, of all databases; nothing unless it is noted.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
-        if self.notes_changes {
-            self.dbs.iter_mut().for_each(|db| changes.add(db.changed_keys.take()));
+        if self.is_tracking {
+            self.dbs.iter_mut().for_each(|db| changes.merge(db.changed_keys.take_tracked()));
         }
         changes
     }
 
-    /// As [`Keyspace::note_changes`], for those who ask [`Keyspace::take_followed`] after every entry.
-    pub fn follow_changes(&mut self, on: bool) {
-        if on != self.is_followed {
-            self.is_followed = on;
-            self.dbs.iter_mut().for_each(|db| db.changed_keys.set_followed(on));
+    /// As [`Keyspace::track_changes`], for those who ask [`Keyspace::take_followed`] after every entry.
+    pub fn feed_changes(&mut self, on: bool) {
+        if on != self.is_feeding {
+            self.is_feeding = on;
+            self.dbs.iter_mut().for_each(|db| db.changed_keys.set_feeding(on));
         }
     }
 
     /// What has changed in which database since this was last asked; nothing unless it is followed.
-    pub fn take_followed(&mut self) -> Vec<(DbIndex, Changes)> {
-        if !self.is_followed {
+    pub fn take_feed_changes(&mut self) -> Vec<(DbIndex, Changes)> {
+        if !self.is_feeding {
             return Vec::new();
         }
-        let taken = self.dbs.iter_mut().map(|db| db.changed_keys.take_followed());
+        let taken = self.dbs.iter_mut().map(|db| db.changed_keys.take_feed());
         self.indexes.iter().copied().zip(taken).filter(|(_, changes)| !changes.is_empty()).collect()
     }
 
@@ -214,13 +214,13 @@ impl Keyspace {
     }
 
     /// Whether a key that somebody waits for has changed; see [`Db::take_changed`].
-    pub fn has_changed(&self) -> bool {
-        self.dbs.iter().any(Db::has_changed)
+    pub fn has_ready_keys(&self) -> bool {
+        self.dbs.iter().any(Db::has_ready_keys)
     }
 
     /// The first such database after `after`.
-    pub fn next_changed(&self, after: Option<DbIndex>) -> Option<DbIndex> {
-        self.dbs().find(|(index, db)| db.has_changed() && Some(*index) > after).map(|(index, _)| index)
+    pub fn next_ready_db(&self, after: Option<DbIndex>) -> Option<DbIndex> {
+        self.dbs().find(|(index, db)| db.has_ready_keys() && Some(*index) > after).map(|(index, _)| index)
     }
 
     /// The earliest expiry of any key, or any field of a hash.
@@ -231,7 +231,7 @@ impl Keyspace {
 
     /// Removes at most `max` keys that are expired at `now`, ordered by (expiry, database, key);
     /// returns them.
-    pub fn expire_slice(&mut self, now: Millis, max: usize) -> Vec<Expired> {
+    pub fn remove_expired_keys(&mut self, now: Millis, max: usize) -> Vec<Expired> {
         let mut expired = Vec::new();
         while expired.len() < max {
             let first =
@@ -245,7 +245,7 @@ impl Keyspace {
 
     /// Removes at most `max` fields that are expired at `now`; a hash that has no other goes whole. Returns which hashes,
     /// ordered by (first expiry, database, key). Those that stay count as changed at `version`.
-    pub fn expire_fields(&mut self, now: Millis, version: Version, max: usize) -> Vec<ExpiredFields> {
+    pub fn remove_expired_fields(&mut self, now: Millis, version: Version, max: usize) -> Vec<ExpiredFields> {
         let (mut expired, mut left) = (Vec::new(), max);
         while left > 0 {
             let first = self
@@ -278,7 +278,7 @@ pub struct ExpiredFields {
     pub is_emptied: bool,
 }
 
-/// A key that [`Keyspace::expire_slice`] removed.
+/// A key that [`Keyspace::remove_expired_keys`] removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expired {
     /// Its database.

@@ -36,7 +36,7 @@ mod removals;
 mod rng;
 mod seed;
 mod set;
-mod slots;
+mod size_class;
 mod small;
 mod snapshot;
 mod sorted_set;
@@ -47,13 +47,13 @@ mod value;
 pub use access::AccessClock;
 pub use blob::Blob;
 pub use changed_keys::Changes;
-pub use cow_map::{CowMap, Cursors, Iter};
+pub use cow_map::{CowMap, CursorFormat, Iter};
 pub use cow_tree::{CowTree, TreeItem, TreeIter};
 pub use db::{Db, EntryMut, Keys, Scope};
 pub use error::Error;
 pub use format::VERSION as FORMAT_VERSION;
 pub use format::{Decoder, Encoder};
-pub use hash::{HashAt, HashEncoding, HashIter, HashLimits, HashRanks, HashValue};
+pub use hash::{HashEncoding, HashIter, HashLimits, HashRanks, HashValue, LiveHash};
 pub use ids::{DATABASES, DATABASES_MAX, DbIndex, Millis, Version};
 pub use item::Item;
 pub use keyspace::{Expired, ExpiredFields, Garbage, Keyspace};
@@ -64,7 +64,7 @@ pub use set::{SetEncoding, SetIter, SetLimits, SetValue};
 pub use snapshot::Snapshot;
 pub use sorted_set::{SortedSetEncoding, SortedSetIter, SortedSetLimits, SortedSetValue};
 pub use stream::{
-    Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMemory, ProducerMessage, Producers,
+    Consumer, ENTRY_BYTES_MAX, Group, Pending, Producer, ProducerMessage, ProducerRetention, Producers,
     StreamBuilder, StreamEntries, StreamEntry, StreamId, StreamLimits, StreamRange, StreamValue, Trim,
     TrimTo, Trimmed,
 };

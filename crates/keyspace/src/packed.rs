@@ -8,7 +8,7 @@
 //!
 //! The same bytes are the hash's payload in a snapshot, so loading one checks every length.
 
-use crate::slots;
+use crate::size_class;
 
 /// A list of pairs; look-ups walk it.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Packed {
 }
 
 /// Where one pair lies in the data.
-struct Place {
+struct PairSpan {
     start: usize,
     value_start: usize,
     end: usize,
@@ -57,14 +57,14 @@ impl Packed {
 
     /// Sets a field; true where it is new. A new one goes to the end, an old one keeps its place.
     pub(crate) fn insert(&mut self, field: &[u8], value: &[u8]) -> bool {
-        match self.place(field) {
+        match self.find(field) {
             Some(place) => {
                 let value = encode(value);
                 self.data.splice(place.value_start..place.end, value);
                 false
             }
             None => {
-                slots::reserve(&mut self.data, encoded_bytes(field.len()) + encoded_bytes(value.len()));
+                size_class::reserve(&mut self.data, encoded_bytes(field.len()) + encoded_bytes(value.len()));
                 push(&mut self.data, field);
                 push(&mut self.data, value);
                 self.pairs += 1;
@@ -74,10 +74,10 @@ impl Packed {
     }
 
     pub(crate) fn remove(&mut self, field: &[u8]) -> bool {
-        let Some(place) = self.place(field) else { return false };
+        let Some(place) = self.find(field) else { return false };
         self.data.drain(place.start..place.end);
         self.pairs -= 1;
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
         true
     }
 
@@ -85,7 +85,7 @@ impl Packed {
         PackedIter::new(&self.data)
     }
 
-    fn place(&self, field: &[u8]) -> Option<Place> {
+    fn find(&self, field: &[u8]) -> Option<PairSpan> {
         let total = self.data.len();
         let mut pairs = self.iter();
         loop {
@@ -94,7 +94,7 @@ impl Packed {
             let value_start = total - pairs.rest.len();
             pairs.take_one()?;
             if found == field {
-                return Some(Place { start, value_start, end: total - pairs.rest.len() });
+                return Some(PairSpan { start, value_start, end: total - pairs.rest.len() });
             }
         }
     }

@@ -43,7 +43,7 @@ pub fn push_bytes(pack: &mut Vec<u8>, bytes: &[u8]) {
 /// # Panics
 /// If no element begins there.
 pub(crate) fn replace_integer(pack: &mut Vec<u8>, at: usize, number: i64) {
-    let mut walk = Walk { bytes: pack, at };
+    let mut walk = Elements { bytes: pack, at };
     walk.next().expect("an element begins here");
     let end = walk.at;
     let mut element = Vec::with_capacity(10);
@@ -61,7 +61,7 @@ pub(crate) fn truncate(pack: &mut Vec<u8>, at: usize) {
     pack.truncate(at);
     pack.push(END);
     write_total(pack);
-    let elements = Walk { bytes: pack, at: HEADER_BYTES }.count();
+    let elements = Elements { bytes: pack, at: HEADER_BYTES }.count();
     let elements = u16::try_from(elements).unwrap_or(UNCOUNTED);
     pack[4..HEADER_BYTES].copy_from_slice(&elements.to_le_bytes());
 }
@@ -72,24 +72,24 @@ pub(crate) const fn first() -> usize {
 }
 
 /// The elements of a listpack; nothing where its length is not that of the bytes, or it has no end.
-pub fn elements(bytes: &[u8]) -> Option<Walk<'_>> {
+pub fn elements(bytes: &[u8]) -> Option<Elements<'_>> {
     let (total, rest) = bytes.split_first_chunk::<4>()?;
     let whole =
         u32::from_le_bytes(*total) as usize == bytes.len() && rest.len() >= 3 && bytes.last() == Some(&END);
-    whole.then_some(Walk { bytes, at: HEADER_BYTES })
+    whole.then_some(Elements { bytes, at: HEADER_BYTES })
 }
 
 /// A walk over elements.
 #[derive(Clone, Copy, Debug)]
-pub struct Walk<'a> {
+pub struct Elements<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Elements<'a> {
     /// A walk that begins at a known place.
-    pub(crate) fn from(bytes: &'a [u8], at: usize) -> Walk<'a> {
-        Walk { bytes, at }
+    pub(crate) fn from(bytes: &'a [u8], at: usize) -> Elements<'a> {
+        Elements { bytes, at }
     }
 
     /// Where the next element begins.
@@ -111,7 +111,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-impl<'a> Iterator for Walk<'a> {
+impl<'a> Iterator for Elements<'a> {
     type Item = Item<'a>;
 
     fn next(&mut self) -> Option<Item<'a>> {
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_changed_ends_the_walk() {
+    fn truncation_or_corruption_ends_iteration() {
         let mut pack = new();
         for bytes in [&b"hello"[..], b"1", b"70000", &[b'y'; 300], b"-5"] {
             push_bytes(&mut pack, bytes);

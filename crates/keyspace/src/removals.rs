@@ -37,7 +37,7 @@ impl Removals {
     }
 
     /// Notes that every key which exists is another one now.
-    pub(crate) fn note_swap(&mut self, version: Version) {
+    pub(crate) fn record_swap(&mut self, version: Version) {
         self.swapped = self.swapped.max(version);
     }
 
@@ -47,11 +47,11 @@ impl Removals {
     }
 
     /// Notes a removal. Versions only grow.
-    pub(crate) fn note(&mut self, hash: u64, version: Version) {
-        self.note_slot(slot(hash), version);
+    pub(crate) fn record(&mut self, hash: u64, version: Version) {
+        self.record_slot(slot(hash), version);
     }
 
-    pub(crate) fn note_slot(&mut self, slot: usize, version: Version) {
+    pub(crate) fn record_slot(&mut self, slot: usize, version: Version) {
         if version <= self.floor {
             return;
         }
@@ -69,7 +69,7 @@ impl Removals {
     }
 
     /// Notes a change of every key.
-    pub(crate) fn raise(&mut self, version: Version) {
+    pub(crate) fn raise_floor(&mut self, version: Version) {
         if version > self.floor {
             self.floor = version;
             if self.above_floor().next().is_none() {

@@ -12,10 +12,10 @@ impl Rng {
     /// both halves: words that depended on one half alone would be constant where callers vary only
     /// the other, and then the second draw follows from the first. It is written out here so that
     /// no library can change what old logs replay to.
-    pub fn new(stamp: [u8; 16]) -> Rng {
+    pub fn new(seed: [u8; 16]) -> Rng {
         let [mut low, mut high] = [0, 8].map(|at| {
             let mut half = [0; 8];
-            half.copy_from_slice(&stamp[at..at + 8]);
+            half.copy_from_slice(&seed[at..at + 8]);
             u64::from_le_bytes(half)
         });
         let mut state = [0; 32];

@@ -2,14 +2,14 @@
 //! count of references, shared with its clones until it is changed.
 //!
 //! Leaves to others: what the bytes are, and when a value takes another form. Invariant: a value of no more than
-//! [`OWN_BYTES_MAX`](crate::blob::OWN_BYTES_MAX) bytes in one piece is small, whatever it has been.
+//! [`UNSHARED_BYTES_MAX`](crate::blob::UNSHARED_BYTES_MAX) bytes in one piece is small, whatever it has been.
 
 use std::sync::Arc;
 
 /// A hash, a set or a sorted set as it is worked with.
-pub(crate) trait Form: Clone + Default {
+pub(crate) trait MutableForm: Clone + Default {
     /// That of a small one.
-    fn of_small(data: Vec<u8>) -> Self;
+    fn from_small(data: Vec<u8>) -> Self;
 
     /// Whether it is a small one.
     fn is_small(&self) -> bool;
@@ -18,7 +18,7 @@ pub(crate) trait Form: Clone + Default {
     fn into_small(self) -> Result<Box<[u8]>, Self>;
 
     /// Takes the form that fits after a change.
-    fn settle(&mut self) {}
+    fn normalize(&mut self) {}
 }
 
 /// A value as it is kept.
@@ -28,7 +28,7 @@ pub(crate) enum Repr<F> {
     Shared(Arc<F>),
 }
 
-impl<F: Form> Repr<F> {
+impl<F: MutableForm> Repr<F> {
     pub(crate) fn of(form: F) -> Repr<F> {
         match form.into_small() {
             Ok(data) => Repr::Small(data),
@@ -40,16 +40,16 @@ impl<F: Form> Repr<F> {
     pub(crate) fn change<T>(&mut self, change: impl FnOnce(&mut F) -> T) -> T {
         match self {
             Repr::Small(data) => {
-                let mut form = F::of_small(std::mem::take(data).into_vec());
+                let mut form = F::from_small(std::mem::take(data).into_vec());
                 let result = change(&mut form);
-                form.settle();
+                form.normalize();
                 *self = Repr::of(form);
                 result
             }
             Repr::Shared(shared) => {
                 let form = Arc::make_mut(shared);
                 let result = change(form);
-                form.settle();
+                form.normalize();
                 if form.is_small() {
                     *self = Repr::of(std::mem::take(form));
                 }

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
-use crate::format::{Contents, Place};
+use crate::format::{Contents, WalkPosition};
 use crate::removals::Removals;
 use crate::{Blob, DbIndex, Entry, Keys, Keyspace, Seed};
 
@@ -101,7 +101,7 @@ fn entry_digest(db: DbIndex, key: &Blob, entry: &Entry) -> u64 {
     }
     digest.number(entry.accessed().into());
     digest.byte(entry.value().format_type());
-    match entry.value().contents(&Place::Start) {
+    match entry.value().contents(&WalkPosition::Start) {
         Contents::Number(bytes) => digest.number(u64::from_le_bytes(bytes)),
         Contents::Bytes(bytes) => digest.bytes(bytes),
         Contents::Pieces(mut walk, _) => {

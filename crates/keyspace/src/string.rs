@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::{Blob, slots};
+use crate::{Blob, size_class};
 
 /// Longest string that Redis embeds beside its object header (`OBJ_ENCODING_EMBSTR_SIZE_LIMIT`).
 const EMBSTR_BYTES_MAX: usize = 44;
@@ -176,7 +176,7 @@ impl StringValue {
         match self {
             StringValue::Int(_) => 0,
             StringValue::Bytes(blob) => Blob::heap_bytes(blob.len()),
-            StringValue::Raw(buffer) => 48 + slots::class_bytes(buffer.len()),
+            StringValue::Raw(buffer) => 48 + size_class::round_up(buffer.len()),
         }
     }
 }

@@ -205,7 +205,7 @@ impl Value {
             Value::Set(set) if set.encoding() == SetEncoding::Hashtable => set.len(),
             Value::List(list) if list.encoding() == ListEncoding::Quicklist => list.len(),
             Value::SortedSet(set) if set.encoding() == SortedSetEncoding::Skiplist => set.len(),
-            Value::Stream(stream) => stream.entries().len() + stream.parts(),
+            Value::Stream(stream) => stream.entries().len() + stream.allocation_count(),
             _ => 0,
         };
         self.heap_bytes().saturating_sub(separate_elements.saturating_mul(ORDINARY_ELEMENT_BYTES))
@@ -222,23 +222,23 @@ impl Value {
     }
 
     /// Whether freeing the value may take longer than apply should wait.
-    pub(crate) fn is_heavy(&self) -> bool {
+    pub(crate) fn is_slow_to_free(&self) -> bool {
         match self {
-            _ if self.heap_bytes() > HEAVY_BYTES_MIN => true,
+            _ if self.heap_bytes() > LAZY_FREE_BYTES_MIN => true,
             Value::String(_) => false,
-            Value::Hash(hash) => hash.len() > HEAVY_ELEMENTS_MIN,
-            Value::Set(set) => set.scattered_len() > HEAVY_ELEMENTS_MIN,
-            Value::List(list) => list.scattered_len() > HEAVY_ELEMENTS_MIN,
-            Value::SortedSet(set) => set.len() > HEAVY_ELEMENTS_MIN,
-            Value::Stream(stream) => stream.parts() > HEAVY_ELEMENTS_MIN,
+            Value::Hash(hash) => hash.len() > LAZY_FREE_ELEMENTS_MIN,
+            Value::Set(set) => set.allocation_count() > LAZY_FREE_ELEMENTS_MIN,
+            Value::List(list) => list.allocation_count() > LAZY_FREE_ELEMENTS_MIN,
+            Value::SortedSet(set) => set.len() > LAZY_FREE_ELEMENTS_MIN,
+            Value::Stream(stream) => stream.allocation_count() > LAZY_FREE_ELEMENTS_MIN,
         }
     }
 }
 
 /// Values with more elements are freed on another thread.
-const HEAVY_ELEMENTS_MIN: usize = 64;
+const LAZY_FREE_ELEMENTS_MIN: usize = 64;
 /// Values with more bytes are freed on another thread.
-const HEAVY_BYTES_MIN: usize = 1024 * 1024;
+const LAZY_FREE_BYTES_MIN: usize = 1024 * 1024;
 
 /// Stands for "never expires". No key is ever stored with this expiry: it is in the past.
 const NEVER: i64 = i64::MIN;
@@ -306,7 +306,7 @@ impl Entry {
     }
 
     /// Whether the key exists at `now`, and it or a field of it has expired by `then`.
-    pub fn ends_between(&self, now: Millis, then: Millis) -> bool {
+    pub fn expires_between(&self, now: Millis, then: Millis) -> bool {
         let has_come = |end: Option<Millis>| end.is_some_and(|end| end <= then);
         (has_come(self.expires()) || has_come(self.first_field_expiry())) && !self.is_expired(now)
     }
@@ -322,7 +322,7 @@ impl Entry {
     }
 
     /// As [`Entry::first_field_expiry`], after a change of the value.
-    pub(crate) fn note_field_expiry(&mut self) -> Option<Millis> {
+    pub(crate) fn refresh_field_expiry(&mut self) -> Option<Millis> {
         let first = self.value.first_field_expiry();
         self.is_timed = first.is_some();
         first

@@ -8,7 +8,7 @@ use quorate_tls::Client;
 use crate::Error;
 
 /// The default port of Redis.
-const PORT: u16 = 6379;
+const DEFAULT_PORT: u16 = 6379;
 
 /// Where a server is, and as whom to speak to it.
 #[derive(Clone, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Address {
         let tls = uses_tls(scheme).map_err(invalid)?;
         let (endpoint, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (host, port) = HostPort::parse_partial(endpoint).map_err(|error| invalid(error.cause()))?;
-        let (host, port) = (host.to_owned(), port.unwrap_or(PORT));
+        let (host, port) = (host.to_owned(), port.unwrap_or(DEFAULT_PORT));
         let database =
             |text: &str| text.parse().map_err(|_| invalid("the database must be a number, as in /0"));
         let mut db = Some(path.trim_end_matches('/')).filter(|db| !db.is_empty()).map_or(Ok(0), database)?;

@@ -12,8 +12,8 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Component, Path, PathBuf};
 
-use crate::databases::Meaning;
-use crate::error::shown;
+use crate::databases::Mapped;
+use crate::error::quoted;
 use crate::newest::{Newest, newest};
 use crate::sink::Sink;
 use crate::{Databases, Error, Event, Observer, Progress};
@@ -40,7 +40,7 @@ impl Files {
     }
 
     /// Whether one of them is a log, as its name tells.
-    pub(crate) fn is_log(&self, part: &Path) -> bool {
+    pub(crate) fn is_aof(&self, part: &Path) -> bool {
         let is_gzip = part.extension().is_some_and(|ending| ending == "gz");
         let name = if is_gzip { part.with_extension("") } else { part.to_owned() };
         match name.extension() {
@@ -61,19 +61,19 @@ pub(crate) fn find(path: &Path) -> Result<Files, Error> {
     if !path.is_dir() {
         return if is_manifest(path) { manifest(path) } else { Ok(Files::one(path.to_owned())) };
     }
-    for folder in [path.to_owned(), path.join("appendonlydir")] {
-        let Ok(entries) = std::fs::read_dir(&folder) else { continue };
+    for dir in [path.to_owned(), path.join("appendonlydir")] {
+        let Ok(entries) = std::fs::read_dir(&dir) else { continue };
         let mut found: Vec<_> =
             entries.flatten().map(|entry| entry.path()).filter(|p| is_manifest(p)).collect();
         found.sort();
         match found.as_slice() {
             [] => {}
-            [one] => return choose(path, if folder == path { one } else { &folder }, manifest(one)?),
+            [one] => return choose(path, if dir == path { one } else { &dir }, manifest(one)?),
             _ => {
                 return Err(Error::Usage(format!(
                     "{} contains several AOF manifests; pass the path of the one to \
                                                   import",
-                    folder.display()
+                    dir.display()
                 )));
             }
         }
@@ -92,8 +92,8 @@ pub(crate) fn find(path: &Path) -> Result<Files, Error> {
 }
 
 /// Takes the log of a folder, which this name stands for, or the dump beside it.
-fn choose(folder: &Path, name: &Path, log: Files) -> Result<Files, Error> {
-    let dump = folder.join("dump.rdb");
+fn choose(dir: &Path, name: &Path, log: Files) -> Result<Files, Error> {
+    let dump = dir.join("dump.rdb");
     if !dump.is_file() {
         return Ok(log);
     }
@@ -116,15 +116,15 @@ fn choose(folder: &Path, name: &Path, log: Files) -> Result<Files, Error> {
 
 fn manifest(path: &Path) -> Result<Files, Error> {
     let text = std::fs::read_to_string(path).map_err(Error::io(path.display().to_string()))?;
-    named(path, &text)
+    parse_manifest(path, &text)
 }
 
 /// What the text of a manifest names.
-pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
+pub(crate) fn parse_manifest(path: &Path, text: &str) -> Result<Files, Error> {
     let mut parts = Vec::new();
     let mut offset = 0;
     for line in text.split_inclusive(['\n', '\r']) {
-        let damaged = || Error::Damaged {
+        let corrupt = || Error::Corrupt {
             offset,
             what: format!(
                 "invalid line in AOF manifest {}: expected `file NAME seq \
@@ -134,22 +134,22 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
         };
         let trimmed = line.trim_start_matches('\u{feff}').trim();
         if !trimmed.is_empty() && !trimmed.starts_with('#') {
-            let rest = trimmed.strip_prefix("file ").ok_or_else(damaged)?;
+            let rest = trimmed.strip_prefix("file ").ok_or_else(corrupt)?;
             let (name, rest) = match rest.strip_prefix('"') {
                 Some(quoted) => quoted.split_once("\" ").filter(|(name, _)| !name.contains('\\')),
                 None => rest.split_once(' '),
             }
-            .ok_or_else(damaged)?;
+            .ok_or_else(corrupt)?;
             let kind = rest.split_whitespace().skip_while(|word| *word != "type").nth(1);
             // A name with folders could lead anywhere, and one that is none to a folder.
             if !matches!(Path::new(name).components().collect::<Vec<_>>()[..], [Component::Normal(part)] if part == name)
             {
-                return Err(damaged());
+                return Err(corrupt());
             }
             match kind {
                 Some("b" | "i") => parts.push(path.with_file_name(name)),
                 Some("h") => {}
-                _ => return Err(damaged()),
+                _ => return Err(corrupt()),
             }
         }
         offset += line.len() as u64;
@@ -159,7 +159,7 @@ pub(crate) fn named(path: &Path, text: &str) -> Result<Files, Error> {
             "the AOF manifest {} lists no files; copy it from the Redis directory again",
             path.display()
         );
-        return Err(Error::Damaged { offset, what });
+        return Err(Error::Corrupt { offset, what });
     }
     Ok(Files { parts, in_manifest: true, note: None })
 }
@@ -175,7 +175,7 @@ enum Next {
     Command(Vec<Vec<u8>>),
     End,
     /// It ends in the middle of a command.
-    Cut,
+    Truncated,
 }
 
 impl<R: Read> Commands<R> {
@@ -184,8 +184,8 @@ impl<R: Read> Commands<R> {
         Commands { input: BufReader::with_capacity(64 * 1024, source), offset }
     }
 
-    fn damaged(&self, what: impl Into<String>) -> Error {
-        Error::Damaged { offset: self.offset, what: what.into() }
+    fn corrupt(&self, what: impl Into<String>) -> Error {
+        Error::Corrupt { offset: self.offset, what: what.into() }
     }
 
     /// A line without its end; none where it is not whole.
@@ -196,7 +196,7 @@ impl<R: Read> Commands<R> {
         if line.last() != Some(&b'\n') {
             let is_long = line.len() as u64 == LINE_BYTES_MAX;
             return if is_long {
-                Err(self.damaged("corrupt AOF: a line is longer than 64 KiB"))
+                Err(self.corrupt("corrupt AOF: a line is longer than 64 KiB"))
             } else {
                 Ok(None)
             };
@@ -213,9 +213,9 @@ impl<R: Read> Commands<R> {
         let digits = line.strip_prefix(&[mark]).and_then(|digits| std::str::from_utf8(digits).ok());
         let number = digits.and_then(|digits| digits.parse().ok()).filter(|number| *number <= max);
         number.ok_or_else(|| {
-            self.damaged(format!(
+            self.corrupt(format!(
                 "corrupt AOF: found {}, expected '{}' followed by a length",
-                shown(line),
+                quoted(line),
                 char::from(mark)
             ))
         })
@@ -227,7 +227,7 @@ impl<R: Read> Commands<R> {
                 return Ok(Next::End);
             }
             match self.line()? {
-                None => return Ok(Next::Cut),
+                None => return Ok(Next::Truncated),
                 Some(line) if line.first() == Some(&b'#') => {}
                 Some(line) => break line,
             }
@@ -235,23 +235,23 @@ impl<R: Read> Commands<R> {
         let count = self.number(&line, b'*', ARGS_MAX)?;
         let mut args = Vec::new();
         for _ in 0..count {
-            let Some(line) = self.line()? else { return Ok(Next::Cut) };
+            let Some(line) = self.line()? else { return Ok(Next::Truncated) };
             let len = self.number(&line, b'$', ARG_BYTES_MAX)?;
             let mut arg = Vec::new();
             let read = self.input.by_ref().take(len + 2).read_to_end(&mut arg);
             let read = read.map_err(Error::io(format!("reading byte {}", self.offset)))? as u64;
             if read < len + 2 {
-                return Ok(Next::Cut);
+                return Ok(Next::Truncated);
             }
             self.offset += read;
             if !arg.ends_with(b"\r\n") {
-                return Err(self.damaged("corrupt AOF: an argument is longer than its declared length"));
+                return Err(self.corrupt("corrupt AOF: an argument is longer than its declared length"));
             }
             arg.truncate(arg.len() - 2);
             args.push(arg);
         }
         if args.is_empty() {
-            Err(self.damaged("corrupt AOF: empty command"))
+            Err(self.corrupt("corrupt AOF: empty command"))
         } else {
             Ok(Next::Command(args))
         }
@@ -279,7 +279,7 @@ pub(crate) fn replay(
     let mut has_scripts = false;
     // A transaction is sent once it is whole.
     let mut transaction: Option<Vec<Queued>> = None;
-    let is_cut = loop {
+    let is_truncated = loop {
         let offset = commands.offset;
         let located = |error| match error {
             Error::Unsupported { what, .. } => Error::Unsupported { offset, what },
@@ -288,7 +288,7 @@ pub(crate) fn replay(
         let args = match commands.next()? {
             Next::Command(args) => args,
             Next::End => break transaction.is_some(),
-            Next::Cut => break true,
+            Next::Truncated => break true,
         };
         progress.bytes = before + commands.offset - start;
         let is = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
@@ -300,22 +300,22 @@ pub(crate) fn replay(
         if is("SELECT") {
             let number = args.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
             db = number
-                .ok_or_else(|| commands.damaged("corrupt AOF: SELECT without a valid database number"))?;
+                .ok_or_else(|| commands.corrupt("corrupt AOF: SELECT without a valid database number"))?;
         } else if is("MULTI") {
             transaction = Some(Vec::new());
         } else if is("EXEC") {
             let parts =
-                transaction.take().ok_or_else(|| commands.damaged("corrupt AOF: EXEC without MULTI"))?;
+                transaction.take().ok_or_else(|| commands.corrupt("corrupt AOF: EXEC without MULTI"))?;
             count += parts.len() as u64;
             target.replay(&parts).map_err(located)?;
         } else {
-            let meant = meant(args, db, databases);
-            let meant = meant.map_err(|what| Error::Unsupported { offset: commands.offset, what })?;
+            let mapped = map_command(args, db, databases);
+            let mapped = mapped.map_err(|what| Error::Unsupported { offset: commands.offset, what })?;
             if let Some(parts) = &mut transaction {
-                parts.extend(meant);
+                parts.extend(mapped);
             } else {
-                count += meant.len() as u64;
-                target.replay(&meant).map_err(located)?;
+                count += mapped.len() as u64;
+                target.replay(&mapped).map_err(located)?;
             }
         }
         progress.commands = count;
@@ -323,12 +323,12 @@ pub(crate) fn replay(
             observer.progress(progress)?;
         }
     };
-    if is_cut && !is_last {
+    if is_truncated && !is_last {
         let what = "truncated AOF: the file ends inside a command or transaction, but is not the last file in the \
                     manifest";
-        return Err(commands.damaged(what));
+        return Err(commands.corrupt(what));
     }
-    if is_cut {
+    if is_truncated {
         let what = format!(
             "byte {}: the AOF ends inside a command or transaction, as it can after a crash; the incomplete tail is \
              ignored",
@@ -341,11 +341,11 @@ pub(crate) fn replay(
 }
 
 /// What is sent for a command that the source ran in a database.
-fn meant(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, String> {
+fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, String> {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-    Ok(match databases.meaning(db, &slices)? {
-        Meaning::Same(db) => vec![(db, args)],
-        Meaning::Others(others) => others,
+    Ok(match databases.map_command(db, &slices)? {
+        Mapped::Same(db) => vec![(db, args)],
+        Mapped::Replaced(others) => others,
     })
 }
 
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_counted_and_tails_are_told_of() {
+    fn commands_are_counted_and_truncation_is_reported() {
         let file = b"#TS:1\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n\
             *1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n*1\r\n$4\r\nEXEC\r\n";
         assert!(matches!(read(file), (Ok(2), 0)));
@@ -388,12 +388,12 @@ mod tests {
             assert!(result.is_ok_and(|count| count < 2) && told <= 1, "cut at {cut}");
         }
         for damaged in [&b"*x\r\n"[..], b"*1\r\n$1\r\nabc", b"+OK\r\n", b"*1\r\n$4\r\nEXEC\r\n", b"*0\r\n"] {
-            assert!(matches!(read(damaged).0, Err(Error::Damaged { .. })), "{damaged:?}");
+            assert!(matches!(read(damaged).0, Err(Error::Corrupt { .. })), "{damaged:?}");
         }
     }
 
     #[test]
-    fn a_tail_is_missed_in_the_last_file_alone() {
+    fn only_the_last_file_may_be_truncated() {
         let dir = tempfile::tempdir().expect("a folder");
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("a file");
         write("a.manifest", "file a.1 seq 1 type i\nfile a.2 seq 2 type i\n");
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_folder_are_found() {
+    fn parts_of_a_directory_are_found() {
         let dir = tempfile::tempdir().expect("a folder");
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("a file");
         assert!(find(dir.path()).is_err());
@@ -429,12 +429,12 @@ mod tests {
         assert!(find(dir.path()).is_err_and(|error| error.to_string().contains("lists no files")));
         for name in ["../x", "..", ".", "x/", "\"\""] {
             write("a.manifest", &format!("file {name} seq 1 type b\n"));
-            assert!(matches!(find(dir.path()), Err(Error::Damaged { .. })), "{name}");
+            assert!(matches!(find(dir.path()), Err(Error::Corrupt { .. })), "{name}");
         }
     }
 
     #[test]
-    fn a_log_that_was_given_up_does_not_hide_a_newer_dump() {
+    fn stale_aof_does_not_hide_a_newer_dump() {
         let dir = tempfile::tempdir().expect("a folder");
         let write = |name: &str, bytes: &[u8], seconds: u64| {
             let path = dir.path().join(name);

@@ -12,7 +12,7 @@ use crate::{Connection, Error};
 
 /// How often a server was written, by what it counts itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Writes {
+pub(crate) struct WriteCounters {
     /// Changes since a dump, and when that was.
     changes: Option<(u64, u64)>,
     /// Calls of commands that may change data.
@@ -21,9 +21,9 @@ pub(crate) struct Writes {
     pub(crate) flushes: Option<u64>,
 }
 
-impl Writes {
+impl WriteCounters {
     /// Whether nothing was written since then; none if that cannot be said.
-    pub(crate) fn none_since(&self, before: &Writes) -> Option<bool> {
+    pub(crate) fn none_since(&self, before: &WriteCounters) -> Option<bool> {
         // Either is enough: expiries are changes, and some commands that may write do not.
         let same = [
             self.changes.zip(before.changes).map(|(now, before)| now == before),
@@ -42,11 +42,13 @@ pub(crate) struct CommandStats {
 
 impl CommandStats {
     /// How often it was written until now.
-    pub(crate) fn writes(&mut self, server: &mut Connection) -> Result<Writes, Error> {
-        let Some(pairs) = told(server, "persistence")? else { return Ok(Writes::default()) };
+    pub(crate) fn writes(&mut self, server: &mut Connection) -> Result<WriteCounters, Error> {
+        let Some(pairs) = optional_info(server, "persistence")? else { return Ok(WriteCounters::default()) };
         let number = |name: &str| pairs.iter().find(|(key, _)| key == name)?.1.parse().ok();
         let changes = number("rdb_changes_since_last_save").zip(number("rdb_last_save_time"));
-        let Some(calls) = calls(server)? else { return Ok(Writes { changes, ..Writes::default() }) };
+        let Some(calls) = calls(server)? else {
+            return Ok(WriteCounters { changes, ..WriteCounters::default() });
+        };
         let (mut sum, mut flushes) = (0, 0);
         for (name, count) in calls {
             if self.is_write(server, &name)? {
@@ -56,14 +58,14 @@ impl CommandStats {
                 flushes += count;
             }
         }
-        Ok(Writes { changes, calls: Some(sum), flushes: Some(flushes) })
+        Ok(WriteCounters { changes, calls: Some(sum), flushes: Some(flushes) })
     }
 
     /// The commands that it has run, that change data, and that this program does not run; none if it does not tell.
     pub(crate) fn unknown(&mut self, server: &mut Connection) -> Result<Vec<String>, Error> {
         let mut unknown = Vec::new();
         for (name, _) in calls(server)?.unwrap_or_default() {
-            if !is_run(&name) && self.is_write(server, &name)? {
+            if !is_supported_command(&name) && self.is_write(server, &name)? {
                 unknown.push(name);
             }
         }
@@ -88,7 +90,7 @@ impl CommandStats {
                 let flags = reply.as_array().and_then(|rows| rows.first()?.as_array()?.get(2)?.as_array());
                 flags.is_none_or(|flags| flags.iter().any(|flag| flag.as_str() == Some("write")))
             }
-            Err(Error::Refused { .. }) => true,
+            Err(Error::Rejected { .. }) => true,
             Err(error) => return Err(error),
         };
         self.unknown.insert(name.to_owned(), is_write);
@@ -97,7 +99,7 @@ impl CommandStats {
 }
 
 /// Whether this program runs a command, by the name that `INFO` gives it.
-pub(crate) fn is_run(name: &str) -> bool {
+pub(crate) fn is_supported_command(name: &str) -> bool {
     let (container, sub) = name.split_once('|').map_or((name, None), |(name, sub)| (name, Some(sub)));
     lookup(container.as_bytes()).is_some_and(|command| match sub {
         Some(sub) => command.subcommand(sub.as_bytes()).is_some_and(quorate_commands::Command::is_supported),
@@ -106,21 +108,25 @@ pub(crate) fn is_run(name: &str) -> bool {
 }
 
 /// A section of `INFO`; none if the user may not ask.
-pub(crate) fn told(server: &mut Connection, section: &str) -> Result<Option<Vec<(String, String)>>, Error> {
+pub(crate) fn optional_info(
+    server: &mut Connection,
+    section: &str,
+) -> Result<Option<Vec<(String, String)>>, Error> {
     match server.info(section) {
         Ok(pairs) => Ok(Some(pairs)),
-        Err(error @ Error::Refused { .. }) if error.is_passing() => Err(error),
-        Err(Error::Refused { .. }) => Ok(None),
+        Err(error @ Error::Rejected { .. }) if error.is_transient() => Err(error),
+        Err(Error::Rejected { .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
 /// How often each command was called; none if the server does not tell.
 fn calls(server: &mut Connection) -> Result<Option<Vec<(String, u64)>>, Error> {
-    let calls = told(server, "commandstats")?.unwrap_or_default().into_iter().filter_map(|(name, value)| {
-        let name = name.strip_prefix("cmdstat_")?.to_lowercase();
-        Some((name, value.strip_prefix("calls=")?.split(',').next()?.parse().ok()?))
-    });
+    let calls =
+        optional_info(server, "commandstats")?.unwrap_or_default().into_iter().filter_map(|(name, value)| {
+            let name = name.strip_prefix("cmdstat_")?.to_lowercase();
+            Some((name, value.strip_prefix("calls=")?.split(',').next()?.parse().ok()?))
+        });
     let calls: Vec<_> = calls.collect();
     Ok((!calls.is_empty()).then_some(calls))
 }
@@ -141,13 +147,13 @@ mod tests {
         })
     }
 
-    fn writes(persistence: &'static str, commands: &'static str) -> Writes {
+    fn writes(persistence: &'static str, commands: &'static str) -> WriteCounters {
         let mut server = Connection::open(&server(persistence, commands).address).expect("a connection");
         CommandStats::default().writes(&mut server).expect("an answer")
     }
 
     #[test]
-    fn a_server_was_written_if_all_that_it_counts_has_changed() {
+    fn write_is_detected_only_if_both_counters_change() {
         const SAVED: &str = "rdb_changes_since_last_save:7\r\nrdb_last_save_time:9\r\n";
         const LATER: &str = "rdb_changes_since_last_save:8\r\nrdb_last_save_time:9\r\n";
         let first = writes(SAVED, "cmdstat_set:calls=3,usec=1\r\ncmdstat_get:calls=3,usec=1\r\n");
@@ -168,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_only_read_are_not_missed() {
+    fn unsupported_read_commands_are_ignored() {
         let stats = "cmdstat_ft.search:calls=1,usec=1\r\ncmdstat_ft.add:calls=1,usec=1\r\ncmdstat_set:calls=1,usec=1\r\n";
         let mut server = Connection::open(&server("x:y", stats).address).expect("a connection");
         assert_eq!(CommandStats::default().unknown(&mut server).expect("an answer"), ["ft.add"]);

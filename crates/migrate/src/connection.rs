@@ -11,14 +11,14 @@ use bytes::{Buf, BytesMut};
 use quorate_resp::{Value, ValueDecoder, ValueLimits, encode_request};
 use quorate_tls::{Client, ClientOptions};
 
-use crate::error::shown;
+use crate::error::quoted;
 use crate::stream::Stream;
 use crate::{Address, Error};
 
 /// How long connecting may take.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an answer may take: longer than any election and any large value.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Queued bytes from which on they are sent.
 const SEND_BYTES: usize = 64 * 1024;
 /// How much is read at once.
@@ -44,7 +44,7 @@ impl Connection {
         let connecting = || Error::lost(format!("connecting to {name}"));
         let mut last = None;
         for address in (address.host.as_str(), address.port).to_socket_addrs().map_err(connecting())? {
-            match TcpStream::connect_timeout(&address, CONNECT_TIME_MAX) {
+            match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
                 Ok(stream) => {
                     last = Some(Ok(stream));
                     break;
@@ -56,8 +56,8 @@ impl Connection {
         let stream = last.unwrap_or_else(nowhere).map_err(connecting())?;
         let set = |stream: &TcpStream| {
             stream.set_nodelay(true)?;
-            stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
-            stream.set_write_timeout(Some(ANSWER_TIME_MAX))
+            stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+            stream.set_write_timeout(Some(REPLY_TIMEOUT))
         };
         set(&stream).map_err(connecting())?;
         let stream = if address.tls { secured(address, stream)? } else { Stream::Plain(stream) };
@@ -68,7 +68,7 @@ impl Connection {
             decoder: ValueDecoder::new(ValueLimits::default()),
             outgoing: BytesMut::new(),
         };
-        connection.greet(address).map_err(at_another_port)?;
+        connection.greet(address).map_err(with_wrong_port_hint)?;
         Ok(connection)
     }
 
@@ -142,7 +142,7 @@ impl Connection {
     pub(crate) fn receive_within(&mut self, time: Duration) -> Result<Option<Value>, Error> {
         self.wait_at_most(time)?;
         let value = self.receive();
-        self.wait_at_most(ANSWER_TIME_MAX)?;
+        self.wait_at_most(REPLY_TIMEOUT)?;
         match value {
             Err(Error::Lost { source, .. })
                 if matches!(source.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
@@ -185,7 +185,7 @@ impl Connection {
     pub(crate) fn checked(&self, value: Value, request: impl FnOnce() -> String) -> Result<Value, Error> {
         match value.as_error() {
             None => Ok(value),
-            Some(text) => Err(Error::Refused {
+            Some(text) => Err(Error::Rejected {
                 who: self.name.clone(),
                 request: request(),
                 text: String::from_utf8_lossy(text).into_owned(),
@@ -238,7 +238,7 @@ impl Connection {
                 return Ok(line.to_vec());
             }
             if self.received.len() > LINE_BYTES_MAX {
-                let what = format!("a line longer than 64 KiB, starting with {}", shown(&self.received));
+                let what = format!("a line longer than 64 KiB, starting with {}", quoted(&self.received));
                 return Err(Error::Protocol { who: self.name.clone(), what });
             }
             self.read_more()?;
@@ -253,7 +253,7 @@ impl Connection {
 }
 
 /// Of a server that has not answered the first request as a Redis does.
-fn at_another_port(error: Error) -> Error {
+fn with_wrong_port_hint(error: Error) -> Error {
     const ADVICE: &str =
         "check that this is the port for Redis clients, and whether it needs TLS (rediss://)";
     match error {
@@ -285,7 +285,7 @@ pub(crate) fn request_name(args: &[&[u8]]) -> String {
     match args.get(1) {
         // What follows may be a secret.
         Some(_) if name.eq_ignore_ascii_case("AUTH") => name,
-        Some(key) => format!("{name} {}", shown(key)),
+        Some(key) => format!("{name} {}", quoted(key)),
         None => name,
     }
 }

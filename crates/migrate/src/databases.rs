@@ -10,14 +10,14 @@ pub struct Databases(Vec<(u32, u32)>);
 
 /// What is sent for a command of the source.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum Mapped {
     /// The same, in this database.
     Same(u32),
     /// These, each in its database; nothing where there are none.
-    Others(Vec<(u32, Vec<Vec<u8>>)>),
+    Replaced(Vec<(u32, Vec<Vec<u8>>)>),
 }
 
-const NOTHING: Meaning = Meaning::Others(Vec::new());
+const NOTHING: Mapped = Mapped::Replaced(Vec::new());
 
 impl Databases {
     /// These alone, each to another; without any, all to themselves.
@@ -26,7 +26,7 @@ impl Databases {
     }
 
     /// Whether all are moved to themselves.
-    pub fn are_all(&self) -> bool {
+    pub fn is_identity(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -37,7 +37,7 @@ impl Databases {
 
     /// Where a database goes; none if it is left out.
     pub fn to(&self, db: u32) -> Option<u32> {
-        match self.are_all() {
+        match self.is_identity() {
             true => Some(db),
             false => self.0.iter().find(|(from, _)| *from == db).map(|(_, to)| *to),
         }
@@ -47,9 +47,9 @@ impl Databases {
     ///
     /// # Errors
     /// It cannot be said here, and why.
-    pub(crate) fn meaning(&self, db: u32, args: &[&[u8]]) -> Result<Meaning, String> {
-        if self.are_all() {
-            return Ok(Meaning::Same(db));
+    pub(crate) fn map_command(&self, db: u32, args: &[&[u8]]) -> Result<Mapped, String> {
+        if self.is_identity() {
+            return Ok(Mapped::Same(db));
         }
         let name = args.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
         let number =
@@ -58,30 +58,30 @@ impl Databases {
         match name.as_slice() {
             b"FLUSHALL" => {
                 let flush = |to: u32| (to, vec![b"FLUSHDB".to_vec()]);
-                Ok(Meaning::Others(self.0.iter().map(|(_, to)| flush(*to)).collect()))
+                Ok(Mapped::Replaced(self.0.iter().map(|(_, to)| flush(*to)).collect()))
             }
             b"SWAPDB" => match [number(1), number(2)].map(|db| db.and_then(|db| self.to(db))) {
-                [Some(one), Some(other)] => Ok(with(one, args, &[(1, one), (2, other)])),
+                [Some(one), Some(other)] => Ok(with_databases(one, args, &[(1, one), (2, other)])),
                 [None, None] => Ok(NOTHING),
-                _ => Err(not_here("SWAPDB")),
+                _ => Err(crosses_selection("SWAPDB")),
             },
             b"MOVE" => match (here, number(2).and_then(|db| self.to(db))) {
-                (Some(here), Some(there)) => Ok(with(here, args, &[(2, there)])),
+                (Some(here), Some(there)) => Ok(with_databases(here, args, &[(2, there)])),
                 (Some(here), None) => {
                     let key = args.get(1).copied().unwrap_or_default();
-                    Ok(Meaning::Others(vec![(here, vec![b"DEL".to_vec(), key.to_vec()])]))
+                    Ok(Mapped::Replaced(vec![(here, vec![b"DEL".to_vec(), key.to_vec()])]))
                 }
                 (None, None) => Ok(NOTHING),
-                (None, Some(_)) => Err(not_here("MOVE")),
+                (None, Some(_)) => Err(crosses_selection("MOVE")),
             },
             b"COPY" => {
                 let option = args.iter().skip(3).position(|arg| arg.eq_ignore_ascii_case(b"DB"));
                 let at = option.map(|option| option + 4);
                 match (here, at.map_or(here, |at| number(at).and_then(|db| self.to(db)))) {
                     (Some(here), Some(there)) => {
-                        Ok(with(here, args, at.map(|at| (at, there)).as_slice()))
+                        Ok(with_databases(here, args, at.map(|at| (at, there)).as_slice()))
                     }
-                    (None, Some(_)) => Err(not_here("COPY")),
+                    (None, Some(_)) => Err(crosses_selection("COPY")),
                     (_, None) => Ok(NOTHING),
                 }
             }
@@ -90,21 +90,21 @@ impl Databases {
                  combination with --db,"
                     .into(),
             ),
-            _ => Ok(here.map_or(NOTHING, Meaning::Same)),
+            _ => Ok(here.map_or(NOTHING, Mapped::Same)),
         }
     }
 }
 
 /// The command with other databases in these places.
-fn with(db: u32, args: &[&[u8]], places: &[(usize, u32)]) -> Meaning {
+fn with_databases(db: u32, args: &[&[u8]], replacements: &[(usize, u32)]) -> Mapped {
     let mut args: Vec<Vec<u8>> = args.iter().map(|arg| arg.to_vec()).collect();
-    for (at, db) in places {
+    for (at, db) in replacements {
         args[*at] = db.to_string().into_bytes();
     }
-    Meaning::Others(vec![(db, args)])
+    Mapped::Replaced(vec![(db, args)])
 }
 
-fn not_here(name: &str) -> String {
+fn crosses_selection(name: &str) -> String {
     format!("{name} between a database that --db selects and one that it excludes")
 }
 
@@ -115,9 +115,9 @@ mod tests {
     /// What is sent for a line, each command as `db: line`.
     fn sent(databases: &Databases, db: u32, line: &str) -> Result<Vec<String>, String> {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        Ok(match databases.meaning(db, &args)? {
-            Meaning::Same(to) => vec![format!("{to}: {line}")],
-            Meaning::Others(others) => {
+        Ok(match databases.map_command(db, &args)? {
+            Mapped::Same(to) => vec![format!("{to}: {line}")],
+            Mapped::Replaced(others) => {
                 let text = |args: Vec<Vec<u8>>| String::from_utf8(args.join(&b' ')).expect("text");
                 others.into_iter().map(|(to, args)| format!("{to}: {}", text(args))).collect()
             }

@@ -1,6 +1,6 @@
 //! Why data could not be moved.
 
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use std::io;
 
 /// Why data could not be moved. Its text is for people, and says what to do where there is a choice.
@@ -9,7 +9,7 @@ use std::io;
 pub enum Error {
     /// The bytes are no file of Redis, or are damaged.
     #[error("byte {offset}: {what}")]
-    Damaged {
+    Corrupt {
         /// Where in the file.
         offset: u64,
         /// What is wrong.
@@ -17,7 +17,7 @@ pub enum Error {
     },
     /// A file is of another kind than those that are read; the text names it.
     #[error("{0}")]
-    Foreign(String),
+    WrongFormat(String),
     /// Something that exists and is not read.
     #[error("byte {offset}: {what} cannot be imported")]
     Unsupported {
@@ -28,7 +28,7 @@ pub enum Error {
     },
     /// Keys of types that do not exist here, which the text names.
     #[error("{0}. Quorate does not support this data type; use --skip-unsupported to import the other keys")]
-    NoCounterpart(String),
+    UnsupportedType(String),
     /// The data does not fit the target or the options; the text says why and what to do.
     #[error("{0}")]
     Unimportable(String),
@@ -58,7 +58,7 @@ pub enum Error {
     },
     /// A server refused.
     #[error("{who} rejected {request}: {text}")]
-    Refused {
+    Rejected {
         /// Which server.
         who: String,
         /// The request's name, and the key's where it has one.
@@ -70,7 +70,7 @@ pub enum Error {
     #[error(
         "{who} rejected PSYNC ({text}). Many managed servers do not allow replication; use --by-scan instead"
     )]
-    NoReplicas {
+    PsyncRejected {
         /// Which server.
         who: String,
         /// The error reply.
@@ -87,10 +87,10 @@ pub enum Error {
     NotEmpty(String),
     /// Both sides are not the same in the end.
     #[error("{0}")]
-    Differs(String),
+    Diverged(String),
     /// The observer of the work has ended it.
     #[error("interrupted by a signal before the import was complete")]
-    Ended,
+    Interrupted,
     /// An address, or a wish that cannot be met.
     #[error("{0}")]
     Usage(String),
@@ -113,21 +113,21 @@ impl Error {
     }
 
     /// Whether the same may go well a little later: a connection broke, or a server is not ready.
-    pub fn is_passing(&self) -> bool {
-        self.is_broken_connection() || matches!(self.refusal(), Some(Refusal::NotReady | Refusal::Busy))
+    pub fn is_transient(&self) -> bool {
+        self.is_broken_connection() || matches!(self.rejection(), Some(Rejection::NotReady | Rejection::Busy))
     }
 
     /// What a server has refused for, if one has.
-    pub(crate) fn refusal(&self) -> Option<Refusal> {
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
         match self {
-            Error::Refused { text, .. } => Some(Refusal::of(text.as_bytes())),
+            Error::Rejected { text, .. } => Some(Rejection::of(text.as_bytes())),
             _ => None,
         }
     }
 }
 
 /// Bytes as people can read them, cut where they are long.
-pub(crate) fn shown(bytes: &[u8]) -> String {
+pub(crate) fn quoted(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 80;
     let (bytes, cut) = if bytes.len() > BYTES_MAX { (&bytes[..BYTES_MAX], "…") } else { (bytes, "") };
     format!("'{}{cut}'", bytes.escape_ascii())

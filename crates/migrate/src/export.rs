@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::live::{Copy, copy_of};
+use crate::live::{SnapshotStream, request_snapshot};
 use crate::rdb::{Item, Reader};
 use crate::{Address, Error, Observer, Progress, Stage};
 
@@ -48,10 +48,10 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
     let mut partial = name.to_owned();
     partial.push(".partial");
     let partial = path.with_file_name(partial);
-    let result = take(source, &partial, observer).and_then(|exported| {
+    let result = download(source, &partial, observer).and_then(|exported| {
         fs::rename(&partial, path).map_err(Error::io(format!("renaming the finished export to {shown}")))?;
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let synced = File::open(folder).and_then(|folder| folder.sync_all());
+        let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let synced = File::open(dir).and_then(|folder| folder.sync_all());
         synced.map_err(Error::io(format!("fsync of the directory of {shown}")))?;
         Ok(exported)
     });
@@ -62,8 +62,8 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
     result
 }
 
-fn take(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
-    let mut copy = copy_of(source)?;
+fn download(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
+    let mut copy = request_snapshot(source)?;
     let writing = || Error::io(format!("writing {}", path.display()));
     // A leftover file would keep its mode.
     let _removed = fs::remove_file(path);
@@ -97,12 +97,12 @@ fn check(path: &Path, bytes: u64, observer: &mut dyn Observer) -> Result<Exporte
     }
     if !reader.is_at_end()? {
         let what = "unexpected data after the end of the RDB file".into();
-        return Err(Error::Damaged { offset: reader.offset(), what });
+        return Err(Error::Corrupt { offset: reader.offset(), what });
     }
     Ok(exported)
 }
 
-impl Copy {
+impl SnapshotStream {
     /// The next bytes of the copy; none at its end.
     fn next_bytes(&mut self, max: usize) -> Result<Option<Vec<u8>>, Error> {
         loop {
@@ -113,7 +113,7 @@ impl Copy {
             match self.stream().read(&mut buffer) {
                 Ok(count) => self.received(&buffer[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.broke(error)),
+                Err(error) => return Err(self.read_error(error)),
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::{Address, Error, Event, Observer, Progress};
 /// A server on a port of its own, until the process ends.
 pub(crate) struct Fake {
     pub(crate) address: Address,
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Fake {
@@ -28,14 +28,14 @@ impl Fake {
                 std::thread::spawn(move || serve(stream, &*answer, &asked));
             }
         });
-        Fake { address: Address::parse(&address).expect("an address"), asked }
+        Fake { address: Address::parse(&address).expect("an address"), requests: asked }
     }
 
     /// What it was asked so far, each request as one line, without those that only look.
     pub(crate) fn changes(&self) -> Vec<String> {
-        let looks = ["PING", "INFO", "CONFIG GET", "GET"];
-        let asked = self.asked.lock().expect("no panic");
-        asked.iter().filter(|line| !looks.iter().any(|look| line.starts_with(look))).cloned().collect()
+        let reads = ["PING", "INFO", "CONFIG GET", "GET"];
+        let asked = self.requests.lock().expect("no panic");
+        asked.iter().filter(|line| !reads.iter().any(|look| line.starts_with(look))).cloned().collect()
     }
 }
 
@@ -57,9 +57,9 @@ fn serve(mut stream: TcpStream, answer: &dyn Fn(&str) -> String, asked: &Mutex<V
 }
 
 /// The notes and warnings of some work.
-pub(crate) struct Told(pub(crate) Vec<String>);
+pub(crate) struct Recorder(pub(crate) Vec<String>);
 
-impl Observer for Told {
+impl Observer for Recorder {
     fn progress(&mut self, _: &Progress) -> Result<(), Error> {
         Ok(())
     }

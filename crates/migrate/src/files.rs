@@ -53,7 +53,7 @@ pub fn check_files(
     let input = Input::open(path, options, observer)?;
     let is_empty = target.as_mut().map_or(Ok(true), is_empty)?;
     let connection = target.as_mut().map(Target::connection).transpose()?;
-    input.read(&mut Check::new(connection, is_empty, on_conflict), Stage::Look, observer)
+    input.read(&mut Check::new(connection, is_empty, on_conflict), Stage::Check, observer)
 }
 
 /// Checks the files of a path, writes them to the target, and verifies the result if that is wanted.
@@ -69,7 +69,7 @@ pub fn import_files(
     let input = Input::open(path, options, observer)?;
     let (was_empty, on_conflict) = (is_empty(&mut target)?, target.on_conflict());
     let mut check = Check::new(Some(target.connection()?), was_empty, on_conflict);
-    let has_commands = input.read(&mut check, Stage::Look, &mut ProgressOnly(observer))?.commands > 0;
+    let has_commands = input.read(&mut check, Stage::Check, &mut ProgressOnly(observer))?.commands > 0;
     drop(check);
 
     if has_commands {
@@ -163,11 +163,11 @@ impl<'a> Input<'a> {
         let mut progress =
             Progress { stage, bytes_total: total_bytes(self.parts.iter()), ..Progress::default() };
         for (i, part) in self.parts.iter().enumerate() {
-            let (is_log, is_last) = (self.files.is_log(&part.path), i + 1 == self.parts.len());
+            let (is_aof, is_last) = (self.files.is_aof(&part.path), i + 1 == self.parts.len());
             let mut read = || -> Result<(), Error> {
                 let (mut rest, mut offset) = (content(part)?, 0);
                 // An RDB file is never empty, so its reader reports that.
-                if part.format == Format::Rdb || part.format == Format::Empty && !is_log {
+                if part.format == Format::Rdb || part.format == Format::Empty && !is_aof {
                     let mut reader = Reader::new(rest)?;
                     add(
                         &mut report.loaded,
@@ -178,7 +178,7 @@ impl<'a> Input<'a> {
                     }
                     offset = reader.offset();
                     let (file, ahead) = reader.into_parts();
-                    if !is_log && !starts_with_command(&ahead) {
+                    if !is_aof && !starts_with_command(&ahead) {
                         observer.event(Event::Warning(format!(
                             "{}: ignoring the data after the end of the RDB file at byte {offset}, as Redis does",
                             part.path.display()
@@ -192,7 +192,7 @@ impl<'a> Input<'a> {
                     aof::replay(&mut commands, is_last, sink, databases, &mut progress, observer)?;
                 Ok(())
             };
-            read().map_err(|error| named(error, &part.path))?;
+            read().map_err(|error| with_path(error, &part.path))?;
         }
         Ok(report)
     }
@@ -220,16 +220,16 @@ fn compare(
             let mut reader = Reader::new(content(part)?)?;
             compare_file(&mut reader, target.connection()?, databases, &mut progress, observer)
         };
-        let found = compare().map_err(|error| named(error, &part.path))?;
+        let found = compare().map_err(|error| with_path(error, &part.path))?;
         all.add(found);
     }
     if all.different > report.skipped {
-        let first = all.named.first().map(|named| format!(", such as {named}")).unwrap_or_default();
+        let first = all.examples.first().map(|named| format!(", such as {named}")).unwrap_or_default();
         let what = format!(
             "verification failed: {} of {} keys differ from the file{first}",
             all.different, all.keys
         );
-        return Err(Error::Differs(what));
+        return Err(Error::Diverged(what));
     }
     Ok(Some(all))
 }
@@ -255,10 +255,10 @@ fn total_bytes<'a>(parts: impl Iterator<Item = &'a InputFile>) -> Option<u64> {
 }
 
 /// An error of reading says in which file it was.
-fn named(error: Error, path: &Path) -> Error {
+fn with_path(error: Error, path: &Path) -> Error {
     let path = path.display();
     match error {
-        Error::Damaged { offset, what } => Error::Damaged { offset, what: format!("{what}, in {path}") },
+        Error::Corrupt { offset, what } => Error::Corrupt { offset, what: format!("{what}, in {path}") },
         Error::Unsupported { offset, what } => {
             Error::Unsupported { offset, what: format!("{what}, in {path},") }
         }
@@ -271,7 +271,7 @@ fn named(error: Error, path: &Path) -> Error {
 mod tests {
     use super::*;
     use crate::TargetOptions;
-    use crate::fake::{Fake, Told, bulk};
+    use crate::fake::{Fake, Recorder, bulk};
 
     /// A dump without a key.
     const DUMP: &[u8] = b"REDIS0010\xff\0\0\0\0\0\0\0\0";
@@ -283,7 +283,7 @@ mod tests {
             _ => "+OK\r\n".into(),
         });
         let target = Target::open(&[server.address], TargetOptions { on_conflict }).expect("a target");
-        let mut told = Told(Vec::new());
+        let mut told = Recorder(Vec::new());
         let options = FileOptions { verify: true, ..FileOptions::default() };
         (import_files(path, target, &options, &mut told), told.0)
     }
@@ -304,7 +304,8 @@ mod tests {
         });
         let target = Target::open(&[server.address], TargetOptions::default()).expect("a target");
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report = import_files(&path, target, &options, &mut Told(Vec::new())).expect("it is imported");
+        let report =
+            import_files(&path, target, &options, &mut Recorder(Vec::new())).expect("it is imported");
         assert_ne!(std::fs::read(&path).expect("a file"), DUMP);
         assert_eq!(
             (report.loaded.keys.values().sum::<u64>(), report.comparison.expect("it is compared").keys),
@@ -332,14 +333,14 @@ mod tests {
         });
         let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
         let options = FileOptions { verify: true, ..FileOptions::default() };
-        let report = import_files(&folder, target.expect("a target"), &options, &mut Told(Vec::new()));
+        let report = import_files(&folder, target.expect("a target"), &options, &mut Recorder(Vec::new()));
         assert!(!folder.exists());
         assert_eq!(report.expect("it is imported").commands, 1);
         assert!(server.changes().contains(&"INCR n".to_owned()), "{:?}", server.changes());
     }
 
     #[test]
-    fn what_has_no_counterpart_is_told_before_anything_is_written() {
+    fn unsupported_types_are_reported_before_any_write() {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("dump.rdb");
         // A string, then an array of Redis 8.8.
@@ -352,7 +353,7 @@ mod tests {
         let import = |skip_unsupported| {
             let target = Target::open(std::slice::from_ref(&server.address), TargetOptions::default());
             let options = FileOptions { skip_unsupported, ..FileOptions::default() };
-            let mut told = Told(Vec::new());
+            let mut told = Recorder(Vec::new());
             (import_files(&path, target.expect("a target"), &options, &mut told), told.0)
         };
         let (refused, _) = import(false);
@@ -367,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_without_commands_is_whole() {
+    fn empty_aof_is_valid() {
         let dir = tempfile::tempdir().expect("a folder");
         let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).expect("a file");
         write(

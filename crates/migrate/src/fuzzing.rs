@@ -14,9 +14,9 @@ use crate::{
 };
 
 /// Gives a few bytes at a time, so that whatever is read is split somewhere.
-struct Drops<'a>(&'a [u8]);
+struct ShortReads<'a>(&'a [u8]);
 
-impl Read for Drops<'_> {
+impl Read for ShortReads<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let (given, rest) = self.0.split_at(self.0.len().min(buffer.len()).min(7));
         buffer[..given.len()].copy_from_slice(given);
@@ -45,9 +45,9 @@ pub fn rdb(file: &[u8]) -> bool {
     let Some((rest, _)) = file.split_last_chunk::<8>() else { return false };
     let file = [rest, &values::crc64(rest).to_le_bytes()].concat();
     let whole = items(&file[..]);
-    assert_eq!(format!("{whole:?}"), format!("{:?}", items(Drops(&file))));
+    assert_eq!(format!("{whole:?}"), format!("{:?}", items(ShortReads(&file))));
     let settings = Settings::default();
-    let shape = values::Shape { seed: Seed([7; 16]), settings: &settings };
+    let shape = values::LoadOptions { seed: Seed([7; 16]), settings: &settings };
     for item in &whole.0 {
         if let Item::Whole(_, payload) = item {
             let deferred = Deferral::default().defer_payload(payload);
@@ -59,9 +59,9 @@ pub fn rdb(file: &[u8]) -> bool {
 }
 
 /// Takes what is told, and tells nobody.
-struct Nobody;
+struct NullObserver;
 
-impl Observer for Nobody {
+impl Observer for NullObserver {
     fn progress(&mut self, _: &Progress) -> Result<(), Error> {
         Ok(())
     }
@@ -73,8 +73,15 @@ impl Observer for Nobody {
 pub fn log(file: &[u8]) -> bool {
     let databases = Databases::default();
     let replay = |is_last| {
-        let mut commands = aof::Commands::new(Drops(file), 0);
-        aof::replay(&mut commands, is_last, &mut Discard, &databases, &mut Progress::default(), &mut Nobody)
+        let mut commands = aof::Commands::new(ShortReads(file), 0);
+        aof::replay(
+            &mut commands,
+            is_last,
+            &mut Discard,
+            &databases,
+            &mut Progress::default(),
+            &mut NullObserver,
+        )
     };
     let (last, followed) = (replay(true), replay(false));
     assert!(followed.is_err() || followed.ok() == last.ok(), "what is whole is whole as the last file too");
@@ -84,7 +91,7 @@ pub fn log(file: &[u8]) -> bool {
 /// The manifest of an append-only file: it names files beside it.
 pub fn manifest(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
-    let Ok(files) = aof::named(Path::new("folder/a.manifest"), text) else { return false };
+    let Ok(files) = aof::parse_manifest(Path::new("folder/a.manifest"), text) else { return false };
     for part in &files.parts {
         assert_eq!(part.parent(), Some(Path::new("folder")), "{}", part.display());
     }
@@ -129,7 +136,7 @@ mod tests {
         Parser::new("migrate-rdb", rdb, valid)
             .words(words)
             .allocates(8 << 20, 1000)
-            .refuses_cuts()
+            .rejects_truncated()
             .fuzz(2000);
     }
 

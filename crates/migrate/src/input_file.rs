@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use flate2::read::MultiGzDecoder;
 
 use crate::Error;
-use crate::error::shown;
+use crate::error::quoted;
 
 const GZIP: &[u8] = b"\x1f\x8b";
 /// Enough to include the magic of a tar archive.
@@ -56,7 +56,7 @@ impl InputFile {
         let failed = || Error::io(format!("cannot read {name}"));
         // Opening a pipe could block.
         if !std::fs::metadata(path).map_err(failed())?.is_file() {
-            return Err(Error::Foreign(format!(
+            return Err(Error::WrongFormat(format!(
                 "cannot import {name}: it is not a regular file, and the import reads its input more than once; save \
                  the data to a file first"
             )));
@@ -68,7 +68,7 @@ impl InputFile {
         input.is_gzip = input.head().map_err(failed())?.starts_with(GZIP);
         let head = input.head().map_err(failed())?;
         input.format = format_of(&head).map_err(|cause| {
-            Error::Foreign(format!("{name} is neither an RDB file nor an append-only file: {cause}"))
+            Error::WrongFormat(format!("{name} is neither an RDB file nor an append-only file: {cause}"))
         })?;
         Ok(input)
     }
@@ -112,7 +112,7 @@ fn format_of(head: &[u8]) -> Result<Format, String> {
     } else {
         Err(format!(
             "it starts with {}, expected REDIS, VALKEY or a RESP command",
-            shown(&head[..head.len().min(16)])
+            quoted(&head[..head.len().min(16)])
         ))
     }
 }

@@ -43,7 +43,7 @@ mod newest;
 mod observer;
 mod others;
 pub mod rdb;
-mod refusal;
+mod rejection;
 pub mod scan;
 mod sink;
 mod stream;

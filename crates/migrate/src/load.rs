@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use crate::error::shown;
+use crate::error::quoted;
 use crate::rdb::{self, Item, Key, Type};
 use crate::sink::Sink;
 use crate::{Databases, Error, Event, Observer, Progress, Unsupported};
 
 /// Items between two looks at how far it is.
-const ITEMS_PER_LOOK: u64 = 64;
+const ITEMS_PER_PROGRESS: u64 = 64;
 
 /// What was read.
 #[derive(Debug, Clone, Default)]
@@ -71,11 +71,11 @@ pub(crate) fn load(
         let item = reader.next_item()?;
         progress.bytes = before + reader.offset();
         items += 1;
-        if items.is_multiple_of(ITEMS_PER_LOOK) {
+        if items.is_multiple_of(ITEMS_PER_PROGRESS) {
             observer.progress(progress)?;
         }
         match item {
-            Item::Note { .. } => {}
+            Item::Aux { .. } => {}
             Item::Module(name) => {
                 let what = format!("skipped auxiliary data of module {name}: modules are not supported");
                 observer.event(Event::Warning(what));
@@ -87,7 +87,7 @@ pub(crate) fn load(
             Item::Empty(key) => {
                 let what = format!(
                     "skipped key {}: its value has no elements (Redis also drops such keys when it loads the file)",
-                    shown(&key.name)
+                    quoted(&key.name)
                 );
                 observer.event(Event::Warning(what));
             }
@@ -97,12 +97,12 @@ pub(crate) fn load(
                 } else if on_unsupported == OnUnsupported::Count {
                     loaded.unsupported.add(&key, &what);
                 } else if on_unsupported == OnUnsupported::Skip {
-                    loaded.unsupported.leave_out(&key, &what, observer);
+                    loaded.unsupported.skip(&key, &what, observer);
                 } else {
                     // What is on its way would arrive after the error, and after what is done about it.
                     target.finish()?;
                     loaded.unsupported.add(&key, &what);
-                    return loaded.unsupported.refuse().map(|()| loaded);
+                    return loaded.unsupported.ensure_none().map(|()| loaded);
                 }
             }
             Item::Whole(key, payload) => {
@@ -136,7 +136,7 @@ pub(crate) fn load(
         }
     }
     if on_unsupported == OnUnsupported::Count {
-        loaded.unsupported.refuse()?;
+        loaded.unsupported.ensure_none()?;
     }
     target.finish()?;
     observer.progress(progress)?;
@@ -145,8 +145,8 @@ pub(crate) fn load(
 
 fn begin(target: &mut dyn Sink, key: &Key, kind: Type) -> Result<(), Error> {
     target.begin(key, kind).map_err(|error| match error {
-        Error::Refused { who, request, text } => {
-            Error::Refused { who, request: format!("{request} for {}", shown(&key.name)), text }
+        Error::Rejected { who, request, text } => {
+            Error::Rejected { who, request: format!("{request} for {}", quoted(&key.name)), text }
         }
         other => other,
     })

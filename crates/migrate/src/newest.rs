@@ -35,25 +35,25 @@ pub(crate) enum Newest {
 
 /// Compares a dump with the parts of a log.
 pub(crate) fn newest(dump: &Path, log: &[PathBuf]) -> Newest {
-    let parts: Vec<_> = log.iter().filter_map(|path| Saved::of(path)).collect();
+    let parts: Vec<_> = log.iter().filter_map(|path| FileTimes::of(path)).collect();
     let written = parts.iter().map(|part| part.ended).max();
-    let (Some(dump), Some(written)) = (Saved::of(dump), written) else { return Newest::Log };
+    let (Some(dump), Some(written)) = (FileTimes::of(dump), written) else { return Newest::Log };
     let (earliest, latest) = dump.moment();
     if written < earliest {
         return Newest::Dump;
     }
-    let is_begun_later = |part: &Saved| part.began > dump.began && dump.began.is_some();
+    let is_begun_later = |part: &FileTimes| part.began > dump.began && dump.began.is_some();
     if parts.iter().any(is_begun_later) {
         return Newest::Log;
     }
-    let have_kept_times = dump.has_kept_time() && parts.iter().all(Saved::has_kept_time);
+    let have_kept_times = dump.has_kept_time() && parts.iter().all(FileTimes::has_kept_time);
     // A log without a byte is what a Redis makes when it is told to keep one; what it had before is in the dump.
     let has_bytes = parts.iter().any(|part| part.bytes > 0);
     if written > latest && have_kept_times && has_bytes { Newest::Log } else { Newest::Unclear }
 }
 
 /// What is known of a file's times.
-struct Saved {
+struct FileTimes {
     /// When the dump in it was begun, as it says itself.
     began: Option<SystemTime>,
     /// When the file was made here, where the system knows that.
@@ -65,11 +65,11 @@ struct Saved {
     is_dump: bool,
 }
 
-impl Saved {
-    fn of(path: &Path) -> Option<Saved> {
+impl FileTimes {
+    fn of(path: &Path) -> Option<FileTimes> {
         let file = File::open(path).ok()?;
         let meta = file.metadata().ok()?;
-        Some(Saved {
+        Some(FileTimes {
             began: began(file),
             created: meta.created().ok(),
             ended: meta.modified().ok()?,
@@ -103,7 +103,7 @@ impl Saved {
 /// When a dump was begun: one of the notes before its first key.
 fn began(file: File) -> Option<SystemTime> {
     let mut reader = Reader::new(file).ok()?;
-    while let Ok(Item::Note { name, value }) = reader.next_item() {
+    while let Ok(Item::Aux { name, value }) = reader.next_item() {
         if name == b"ctime" {
             let seconds = std::str::from_utf8(&value).ok()?.parse().ok()?;
             return SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_the_newest_data_is_taken_and_doubt_is_told() {
+    fn newest_file_is_chosen_or_reported_as_unclear() {
         let dir = tempfile::tempdir().expect("a folder");
         let [dump, base, log] = ["dump.rdb", "a.base.rdb", "a.aof"].map(|name| dir.path().join(name));
         // When the dump was begun and ended, the same of the base, and when the log was last written.
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_dump_was_begun_when_its_file_was_made() {
-        let saved = |created: f64| Saved {
+        let saved = |created: f64| FileTimes {
             began: Some(at(9.0)),
             created: Some(at(created)),
             ended: at(9.5),

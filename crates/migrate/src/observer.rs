@@ -9,7 +9,7 @@ use crate::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Stage {
     /// Keys are looked at, before anything is written.
-    Look,
+    Check,
     /// Data is read and written to the target.
     #[default]
     Load,
@@ -25,7 +25,7 @@ impl Stage {
     /// Its name for programs.
     pub fn name(self) -> &'static str {
         match self {
-            Stage::Look => "look",
+            Stage::Check => "look",
             Stage::Load => "load",
             Stage::Follow => "follow",
             Stage::Compare => "compare",

@@ -2,17 +2,17 @@
 //!
 //! For: knowing at the start of an import what is there already. Leaves to others: what follows from it.
 
-use crate::compare::{only_in_target, page};
+use crate::compare::{only_in_target, parse_scan_page};
 use crate::deferral::MARKER_KEY;
-use crate::error::shown;
+use crate::error::quoted;
 use crate::{Connection, Databases, Error};
 
 /// Keys that are asked for at once.
-const KEYS_PER_TURN: &[u8] = b"500";
+const KEYS_PER_PAGE: &[u8] = b"500";
 
 /// Databases in the source and in the target, one pair for each that is moved and has keys on either side.
-pub(crate) fn pairs(databases: &Databases, found: impl IntoIterator<Item = u32>) -> Vec<(u32, u32)> {
-    if !databases.are_all() {
+pub(crate) fn database_pairs(databases: &Databases, found: impl IntoIterator<Item = u32>) -> Vec<(u32, u32)> {
+    if !databases.is_identity() {
         return databases.pairs().to_vec();
     }
     let mut all: Vec<(u32, u32)> = found.into_iter().map(|db| (db, db)).collect();
@@ -22,23 +22,24 @@ pub(crate) fn pairs(databases: &Databases, found: impl IntoIterator<Item = u32>)
 }
 
 /// Keys of the target, each with its database there, that the source does not have; stops behind `max`.
-pub(crate) fn others(
+pub(crate) fn target_only_keys(
     source: &mut Connection,
     target: &mut Connection,
     databases: &Databases,
     max: usize,
 ) -> Result<Vec<(u32, Vec<u8>)>, Error> {
     let mut others = Vec::new();
-    let held = target.databases()?;
-    for (from, to) in pairs(databases, held.iter().map(|(db, _)| *db)) {
-        if !held.iter().any(|(db, _)| *db == to) {
+    let occupied = target.databases()?;
+    for (from, to) in database_pairs(databases, occupied.iter().map(|(db, _)| *db)) {
+        if !occupied.iter().any(|(db, _)| *db == to) {
             continue;
         }
         source.call(&[b"SELECT", from.to_string().as_bytes()])?;
         target.call(&[b"SELECT", to.to_string().as_bytes()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            let (next, mut keys) = page(&target.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_TURN])?);
+            let (next, mut keys) =
+                parse_scan_page(&target.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?);
             keys.retain(|key| key != MARKER_KEY);
             others.extend(only_in_target(source, keys)?.into_iter().map(|key| (to, key)));
             if others.len() > max {
@@ -54,6 +55,6 @@ pub(crate) fn others(
 }
 
 /// A key with its database, for people.
-pub(crate) fn named((db, key): &(u32, Vec<u8>)) -> String {
-    format!("{} in database {db}", shown(key))
+pub(crate) fn describe_key((db, key): &(u32, Vec<u8>)) -> String {
+    format!("{} in database {db}", quoted(key))
 }

@@ -10,9 +10,9 @@ use quorate_resp::Value;
 
 use crate::connection::request_name;
 use crate::deferral::{Deferral, Scope};
-use crate::error::shown;
+use crate::error::quoted;
 use crate::rdb::{Key, Part, Type};
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use crate::sink::Sink;
 use crate::{Address, Connection, Error};
 
@@ -25,7 +25,7 @@ const TRANSACTION_BYTES_MAX: usize = 512 << 10;
 /// An upper bound on what the target counts for an argument besides its bytes.
 const ARG_OVERHEAD_BYTES: usize = 96;
 /// What stands before a key's name while its value is built.
-const BUILDING: &[u8] = b"quorate:import:";
+const STAGING_PREFIX: &[u8] = b"quorate:import:";
 
 /// What is done about a key that is there already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -75,11 +75,11 @@ pub struct Target {
     connection: Connection,
     options: TargetOptions,
     db: u32,
-    open: VecDeque<(Expected, usize)>,
-    open_bytes: usize,
+    in_flight: VecDeque<(Expected, usize)>,
+    in_flight_bytes: usize,
     skipped: u64,
     /// The key whose value is built, unless it is skipped.
-    building: Option<(Key, Type)>,
+    staging: Option<(Key, Type)>,
     addresses: Vec<Address>,
     /// Present while expiries are deferred.
     deferral: Option<Deferral>,
@@ -104,10 +104,10 @@ impl Target {
             connection: Connection::open_any(addresses)?,
             options,
             db: 0,
-            open: VecDeque::new(),
-            open_bytes: 0,
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             skipped: 0,
-            building: None,
+            staging: None,
             addresses: addresses.to_vec(),
             deferral: None,
             failures: None,
@@ -205,34 +205,34 @@ impl Target {
 
     fn send(&mut self, args: &[&[u8]], expected: Expected) -> Result<(), Error> {
         let bytes: usize = args.iter().map(|arg| arg.len() + 16).sum();
-        while !self.open.is_empty()
-            && (self.open.len() >= WINDOW_REQUESTS || self.open_bytes + bytes > WINDOW_BYTES)
+        while !self.in_flight.is_empty()
+            && (self.in_flight.len() >= WINDOW_REQUESTS || self.in_flight_bytes + bytes > WINDOW_BYTES)
         {
             self.connection.flush()?;
-            self.settle()?;
+            self.check_next_reply()?;
         }
         self.connection.queue(args)?;
-        self.open.push_back((expected, bytes));
-        self.open_bytes += bytes;
+        self.in_flight.push_back((expected, bytes));
+        self.in_flight_bytes += bytes;
         Ok(())
     }
 
     /// Looks at the next reply.
-    fn settle(&mut self) -> Result<(), Error> {
-        let Some((expected, bytes)) = self.open.pop_front() else { return Ok(()) };
-        self.open_bytes -= bytes;
+    fn check_next_reply(&mut self) -> Result<(), Error> {
+        let Some((expected, bytes)) = self.in_flight.pop_front() else { return Ok(()) };
+        self.in_flight_bytes -= bytes;
         let reply = self.connection.receive()?;
-        let refusal = reply.as_error().map(Refusal::of);
+        let rejection = reply.as_error().map(Rejection::of);
         match expected {
-            Expected::Restored(key) if refusal == Some(Refusal::KeyExists) => self.conflict(&key),
+            Expected::Restored(key) if rejection == Some(Rejection::KeyExists) => self.conflict(&key),
             Expected::Restored(key) => {
-                self.connection.checked(reply, || format!("RESTORE {}", shown(&key))).map(drop)
+                self.connection.checked(reply, || format!("RESTORE {}", quoted(&key))).map(drop)
             }
             Expected::Renamed(key) if reply.as_integer() == Some(0) => self.conflict(&key),
             // It has expired meanwhile.
-            Expected::Renamed(_) if refusal == Some(Refusal::NoKey) => Ok(()),
+            Expected::Renamed(_) if rejection == Some(Rejection::NoKey) => Ok(()),
             Expected::Renamed(key) => {
-                self.connection.checked(reply, || format!("RENAMENX {}", shown(&key))).map(drop)
+                self.connection.checked(reply, || format!("RENAMENX {}", quoted(&key))).map(drop)
             }
             Expected::Done(request) => self.connection.checked(reply, || request).map(drop),
             Expected::Replayed(request) => self.replayed(reply, &request),
@@ -248,7 +248,7 @@ impl Target {
     fn replayed(&mut self, reply: Value, request: &str) -> Result<(), Error> {
         let Err(error) = self.connection.checked(reply, || request.to_owned()) else { return Ok(()) };
         match &mut self.failures {
-            Some(failures) if error.refusal().is_some_and(Refusal::depends_on_data) => {
+            Some(failures) if error.rejection().is_some_and(Rejection::depends_on_data) => {
                 failures.count += 1;
                 failures.first.get_or_insert(error);
                 Ok(())
@@ -259,7 +259,7 @@ impl Target {
 
     fn conflict(&mut self, key: &[u8]) -> Result<(), Error> {
         if self.options.on_conflict == OnConflict::Error {
-            return Err(Error::Conflict(format!("key {}", shown(key))));
+            return Err(Error::Conflict(format!("key {}", quoted(key))));
         }
         self.skipped += 1;
         Ok(())
@@ -292,23 +292,23 @@ impl Sink for Target {
         self.select(key.db)?;
         self.finish()?;
         let exists = self.connection.call(&[b"EXISTS", &key.name])?.as_integer() == Some(1);
-        self.building = None;
+        self.staging = None;
         match self.options.on_conflict {
-            OnConflict::Error if exists => return Err(Error::Conflict(format!("key {}", shown(&key.name)))),
+            OnConflict::Error if exists => return Err(Error::Conflict(format!("key {}", quoted(&key.name)))),
             OnConflict::Skip if exists => {
                 self.skipped += 1;
                 return Ok(());
             }
             _ => {}
         }
-        self.building = Some((key.clone(), kind));
+        self.staging = Some((key.clone(), kind));
         // What an earlier run may have left.
-        self.command(&[b"DEL", &building(&key.name)])
+        self.command(&[b"DEL", &staging_key(&key.name)])
     }
 
     fn part(&mut self, part: &Part) -> Result<(), Error> {
-        let Some((key, kind)) = &self.building else { return Ok(()) };
-        let name = building(&key.name);
+        let Some((key, kind)) = &self.staging else { return Ok(()) };
+        let name = staging_key(&key.name);
         let mut texts = Vec::new();
         let mut args: Vec<&[u8]> = vec![b"", &name];
         args[0] = match kind {
@@ -355,8 +355,8 @@ impl Sink for Target {
     }
 
     fn complete(&mut self) -> Result<(), Error> {
-        let Some((key, _)) = self.building.take() else { return Ok(()) };
-        let name = building(&key.name);
+        let Some((key, _)) = self.staging.take() else { return Ok(()) };
+        let name = staging_key(&key.name);
         if let Some(expires) = key.expires {
             let expires = self.expiry(Scope::Key, expires).to_string();
             self.save_marker()?;
@@ -374,7 +374,7 @@ impl Sink for Target {
         match self.connection.call(&self.options.on_conflict.function_load(code)) {
             Err(error)
                 if self.options.on_conflict == OnConflict::Skip
-                    && error.refusal() == Some(Refusal::LibraryExists) =>
+                    && error.rejection() == Some(Rejection::LibraryExists) =>
             {
                 self.skipped += 1;
                 Ok(())
@@ -385,8 +385,8 @@ impl Sink for Target {
 
     fn finish(&mut self) -> Result<(), Error> {
         self.connection.flush()?;
-        while !self.open.is_empty() {
-            self.settle()?;
+        while !self.in_flight.is_empty() {
+            self.check_next_reply()?;
         }
         Ok(())
     }
@@ -416,6 +416,6 @@ impl Sink for Target {
 }
 
 /// The name under which a large value is built.
-pub(crate) fn building(key: &[u8]) -> Vec<u8> {
-    [BUILDING, key].concat()
+pub(crate) fn staging_key(key: &[u8]) -> Vec<u8> {
+    [STAGING_PREFIX, key].concat()
 }

@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_wrong_unless_it_is_asked_for() {
+    fn no_mutation_is_enabled_by_default() {
         assert!(
             std::env::var_os(VARIABLE).is_some() || Mutation::ALL.iter().all(|mutation| !mutation.is_on())
         );

@@ -11,14 +11,14 @@ use quorate::{Components, Membership, Node, NodeOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let folder = std::env::temp_dir().join(format!("quorate-embedded-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("quorate-embedded-{}", std::process::id()));
     let peers = free_addresses(3)?;
 
     // Every node is given the same peers; together they form the cluster, once.
     let mut nodes = Vec::new();
     for (&number, address) in &peers {
         let membership = Membership::Static { number, peers: peers.clone() };
-        let options = NodeOptions::new(folder.join(format!("node-{number}")), membership, address);
+        let options = NodeOptions::new(dir.join(format!("node-{number}")), membership, address);
         nodes.push(Node::start(options, Components::real()).await?);
     }
     for node in &nodes {
@@ -54,7 +54,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for node in &nodes[1..] {
         node.stop().await;
     }
-    std::fs::remove_dir_all(&folder)?;
+    std::fs::remove_dir_all(&dir)?;
     Ok(())
 }
 

@@ -5,27 +5,29 @@ use std::fmt::Debug;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::cluster::directory_check::{Past, Start};
-use crate::log::batch::{self, BatchBuilder, Data};
+use crate::cluster::directory_check::{HistoryQuery, NodeHistory};
+use crate::log::batch::{self, BatchBuilder, EntryData};
 use crate::membership::admin::{Call, Done, NodeReport, Refusal};
-use crate::replication::barrier::Barrier;
-use crate::replication::peers::{self, Discover, Discovered, Form, Join, Joined, Pong, Word};
+use crate::replication::peers::{self, ClockReport, Discover, Discovered, Form, Join, Joined, Pong};
+use crate::replication::read_index::ReadIndex;
 use crate::state::machine;
 
 /// The data of an entry of the log: a batch that is read is the same after it was written again.
 pub fn entry(bytes: &[u8]) -> bool {
     // Lives longer than what is compared.
     let mut written;
-    let Ok(data) = Data::decode(bytes) else { return false };
-    let Data::Batch { origin, sequence, requests, .. } = &data else {
+    let Ok(data) = EntryData::decode(bytes) else { return false };
+    let EntryData::Batch { origin, sequence, requests, .. } = &data else {
         return true;
     };
     let Ok(items) = requests.clone().collect::<Result<Vec<_>, _>>() else { return false };
     let mut builder = BatchBuilder::with_capacity(0);
     items.iter().for_each(|item| builder.push_item(item));
     written = builder.seal(*origin, *sequence);
-    batch::stamp(&mut written, data.stamp()).expect("what was just written");
-    let Ok(Data::Batch { requests: again, .. }) = Data::decode(&written) else { panic!("it is a batch") };
+    batch::set_timestamp(&mut written, data.timestamp()).expect("what was just written");
+    let Ok(EntryData::Batch { requests: again, .. }) = EntryData::decode(&written) else {
+        panic!("it is a batch")
+    };
     assert_eq!(again.collect::<Result<Vec<_>, _>>().as_ref(), Ok(&items));
     true
 }
@@ -45,9 +47,9 @@ pub fn message(bytes: &[u8]) -> bool {
     if let Some(pong) = &pong {
         assert_eq!(Pong::decode(&pong.encode()).as_ref(), Some(pong));
     }
-    let word = Word::decode(bytes);
-    assert!(word.is_none() || Word::decode(&Word::encode(word)) == word);
-    let barrier = Barrier::decode(bytes);
+    let word = ClockReport::decode(bytes);
+    assert!(word.is_none() || ClockReport::decode(&ClockReport::encode(word)) == word);
+    let barrier = ReadIndex::decode(bytes);
     assert!(barrier.is_none_or(|barrier| barrier.encode() == bytes));
     let lease = peers::decode_lease(bytes);
     if let Some((barrier, lease)) = lease {
@@ -56,23 +58,23 @@ pub fn message(bytes: &[u8]) -> bool {
         assert_eq!(peers::encode_lease(barrier, lease), written);
     }
     let cold = [
-        same::<Discover>,
-        same::<Discovered>,
-        same::<Form>,
-        same::<Join>,
-        same::<Result<Joined, Refusal>>,
-        same::<Call>,
-        same::<Result<Done, Refusal>>,
-        same::<NodeReport>,
-        same::<Start>,
-        same::<Past>,
+        round_trips::<Discover>,
+        round_trips::<Discovered>,
+        round_trips::<Form>,
+        round_trips::<Join>,
+        round_trips::<Result<Joined, Refusal>>,
+        round_trips::<Call>,
+        round_trips::<Result<Done, Refusal>>,
+        round_trips::<NodeReport>,
+        round_trips::<HistoryQuery>,
+        round_trips::<NodeHistory>,
     ];
     let is_cold = cold.iter().filter(|same| same(bytes)).count() > 0;
     pong.is_some() || word.is_some() || barrier.is_some() || lease.is_some() || is_cold
 }
 
 /// What is read is the same after it was written and read again.
-fn same<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> bool {
+fn round_trips<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> bool {
     let Ok(read) = peers::parse::<T>(bytes) else { return false };
     let again = peers::parse::<T>(&peers::json(&read)).expect("what was just written");
     assert_eq!(format!("{again:?}"), format!("{read:?}"));
@@ -92,14 +94,14 @@ mod tests {
     #[test]
     fn any_entry() {
         let valid = kept::records("fixtures/v1/entries.txt").into_iter().map(|(_, bytes)| bytes);
-        Parser::new("node-entry", entry, valid.collect()).refuses_cuts().fuzz(6000);
+        Parser::new("node-entry", entry, valid.collect()).rejects_truncated().fuzz(6000);
     }
 
     #[test]
     fn any_head_of_a_snapshot() {
         let files = ["fixtures/v1/head.txt", "fixtures/v1/head-limits.txt"];
         let valid = files.into_iter().flat_map(kept::records).map(|(_, bytes)| bytes);
-        Parser::new("node-head", head, valid.collect()).refuses_cuts().fuzz(3000);
+        Parser::new("node-head", head, valid.collect()).rejects_truncated().fuzz(3000);
     }
 
     #[test]
@@ -116,7 +118,7 @@ mod tests {
         valid.retain(|bytes| message(bytes));
         assert!(valid.len() > 10, "most are read as some message");
         let checks = vec![(1, 2), (3, 4)];
-        let pong = Pong { wall: quorate_keyspace::Millis(5), applied: 7, asker_is_member: true, checks };
+        let pong = Pong { wall: quorate_keyspace::Millis(5), applied: 7, sender_is_member: true, checks };
         valid.push(pong.encode().to_vec());
         let words = ["null", "{}", "[]", "-1", "1e99", "\\ud800", "true", "\"\"", "[[[["];
         Parser::new("node-message", message, valid).words(words).fuzz(4000);

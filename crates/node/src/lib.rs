@@ -29,6 +29,7 @@
 
 mod clients;
 mod cluster;
+mod compat;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod host;
@@ -47,10 +48,12 @@ pub use self::node::binding::{BindAddress, Unbound, listen_at};
 pub use self::node::client::{Client, ClientError, Watch};
 pub use self::node::formats::FORMATS;
 pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cluster};
-pub use self::node::{Error, LogFigures, Node, Phase};
+pub use self::node::{Error, LogStats, Node, Phase};
 pub use self::replication::health::{Bottleneck, NotReady};
+pub use self::requests::batcher::{Gauges, Limits};
 pub use self::requests::group;
-pub use self::requests::pipeline::{Gauges, Limits};
 pub use self::state::first_password::FirstPassword;
-pub use quorate_raft::{Ended, Essential, How, Secrets};
+#[doc(hidden)]
+pub use self::{CriticalTasks as Essential, ExitReason as How, LogStats as LogFigures};
+pub use quorate_raft::{CriticalTasks, Ended, ExitReason, Secrets};
 pub use quorate_storage::LogEngineKind;

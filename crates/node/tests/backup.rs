@@ -12,12 +12,12 @@ fn fixture() -> PathBuf {
 }
 
 /// An empty folder of this name.
-fn folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+fn empty_dir(name: &str) -> PathBuf {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // What an earlier run has left, if there was one.
-    let _nothing = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder).expect("a folder of the test");
-    folder
+    let _nothing = std::fs::remove_dir_all(&dir);
+    std::fs::create_dir_all(&dir).expect("a folder of the test");
+    dir
 }
 
 #[test]
@@ -34,8 +34,8 @@ fn a_backup_of_version_1_is_read() {
 }
 
 #[test]
-fn every_changed_byte_and_every_cut_is_found() {
-    let (whole, file) = (std::fs::read(fixture()).expect("a file"), folder("damaged").join("backup"));
+fn every_changed_byte_and_every_truncation_is_detected() {
+    let (whole, file) = (std::fs::read(fixture()).expect("a file"), empty_dir("damaged").join("backup"));
     let check = |bytes: &[u8], what: &str| {
         std::fs::write(&file, bytes).expect("written");
         let error = verify(&file, true).expect_err(what);
@@ -57,7 +57,7 @@ fn every_changed_byte_and_every_cut_is_found() {
 fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
     let peers = BTreeMap::from([(1, "127.0.0.1:1".to_owned()), (2, "127.0.0.1:2".to_owned())]);
     let restore = Restore {
-        data_dir: folder("restored").join("node"),
+        data_dir: empty_dir("restored").join("node"),
         number: 1,
         peers,
         cluster: None,
@@ -74,7 +74,7 @@ fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
 
     // The other node belongs to the same cluster, if it is made of the same.
     let cluster = Some(restored.cluster);
-    let other = Restore { data_dir: folder("other"), number: 2, cluster, ..restore.clone() };
+    let other = Restore { data_dir: empty_dir("other"), number: 2, cluster, ..restore.clone() };
     for different in [
         Restore { users: false, ..other.clone() },
         Restore { settings: false, ..other.clone() },
@@ -86,8 +86,8 @@ fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
         );
     }
     assert_eq!(other.from_file(&fixture()).expect("it is restored").cluster, restored.cluster);
-    let anew = Restore { data_dir: folder("anew"), users: false, ..restore };
-    let anew = anew.from_file(&fixture()).expect("it is restored");
-    assert_ne!(anew.cluster, restored.cluster);
-    assert_eq!(anew.contents.state, Some(Counts { keys: 7, users: 1 }));
+    let fresh = Restore { data_dir: empty_dir("anew"), users: false, ..restore };
+    let fresh = fresh.from_file(&fixture()).expect("it is restored");
+    assert_ne!(fresh.cluster, restored.cluster);
+    assert_eq!(fresh.contents.state, Some(Counts { keys: 7, users: 1 }));
 }

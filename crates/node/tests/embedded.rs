@@ -13,20 +13,20 @@ use std::time::Duration;
 use quorate::{ClientError, Components, Membership, Node, NodeOptions, Phase};
 
 /// Options of a cluster's only node, whose data directory is not there yet.
-fn alone(name: &str) -> NodeOptions {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+fn single_node(name: &str) -> NodeOptions {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // What an earlier run has left, if there was one.
-    let _nothing = std::fs::remove_dir_all(&folder);
+    let _nothing = std::fs::remove_dir_all(&dir);
     let address =
         TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");
     let peers = BTreeMap::from([(1, address.to_string())]);
     let membership = Membership::Static { number: 1, peers };
-    NodeOptions::new(folder.join("node"), membership, address.to_string())
+    NodeOptions::new(dir.join("node"), membership, address.to_string())
 }
 
 #[tokio::test]
 async fn an_address_that_is_taken_is_an_error() {
-    let options = alone("taken");
+    let options = single_node("taken");
     let _taken = TcpListener::bind(&options.peer_bind).expect("it was free a moment ago");
     let started = Node::start(options, Components::real()).await;
     assert!(started.is_err_and(|error| error.to_string().contains("cannot")), "an error, and no panic");
@@ -34,8 +34,8 @@ async fn an_address_that_is_taken_is_an_error() {
 
 /// An empty cluster must not take the place of one whose data is still there.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_set_its_data_aside_forms_no_cluster() {
-    let options = alone("aside");
+async fn a_node_with_quarantined_data_forms_no_cluster() {
+    let options = single_node("aside");
     let aside = options.data_dir.join("aside-1");
     std::fs::create_dir_all(&aside).expect("a folder of the test");
     std::fs::write(aside.join("reason"), "for the test").expect("written");
@@ -54,7 +54,7 @@ async fn a_node_that_has_set_its_data_aside_forms_no_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_waits_for_an_element_of_a_list() {
-    let options = alone("embedded");
+    let options = single_node("embedded");
     let node = Node::start(options, Components::real()).await.expect("a node");
     node.serving().await.expect("it serves");
 

@@ -103,7 +103,7 @@ impl Error {
 /// Except for [`Refused::Discarded`] and [`Refused::Stopped`] the proposal did not enter any log through this call.
 /// An earlier sending of the same bytes may still commit: the node tells repeats apart by its own sequence numbers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum LeaderRejection {
     /// This node does not lead.
     #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
@@ -124,7 +124,7 @@ pub enum Refused {
     Stopped,
 }
 
-impl Refused {
+impl LeaderRejection {
     /// Whether the call that was refused is certain to have put nothing into any log.
     #[must_use]
     pub fn is_certain(&self) -> bool {

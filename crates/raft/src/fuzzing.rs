@@ -59,24 +59,32 @@ pub fn messages(bytes: &[u8]) -> bool {
     let Some((kind, body)) = bytes.split_first() else { return false };
     let body = Bytes::copy_from_slice(body);
     match kind {
-        0 => same(body, message::decode_append, |append| message::encode_append(append).concat().into()),
-        1 => same(body, message::decode_append_answer, |(result, full)| {
-            message::encode_append_answer(&result, full)
+        0 => {
+            round_trips(body, message::decode_append, |append| message::encode_append(append).concat().into())
+        }
+        1 => round_trips(body, message::decode_append_response, |(result, full)| {
+            message::encode_append_response(&result, full)
         }),
-        2 => same(body, message::decode_vote, |vote| message::encode_vote(&vote)),
-        3 => same(body, message::decode_vote_answer, |answer| message::encode_vote_answer(&answer)),
-        4 => same(body, message::decode_transfer, |transfer| message::encode_transfer(&transfer)),
-        5 => same(body, message::decode_begin, |begin| message::encode_begin(&begin)),
-        6 => same(body, message::decode_begin_answer, |answer| message::encode_begin_answer(&answer)),
-        7 => same(body, message::decode_plain_vote, |vote| message::encode_plain_vote(&vote)),
-        8 => same(body, message::decode_gone_answer, |(gone, last)| message::encode_gone_answer(gone, last)),
+        2 => round_trips(body, message::decode_vote, |vote| message::encode_vote(&vote)),
+        3 => {
+            round_trips(body, message::decode_vote_response, |answer| message::encode_vote_response(&answer))
+        }
+        4 => round_trips(body, message::decode_transfer, |transfer| message::encode_transfer(&transfer)),
+        5 => round_trips(body, message::decode_begin, |begin| message::encode_begin(&begin)),
+        6 => round_trips(body, message::decode_begin_response, |answer| {
+            message::encode_begin_response(&answer)
+        }),
+        7 => round_trips(body, message::decode_plain_vote, |vote| message::encode_plain_vote(&vote)),
+        8 => round_trips(body, message::decode_leader_down_response, |(gone, last)| {
+            message::encode_leader_down_response(gone, last)
+        }),
         9 => message::decode_offset(body).is_ok(),
         _ => false,
     }
 }
 
 /// What is read is the same after it was written and read again.
-fn same<T: Debug, E: Debug>(
+fn round_trips<T: Debug, E: Debug>(
     body: Bytes,
     decode: impl Fn(Bytes) -> Result<T, E>,
     encode: impl Fn(T) -> Bytes,
@@ -169,7 +177,7 @@ mod tests {
         };
         let mut valid: Vec<_> =
             fixture("messages").map(|(name, body)| [&[kind(&name)][..], &body].concat()).collect();
-        valid.push([&[8][..], &message::encode_gone_answer(true, None)].concat());
+        valid.push([&[8][..], &message::encode_leader_down_response(true, None)].concat());
         Parser::new("raft-messages", messages, valid).fuzz(5000);
     }
 
@@ -178,7 +186,7 @@ mod tests {
         let valid = fixture("membership").map(|(_, bytes)| bytes).collect();
         // A length is believed up to the 16 MiB that a cold structure may take.
         Parser::new("raft-memberships", memberships, valid)
-            .refuses_cuts()
+            .rejects_truncated()
             .allocates(48 << 20, 200)
             .fuzz(4000);
     }

@@ -22,41 +22,41 @@
 //! All tasks run on the tokio runtime in which [`Transport::bind`] and [`Raft::start`] are called; give them one that
 //! client connections do not share, so that a busy client cannot delay a heartbeat.
 
+mod adapters;
+mod critical_tasks;
 mod error;
-mod essential;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
-mod glue;
 mod machine;
 mod members;
 mod metrics;
+mod observe;
 mod options;
 mod policy;
 mod raft;
-mod rounds;
 mod runtime;
+mod ticker;
 pub mod transport;
 mod types;
-mod watching;
 mod wire;
 
 pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, Vote};
 
 pub use self::{
-    error::{Error, ErrorKind, Refused},
-    essential::{Ended, Essential, How},
+    critical_tasks::{CriticalTasks, Ended, ExitReason},
+    error::{Error, ErrorKind, LeaderRejection},
     machine::{Capture, Committed, Fault, Payload, StateMachine},
     members::{Members, NodeInfo},
-    metrics::{Leadership, Metrics, Role, SnapshotFigures},
+    metrics::{Leadership, Metrics, Role, SnapshotStats},
     options::RaftOptions,
     raft::{
         Components, Raft,
-        reading::{Alone, Lease, Support},
+        read_index::{LeadershipAck, Lease, LeaseRead},
     },
-    rounds::Rounds,
     runtime::seed_simulation,
+    ticker::AlignedTicker,
     transport::{
-        CallError, Channel, ForwardAnswer, ForwardAnswers, ForwardSender, Net, Peer, PeerIdentity,
+        CallError, Channel, ForwardResponder, ForwardResponses, ForwardSender, Net, Peer, PeerIdentity,
         PeerService, Secrets, TcpNet, Transport, TransportOptions,
     },
     wire::handshake::VERSION_MAX as PROTOCOL_VERSION,

@@ -42,7 +42,7 @@ pub trait Capture: Send {
     fn next_block(&mut self) -> Option<Bytes>;
 
     /// The agreed time of the state, in milliseconds since the Unix epoch; goes into the manifest.
-    fn agreed_ms(&self) -> u64 {
+    fn cluster_time_ms(&self) -> u64 {
         0
     }
 }
@@ -61,7 +61,7 @@ impl TryFrom<Entry> for Committed {
     type Error = Error;
 
     fn try_from(entry: Entry) -> Result<Self, Error> {
-        types::o_entry(entry).map(crate::glue::machine::committed)
+        types::o_entry(entry).map(crate::adapters::machine::committed)
     }
 }
 

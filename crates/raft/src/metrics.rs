@@ -64,13 +64,13 @@ pub struct Metrics {
     /// The last entry that the latest snapshot includes.
     pub snapshot: Option<LogId>,
     /// The writing of snapshots on this node.
-    pub snapshots: SnapshotFigures,
+    pub snapshots: SnapshotStats,
     /// The last entry removed from the log.
     pub purged: Option<LogId>,
     /// On the leader: the last entry each node is known to have.
     pub replication: BTreeMap<NodeId, Option<LogId>>,
     /// On the leader: the time since each other node last answered.
-    pub last_answer: BTreeMap<NodeId, Option<Duration>>,
+    pub since_response: BTreeMap<NodeId, Option<Duration>>,
     /// On the leader: the time since a quorum last confirmed it; `None` before the first time.
     pub since_quorum_ack: Option<Duration>,
     /// Bytes of the entries in the log.
@@ -87,7 +87,7 @@ pub struct Metrics {
 
 /// What became of the snapshots that this node wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotFigures {
+pub struct SnapshotStats {
     /// One is being written.
     pub is_running: bool,
     /// The last attempt failed.

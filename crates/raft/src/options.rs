@@ -55,9 +55,9 @@ pub struct RaftOptions {
 impl Default for RaftOptions {
     fn default() -> Self {
         Self {
-            heartbeat: settings::HEARTBEAT.default_time(),
-            election_min: settings::ELECTION.default_time() / 2,
-            election_max: settings::ELECTION.default_time(),
+            heartbeat: settings::HEARTBEAT.default_duration(),
+            election_min: settings::ELECTION.default_duration() / 2,
+            election_max: settings::ELECTION.default_duration(),
             append_entries_max: 1024,
             append_bytes_max: 4 << 20,
             append_inflight_max: 64,

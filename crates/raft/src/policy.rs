@@ -26,11 +26,11 @@ use self::{
     reclaim::{Reclaimer, Usage},
 };
 use crate::{
-    Rounds,
-    glue::{ORaft, Shared, blocking},
-    raft::membership::hand_over,
+    AlignedTicker,
+    adapters::{ORaft, Shared, blocking},
+    observe,
+    raft::membership::transfer_to_best_voter,
     types::TypeConfig,
-    watching,
 };
 
 mod followers;
@@ -47,7 +47,7 @@ const UNMEASURED_BYTES_MAX: u64 = 4 << 20;
 /// Proposals wait when this many bytes of entries wait in memory for disk space.
 const WAITING_BYTES_MAX: u64 = 32 << 20;
 
-pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: Rounds, stopped: CancellationToken) {
+pub(crate) async fn run(raft: ORaft, shared: Arc<Shared>, rounds: AlignedTicker, stopped: CancellationToken) {
     let mut ticks = rounds.every(shared.options.policy_interval);
     let mut policy = Policy {
         raft,
@@ -122,10 +122,10 @@ impl Policy {
             Some((since, last))
                 if now - since >= shared.options.election_max && self.can_others_commit(last) =>
             {
-                hand_over(&self.raft, &shared, last).await;
+                transfer_to_best_voter(&self.raft, &shared, last).await;
             }
             None if is_tick && !votes => {
-                hand_over(&self.raft, &shared, 0).await;
+                transfer_to_best_voter(&self.raft, &shared, 0).await;
             }
             _ => {}
         }
@@ -138,7 +138,7 @@ impl Policy {
     /// Whether a quorum of other voters has free space and the entry at `index`. Without one a successor could not commit
     /// its first entry, and so could not serve reads.
     fn can_others_commit(&self, index: u64) -> bool {
-        let metrics = watching::gather(&self.raft, &self.shared);
+        let metrics = observe::current_metrics(&self.raft, &self.shared);
         let can_write = |node: &NodeId| {
             let matched = metrics.replication.get(node).copied().flatten();
             *node != metrics.node
@@ -195,7 +195,8 @@ impl Policy {
         let mut abandoned = Vec::new();
         if usage.is_short() {
             let waited = usage.is_exhausted().then(|| self.reclaimer.waited(now));
-            let plan = self.followers.plan(&watching::gather(&self.raft, shared), covered, waited, now);
+            let plan =
+                self.followers.plan(&observe::current_metrics(&self.raft, shared), covered, waited, now);
             (upto, abandoned) = (upto.max(Some(plan.upto)), plan.abandoned);
         }
         let Some(upto) = upto.filter(|upto| log.purged.is_none_or(|purged| purged.index < *upto)) else {
@@ -216,7 +217,7 @@ impl Policy {
 /// Sets the log's reserve, and measures.
 fn measure(shared: &Shared, log: &LogState, applied: Option<u64>) -> Usage {
     // Before the list: a snapshot that finishes in between must not be missed by both.
-    let figures = *shared.figures.lock();
+    let figures = *shared.snapshot_stats.lock();
     let snapshots = shared.snapshots.list();
     let newest = snapshots.first().and_then(|info| info.manifest.last_log_id).map(|id| id.index);
     let mut usage = Usage {

@@ -26,25 +26,25 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    Error, Fault, Leadership, Members, Metrics, NodeInfo, RaftOptions, Refused, StateMachine, Transport,
-    glue::{
+    Error, Fault, LeaderRejection, Leadership, Members, Metrics, NodeInfo, RaftOptions, StateMachine,
+    Transport,
+    adapters::{
         ORaft, Shared,
         log::LogStore,
         machine::{Machine, MachineStore},
         network::Network,
         service::Service,
     },
-    policy,
-    raft::reading::Reading,
-    types::{self, Data, RefusalResponder, TypeConfig},
-    watching,
+    observe, policy,
+    raft::read_index::ReadState,
+    types::{self, Data, RejectionResponder, TypeConfig},
 };
 
+pub(crate) mod fast_election;
+mod heartbeat;
 pub(crate) mod membership;
 mod missing;
-mod pulse;
-pub(crate) mod reading;
-pub(crate) mod succession;
+pub(crate) mod read_index;
 mod watchdog;
 
 /// What Raft works with on this node.
@@ -61,7 +61,7 @@ pub struct Components<M> {
     pub executor: Executor,
     /// The last entry that others know to be [committed](Raft::committed). This node may have lost it with a part of its disk:
     /// it elects nobody without it.
-    pub remembered: Option<LogId>,
+    pub peer_committed: Option<LogId>,
     /// The last entry that a corrupt last group of the log may have held; see [`Raft::missing_entry`].
     pub missing: Option<LogId>,
 }
@@ -78,7 +78,7 @@ pub struct Raft {
     /// The highest term in which a quorum is known to have confirmed this node as its leader.
     confirmed: Arc<watch::Sender<u64>>,
     stopped: CancellationToken,
-    reading: Arc<Reading>,
+    reading: Arc<ReadState>,
 }
 
 impl Raft {
@@ -92,12 +92,13 @@ impl Raft {
         options: RaftOptions,
         components: Components<M>,
     ) -> BoxFuture<'static, Result<Self, Error>> {
-        let Components { log, snapshots, machine, transport, executor, remembered, missing } = components;
+        let Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing } =
+            components;
         let machine: Machine = Arc::new(Mutex::new(machine));
         Self::boxed(
             node,
             options,
-            Components { log, snapshots, machine, transport, executor, remembered, missing },
+            Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing },
         )
     }
 
@@ -111,7 +112,8 @@ impl Raft {
 
     async fn run(node: NodeId, options: RaftOptions, components: Components<Machine>) -> Result<Self, Error> {
         options.check()?;
-        let Components { log, snapshots, machine, transport, executor, remembered, missing } = components;
+        let Components { log, snapshots, machine, transport, executor, peer_committed: remembered, missing } =
+            components;
         repair(&log, &snapshots).await?;
         let config = config(&options)?;
         let shared = Arc::new(Shared::new(node, options, log, snapshots, executor, remembered));
@@ -121,19 +123,19 @@ impl Raft {
         let mut machine = MachineStore::new(Arc::clone(&shared), machine);
         machine.restore().await.map_err(Error::Stopped)?;
         let stop = CancellationToken::new();
-        let essential = transport.essential().until(&stop, &TaskTracker::new());
+        let essential = transport.critical_tasks().until(&stop, &TaskTracker::new());
         let starting = ORaft::new(node.0, Arc::new(config), network, store, machine);
         let raft = essential.adopting(starting).await.map_err(|fatal| stopped(&shared, &fatal))?;
 
-        let watching = succession::watch(raft.clone(), Arc::clone(&shared), transport.clone());
+        let watching = fast_election::watch(raft.clone(), Arc::clone(&shared), transport.clone());
         let until = stop.clone();
         essential.spawn("succession", async move {
             until.run_until_cancelled(watching).await;
         });
         let (leadership, leadership_watch) = watch::channel(Leadership::default());
         let (members, members_watch) = watch::channel(Arc::default());
-        let (metrics, metrics_watch) = watch::channel(watching::gather(&raft, &shared));
-        let servers = watching::follow_servers(
+        let (metrics, metrics_watch) = watch::channel(observe::current_metrics(&raft, &shared));
+        let servers = observe::publish_leadership(
             raft.clone(),
             transport.clone(),
             leadership,
@@ -145,7 +147,12 @@ impl Raft {
         essential.spawn("pulse", {
             let (stop, pulse) = (
                 stop.clone(),
-                pulse::run(raft.clone(), Arc::clone(&shared), transport.rounds(), leadership_watch.clone()),
+                heartbeat::run(
+                    raft.clone(),
+                    Arc::clone(&shared),
+                    transport.ticker(),
+                    leadership_watch.clone(),
+                ),
             );
             async move {
                 stop.run_until_cancelled(pulse).await;
@@ -161,17 +168,17 @@ impl Raft {
         essential.spawn("watchdog", async move {
             watching.await;
         });
-        let metrics = watching::follow_metrics(
+        let metrics = observe::publish_metrics(
             raft.clone(),
             Arc::clone(&shared),
-            transport.rounds(),
+            transport.ticker(),
             metrics,
             stop.clone(),
         );
         essential.spawn("metrics", metrics);
         essential.spawn(
             "snapshots",
-            policy::run(raft.clone(), Arc::clone(&shared), transport.rounds(), stop.clone()),
+            policy::run(raft.clone(), Arc::clone(&shared), transport.ticker(), stop.clone()),
         );
         let resolving = missing::resolve(Arc::clone(&shared), transport.clone(), members_watch.clone());
         if missing.is_some() {
@@ -230,18 +237,19 @@ impl Raft {
     pub async fn propose(
         &self,
         data: Bytes,
-        refused: impl FnOnce(Refused) + Send + 'static,
+        rejected: impl FnOnce(LeaderRejection) + Send + 'static,
     ) -> Result<(), Error> {
-        self.confirmation().await;
+        self.wait_until_confirmed().await;
         self.shared.space.unpaused().await;
         let (leadership, node) = (self.leadership.clone(), self.shared.node);
-        let responder = RefusalResponder::new(move |why| refused(with_hint(why, &leadership, node)));
+        let responder =
+            RejectionResponder::new(move |why| rejected(with_leader_hint(why, &leadership, node)));
         self.raft.client_write_ff(Data(data), Some(responder)).await.map_err(|fatal| self.stopped(&fatal))
     }
 
     /// A new leader refuses everything until a quorum has answered it for the first time, some milliseconds after it won.
     /// Waits for that, so that the first proposals after an election are not refused.
-    async fn confirmation(&self) {
+    async fn wait_until_confirmed(&self) {
         let Leadership { term, leader_is_me, .. } = *self.leadership.borrow();
         if !leader_is_me || *self.confirmed.borrow() >= term {
             return;
@@ -269,8 +277,8 @@ impl Raft {
 
     /// On the leader: somebody waits for what this follower has applied, so it is to hear of each commit at once and not
     /// with the next entries. Holds for some time; cheap enough for every message that a follower sends.
-    pub fn hurry(&self, follower: NodeId) {
-        self.shared.commit_notices.hurry(follower);
+    pub fn notify_commit_eagerly(&self, follower: NodeId) {
+        self.shared.commit_notices.notify_eagerly(follower);
     }
 
     /// Who leads, and changes of it.
@@ -294,7 +302,7 @@ impl Raft {
     /// Where Raft stands on this node.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        watching::gather(&self.raft, &self.shared)
+        observe::current_metrics(&self.raft, &self.shared)
     }
 
     /// Follows [`Self::metrics`] some milliseconds behind; for waiting on conditions.
@@ -345,7 +353,7 @@ impl Raft {
     /// [`Error::Stopped`].
     pub fn elect(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            self.shared.promises_over().await;
+            self.shared.embargo_over().await;
             self.raft.trigger().elect(true).await.map_err(|fatal| self.stopped(&fatal))
         })
     }
@@ -412,10 +420,14 @@ impl Raft {
 }
 
 /// openraft names a leader only once the membership tells where it is; who leads is known earlier.
-fn with_hint(why: Refused, leadership: &watch::Receiver<Leadership>, node: NodeId) -> Refused {
+fn with_leader_hint(
+    why: LeaderRejection,
+    leadership: &watch::Receiver<Leadership>,
+    node: NodeId,
+) -> LeaderRejection {
     match why {
-        Refused::NotLeader { leader: None } => {
-            Refused::NotLeader { leader: leadership.borrow().leader.filter(|leader| *leader != node) }
+        LeaderRejection::NotLeader { leader: None } => {
+            LeaderRejection::NotLeader { leader: leadership.borrow().leader.filter(|leader| *leader != node) }
         }
         other => other,
     }

@@ -22,8 +22,8 @@ use openraft::{
 use rand_core::SeedableRng;
 use rand_xoshiro::{SplitMix64, Xoshiro256PlusPlus, rand_core::Rng};
 
-pub(crate) use self::queue::no_hurry;
-use crate::essential::Essential;
+pub(crate) use self::queue::defer_wakeup;
+use crate::critical_tasks::CriticalTasks;
 
 mod queue;
 mod watch;
@@ -53,14 +53,14 @@ pub(crate) fn draw_seed() -> u64 {
 ///
 /// openraft drops the reply to a heartbeat after one heartbeat interval, and the reply to a vote request after the shortest
 /// election timeout. Neither has a setting of its own, so a longer round trip or fsync would stop the cluster. The network
-/// adapter has its own timeout for each RPC (`glue/network.rs`), and this one only backs it up. The pinned version of
+/// adapter has its own timeout for each RPC (`adapters/network.rs`), and this one only backs it up. The pinned version of
 /// openraft calls `timeout` for one other purpose: to wait for its core after a reply was dropped.
 pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Inner = openraft_rt_tokio::TokioRuntime;
 
 /// Tokio with replayable randomness and one order of waiting, where tasks that end by a panic are told of
-/// ([`Essential`]), with queues and watched values of our own, and with [`RPC_TIMEOUT`]. Everything else is passed on.
+/// ([`CriticalTasks`]), with queues and watched values of our own, and with [`RPC_TIMEOUT`]. Everything else is passed on.
 #[derive(Debug)]
 pub(crate) struct Runtime(Inner);
 
@@ -84,10 +84,10 @@ impl AsyncRuntime for Runtime {
     {
         // With one type of future for each output, what a task consists of is compiled once.
         let future: BoxFuture<'static, T::Output> = Box::pin(queue::task(future));
-        let Some(owner) = Essential::owner() else { return Inner::spawn(future) };
+        let Some(owner) = CriticalTasks::owner() else { return Inner::spawn(future) };
         let (task, work) = owner.clone().adopted(type_name::<T>(), future);
         let spawned = Inner::spawn(work);
-        owner.note(task, spawned.abort_handle());
+        owner.register(task, spawned.abort_handle());
         spawned
     }
 
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_replays_what_is_drawn() {
+    fn a_seed_makes_randomness_reproducible() {
         let draw = |seed| {
             std::thread::spawn(move || {
                 seed_simulation(seed);

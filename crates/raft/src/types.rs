@@ -11,7 +11,7 @@ use openraft::{
 };
 use quorate_storage::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 
-use crate::{Error, Members, NodeInfo, Refused, runtime::Runtime, wire::membership};
+use crate::{Error, LeaderRejection, Members, NodeInfo, runtime::Runtime, wire::membership};
 
 /// openraft's configuration by types.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ impl RaftTypeConfig for TypeConfig {
     type Entry = OEntry;
     type AsyncRuntime = Runtime;
     type Responder<T>
-        = RefusalResponder
+        = RejectionResponder
     where
         T: OptionalSend + 'static;
     type Batch<T>
@@ -67,44 +67,44 @@ impl fmt::Display for Data {
 }
 
 /// Calls back when a proposal is refused or lost. Dropped without a word, it reports that Raft has stopped.
-pub(crate) struct RefusalResponder(Option<Box<dyn FnOnce(Refused) + Send>>);
+pub(crate) struct RejectionResponder(Option<Box<dyn FnOnce(LeaderRejection) + Send>>);
 
-impl RefusalResponder {
-    pub(crate) fn new(refused: impl FnOnce(Refused) + Send + 'static) -> Self {
+impl RejectionResponder {
+    pub(crate) fn new(refused: impl FnOnce(LeaderRejection) + Send + 'static) -> Self {
         Self(Some(Box::new(refused)))
     }
 }
 
-impl Drop for RefusalResponder {
+impl Drop for RejectionResponder {
     fn drop(&mut self) {
         if let Some(refused) = self.0.take() {
-            refused(Refused::Stopped);
+            refused(LeaderRejection::Stopped);
         }
     }
 }
 
 // openraft's responders are generic over what they are told; it only ever tells this one the outcome of a write.
-impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RefusalResponder {
+impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RejectionResponder {
     fn on_complete(mut self, result: T) {
         let Some(refused) = self.0.take() else { return };
         let outcome = (&result as &dyn Any).downcast_ref::<ClientWriteResult<TypeConfig>>();
         match outcome.expect("only outcomes of writes are reported") {
             Ok(_) => {}
-            Err(ClientWriteError::ForwardToLeader(forward)) => refused(refusal(forward)),
+            Err(ClientWriteError::ForwardToLeader(forward)) => refused(rejection(forward)),
             Err(ClientWriteError::LogEntryDiscarded(forward)) => {
-                refused(Refused::Discarded { leader: forward.leader_id.map(NodeId) });
+                refused(LeaderRejection::Discarded { leader: forward.leader_id.map(NodeId) });
             }
-            Err(_) => refused(Refused::Retry("the leader is not accepting proposals")),
+            Err(_) => refused(LeaderRejection::Retry("the leader is not accepting proposals")),
         }
     }
 }
 
 /// What openraft's refusal means for the caller. A leader that cannot act names nobody, so that nobody loops to it.
-pub(crate) fn refusal(forward: &ForwardToLeader<TypeConfig>) -> Refused {
+pub(crate) fn rejection(forward: &ForwardToLeader<TypeConfig>) -> LeaderRejection {
     match forward.reason {
-        ForwardReason::NotLeader => Refused::NotLeader { leader: forward.leader_id.map(NodeId) },
-        ForwardReason::LeadershipTransfer => Refused::Retry("a leadership transfer is in progress"),
-        ForwardReason::LeaseExpired => Refused::Retry("a quorum has not confirmed the leader yet"),
+        ForwardReason::NotLeader => LeaderRejection::NotLeader { leader: forward.leader_id.map(NodeId) },
+        ForwardReason::LeadershipTransfer => LeaderRejection::Retry("a leadership transfer is in progress"),
+        ForwardReason::LeaseExpired => LeaderRejection::Retry("a quorum has not confirmed the leader yet"),
     }
 }
 

@@ -115,7 +115,7 @@ impl Decoder {
             match buf.first() {
                 None => return Ok(None),
                 Some(b'*') => {
-                    if !self.begin(buf)? {
+                    if !self.array_header(buf)? {
                         return Ok(None);
                     }
                 }
@@ -130,8 +130,8 @@ impl Decoder {
     }
 
     /// Reads the count of arguments; false while its line is not whole. Counts of zero and less are skipped.
-    fn begin(&mut self, buf: &mut BytesMut) -> Result<bool, ProtocolError> {
-        let (count, end) = match quick_header(buf.get(1..)) {
+    fn array_header(&mut self, buf: &mut BytesMut) -> Result<bool, ProtocolError> {
+        let (count, end) = match fast_header(buf.get(1..)) {
             Some((count, bytes)) => (Ok(count), bytes + 1),
             None => {
                 let Some(end) = self.line_end(buf, b'\r', ProtocolError::ArgsCountTooBig)? else {
@@ -195,7 +195,7 @@ impl Decoder {
     fn bulk_header(&mut self, buf: &BytesMut) -> Result<Option<usize>, ProtocolError> {
         let rest = buf.get(self.position..).unwrap_or_default();
         let (length, bytes) = match rest.split_first() {
-            Some((b'$', digits)) if let Some((length, bytes)) = quick_header(Some(digits)) => {
+            Some((b'$', digits)) if let Some((length, bytes)) = fast_header(Some(digits)) => {
                 (length, bytes + 1)
             }
             _ => match self.bulk_header_slow(rest)? {
@@ -292,7 +292,7 @@ enum Line {
 /// The common header: up to nine digits, CR and one more byte, all there. Gives the number and the bytes behind it.
 /// Everything else, right or wrong, is for the slow path, which knows the rules.
 #[inline]
-fn quick_header(rest: Option<&[u8]>) -> Option<(usize, usize)> {
+fn fast_header(rest: Option<&[u8]>) -> Option<(usize, usize)> {
     let rest = rest?;
     let mut value = 0_usize;
     for (bytes, &byte) in rest.iter().take(10).enumerate() {

@@ -47,7 +47,7 @@ fn double_quoted<'a>(mut rest: &'a [u8], out: &mut BytesMut) -> Result<&'a [u8],
     loop {
         let (byte, tail) = match *rest {
             [] => return Err(ProtocolError::UnbalancedQuotes),
-            [b'"', ref tail @ ..] => return closed(tail),
+            [b'"', ref tail @ ..] => return after_closing_quote(tail),
             [b'\\', b'x', high, low, ref tail @ ..]
                 if let (Some(high), Some(low)) = (hex_digit(high), hex_digit(low)) =>
             {
@@ -65,7 +65,7 @@ fn single_quoted<'a>(mut rest: &'a [u8], out: &mut BytesMut) -> Result<&'a [u8],
     loop {
         let (byte, tail) = match *rest {
             [] => return Err(ProtocolError::UnbalancedQuotes),
-            [b'\'', ref tail @ ..] => return closed(tail),
+            [b'\'', ref tail @ ..] => return after_closing_quote(tail),
             [b'\\', b'\'', ref tail @ ..] => (b'\'', tail),
             [byte, ref tail @ ..] => (byte, tail),
         };
@@ -75,7 +75,7 @@ fn single_quoted<'a>(mut rest: &'a [u8], out: &mut BytesMut) -> Result<&'a [u8],
 }
 
 /// What follows a closing quote, which must be nothing or white space.
-fn closed(rest: &[u8]) -> Result<&[u8], ProtocolError> {
+fn after_closing_quote(rest: &[u8]) -> Result<&[u8], ProtocolError> {
     match rest.first() {
         Some(&byte) if !is_space(byte) => Err(ProtocolError::UnbalancedQuotes),
         _ => Ok(rest),

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::error::ProtocolError;
 use crate::reply::Reply;
-use crate::value_decoder::{ValueDecoder, ValueLimits, whole};
+use crate::value_decoder::{ValueDecoder, ValueLimits, has_complete_reply};
 
 /// One reply of RESP2 or RESP3.
 ///
@@ -65,7 +65,7 @@ impl Value {
     /// The bytes are no reply, or exceed the default limits.
     pub fn decode(buf: &mut BytesMut) -> Result<Option<Self>, ProtocolError> {
         let limits = ValueLimits::default();
-        if whole(buf, &limits)? { ValueDecoder::new(limits).decode(buf) } else { Ok(None) }
+        if has_complete_reply(buf, &limits)? { ValueDecoder::new(limits).decode(buf) } else { Ok(None) }
     }
 
     /// Appends this value to a reply, downgraded where the client speaks RESP2.

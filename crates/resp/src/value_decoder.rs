@@ -210,7 +210,7 @@ impl ValueDecoder {
 }
 
 /// True if `buf` starts with a whole reply.
-pub(crate) fn whole(buf: &[u8], limits: &ValueLimits) -> Result<bool, ProtocolError> {
+pub(crate) fn has_complete_reply(buf: &[u8], limits: &ValueLimits) -> Result<bool, ProtocolError> {
     let mut rest = buf;
     let mut wanted = 1_usize;
     while wanted > 0 {

@@ -16,9 +16,9 @@ const LIMITS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 << 20, 
 const RUNTIMES: [Runtime; 2] = [Runtime::V1, Runtime::V2 { redis_version: "7.4.0" }];
 
 /// A host without commands.
-struct Nobody;
+struct EchoHost;
 
-impl Host for Nobody {
+impl Host for EchoHost {
     fn steps(&mut self, _: &[Vec<u8>]) -> usize {
         0
     }
@@ -35,7 +35,7 @@ impl Host for Nobody {
         Some(true)
     }
 
-    fn passes_on(&mut self) {}
+    fn error_propagated(&mut self) {}
 
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 
@@ -48,7 +48,7 @@ fn run(runtime: Runtime, code: &[u8], args: &[&[u8]]) -> Value {
     let mut reply = Reply::new(Protocol::Resp3);
     let sha = sha1_hex(code);
     let call = Call { sha: &sha, code, keys: &[], args, limits: Limits { runtime, ..LIMITS } };
-    eval(call, &mut Nobody, &mut reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
+    eval(call, &mut EchoHost, &mut reply).unwrap_or_else(|abort| reply.error(abort.legacy_text()));
     let mut bytes = BytesMut::from(&reply.take()[..]);
     let value = Value::decode(&mut bytes).expect("replies are well formed").expect("and whole");
     assert!(bytes.is_empty(), "a script has one reply");
@@ -56,7 +56,7 @@ fn run(runtime: Runtime, code: &[u8], args: &[&[u8]]) -> Value {
 }
 
 /// Whether a script of ours took its argument. It says what is wrong in an error.
-fn takes(code: &str, argument: &[u8]) -> bool {
+fn script_accepts(code: &str, argument: &[u8]) -> bool {
     let takes = |runtime| match run(runtime, code.as_bytes(), &[argument]) {
         Value::Integer(taken) => taken == 1,
         Value::Null => false,
@@ -68,7 +68,7 @@ fn takes(code: &str, argument: &[u8]) -> bool {
 
 /// JSON: what is read is the same after it was written and read again.
 pub fn json(text: &[u8]) -> bool {
-    takes(
+    script_accepts(
         "local read, value = pcall(cjson.decode, ARGV[1])
          if not read then return 0 end
          local written, text = pcall(cjson.encode, value)
@@ -82,7 +82,7 @@ pub fn json(text: &[u8]) -> bool {
 
 /// `MessagePack`: what is read is the same after it was written and read again.
 pub fn msgpack(bytes: &[u8]) -> bool {
-    takes(
+    script_accepts(
         "-- Tables as keys have no order that survives decoding.
          local function check_keys(value)
              if type(value) ~= 'table' then return end
@@ -108,7 +108,7 @@ pub fn msgpack(bytes: &[u8]) -> bool {
 
 /// A format of `struct`, a line end, and the bytes for it.
 pub fn structure(bytes: &[u8]) -> bool {
-    takes(
+    script_accepts(
         "local format, bytes = ARGV[1]:match('^([^\\n]*)\\n(.*)$')
          if not format then return 0 end
          local read = pcall(struct.unpack, format, bytes)

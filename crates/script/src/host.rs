@@ -42,7 +42,7 @@ pub trait Host {
     fn log(&mut self, level: LogLevel, line: &[u8]);
 
     /// Hears, at the end, that the script's result is an error that one of its commands has answered.
-    fn passes_on(&mut self);
+    fn error_propagated(&mut self);
 
     /// Seeds the random numbers of the script.
     fn seed(&mut self) -> u64;

@@ -16,47 +16,47 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::ServeOptions;
 
 /// Descriptors that the node keeps for itself beside those of the log: the admin API has up to 256 connections.
-const OWN: u64 = 384;
+const RESERVED_DESCRIPTORS: u64 = 384;
 /// More descriptors than this are not asked for.
-const WANTED_MAX: u64 = 1 << 20;
+const OPEN_FILES_MAX: u64 = 1 << 20;
 
 /// The connections that clients may have, on all ports together.
 #[derive(Debug, Clone)]
-pub struct Places {
+pub struct ConnectionLimit {
     free: Arc<Semaphore>,
     max: usize,
 }
 
 /// One of them; free again when dropped.
 #[derive(Debug)]
-pub(crate) struct Place(#[expect(dead_code, reason = "held for its end")] OwnedSemaphorePermit);
+pub(crate) struct ConnectionPermit(#[expect(dead_code, reason = "held for its end")] OwnedSemaphorePermit);
 
 /// As many as anybody wants.
-impl Default for Places {
-    fn default() -> Places {
-        Places::new(Semaphore::MAX_PERMITS)
+impl Default for ConnectionLimit {
+    fn default() -> ConnectionLimit {
+        ConnectionLimit::new(Semaphore::MAX_PERMITS)
     }
 }
 
-impl Places {
+impl ConnectionLimit {
     /// So many.
-    pub fn new(max: usize) -> Places {
-        Places { free: Arc::new(Semaphore::new(max)), max }
+    pub fn new(max: usize) -> ConnectionLimit {
+        ConnectionLimit { free: Arc::new(Semaphore::new(max)), max }
     }
 
     /// As many as this process has descriptors for, once it has as many of those as it may have.
-    pub(crate) fn of_process(options: &ServeOptions) -> Places {
+    pub(crate) fn of_process(options: &ServeOptions) -> ConnectionLimit {
         let open_files_max = raise_limit();
-        let places = Places::new(left_to_clients(open_files_max, options));
+        let limit = ConnectionLimit::new(left_to_clients(open_files_max, options));
         let wanted = Settings::default().number(SettingId::of("maxclients"));
-        if usize::try_from(wanted).is_ok_and(|wanted| places.max < wanted) {
+        if usize::try_from(wanted).is_ok_and(|wanted| limit.max < wanted) {
             tracing::warn!(
                 open_files_max,
-                maxclients = places.max,
+                maxclients = limit.max,
                 "the open file limit is too low for maxclients; raise it (ulimit -n, LimitNOFILE)"
             );
         }
-        places
+        limit
     }
 
     /// How many there are.
@@ -65,23 +65,23 @@ impl Places {
     }
 
     /// A place for one more connection, if there is any.
-    pub(crate) fn take(&self) -> Option<Place> {
-        Arc::clone(&self.free).try_acquire_owned().ok().map(Place)
+    pub(crate) fn try_acquire(&self) -> Option<ConnectionPermit> {
+        Arc::clone(&self.free).try_acquire_owned().ok().map(ConnectionPermit)
     }
 }
 
 fn left_to_clients(open_files_max: u64, options: &ServeOptions) -> usize {
     // Its segments stay open, and it grows while a snapshot is written.
     let log_bytes = options.log_kept_bytes_max.saturating_add(options.snapshot_log_bytes.saturating_mul(2));
-    let own = OWN.saturating_add(log_bytes / options.segment_bytes.max(1));
+    let own = RESERVED_DESCRIPTORS.saturating_add(log_bytes / options.segment_bytes.max(1));
     usize::try_from(open_files_max - own.min(open_files_max / 2)).unwrap_or(usize::MAX)
 }
 
 /// Shells and containers begin with few descriptors and let a process take more, as Redis does. Gives how many it has.
 fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = maximum.unwrap_or(WANTED_MAX).min(WANTED_MAX);
-    let current = current.unwrap_or(WANTED_MAX);
+    let wanted = maximum.unwrap_or(OPEN_FILES_MAX).min(OPEN_FILES_MAX);
+    let current = current.unwrap_or(OPEN_FILES_MAX);
     if current >= wanted {
         return current;
     }
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn the_process_takes_all_that_it_may_have() {
+    fn the_soft_limit_is_raised_to_the_hard_limit() {
         raise_limit();
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        assert!(current.unwrap_or(u64::MAX) >= maximum.unwrap_or(WANTED_MAX).min(WANTED_MAX));
+        assert!(current.unwrap_or(u64::MAX) >= maximum.unwrap_or(OPEN_FILES_MAX).min(OPEN_FILES_MAX));
     }
 }

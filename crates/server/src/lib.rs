@@ -5,8 +5,8 @@ mod cluster;
 mod descriptors;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
-mod listening;
 mod metrics;
+mod multi_listener;
 mod node_admin;
 mod options;
 mod ports;
@@ -17,12 +17,12 @@ mod sentinel;
 mod serve;
 mod targets;
 
-pub use descriptors::Places;
+pub use descriptors::ConnectionLimit;
 pub use metrics::LOG_LINES_DROPPED;
 pub use node_admin::is_cluster_setting;
 pub use options::{
-    Binds, Bound, DebugAccess, HostPort, LogEngine, OptionsError, PeerTls, ReadMode, Roles, ServeOptions,
-    TlsAuthClients,
+    Binds, BoundAddresses, DebugAccess, HostPort, LogEngine, OptionsError, PeerTls, ReadMode, Roles,
+    ServeOptions, TlsAuthClients,
 };
 pub use quorate::session::Log;
 pub use secret::{SECRET_BYTES_MAX, SECRET_BYTES_MIN, Secret, password};

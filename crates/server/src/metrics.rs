@@ -76,7 +76,7 @@ impl Collector for Scrape {
         let report = self.node.report();
         let facts = self.node.facts();
         let pipeline = self.node.pipeline_gauges();
-        let log = self.node.log_figures();
+        let log = self.node.log_stats();
         let stats = &self.node.front().stats;
         let leads = facts.leader == Some(facts.node) && facts.node != 0;
 
@@ -194,7 +194,7 @@ impl Scrape {
     fn encode_tls(&self, w: &mut Writer<'_>) -> fmt::Result {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let ends = self.tls.iter().flat_map(|one| {
+        let expiries = self.tls.iter().flat_map(|one| {
             // The first word is enough: `admin API`.
             let name = one.name().split(' ').next().unwrap_or_default();
             let validity = one.validity();
@@ -202,8 +202,8 @@ impl Scrape {
                 .into_iter()
                 .filter_map(move |(whose, end)| Some((name, whose, end?.saturating_sub(now))))
         });
-        let ends: Vec<_> = ends.collect();
-        if !ends.is_empty() {
+        let expiries: Vec<_> = expiries.collect();
+        if !expiries.is_empty() {
             let help = "Time until the earliest expiry of the certificates in use; negative once expired";
             let mut family = w.0.encode_descriptor(
                 "tls_certificate_expires_in",
@@ -211,7 +211,7 @@ impl Scrape {
                 Some(&Unit::Seconds),
                 MetricType::Gauge,
             )?;
-            for (name, whose, left) in ends {
+            for (name, whose, left) in expiries {
                 let labels = [("of", name), ("certificate", whose)];
                 ConstGauge::new(left).encode(family.encode_family(&labels)?)?;
             }

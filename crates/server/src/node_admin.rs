@@ -126,12 +126,12 @@ impl AdminBackend for NodeAdmin {
                 return Err(unknown());
             }
             let users = || self.node.with_state(|state| state.users.clone());
-            let barrier = self.node.barrier(ReadMode::Index);
+            let read_index = self.node.barrier(ReadMode::Index);
             if is_open(&users()) {
                 // A lagging or partitioned node may have missed the first password.
-                barrier.await.map_err(|_| unknown())?;
+                read_index.await.map_err(|_| unknown())?;
             } else {
-                let _no_quorum = tokio::time::timeout(USERS_TIMEOUT, barrier).await;
+                let _no_quorum = tokio::time::timeout(USERS_TIMEOUT, read_index).await;
             }
             Ok(users())
         }
@@ -175,7 +175,7 @@ mod tests {
 
     /// `CONFIG GET` shows them from a table of its own.
     #[test]
-    fn clients_are_shown_the_defaults_that_nodes_have() {
+    fn config_get_defaults_match_the_node_defaults() {
         for (setting, default) in [
             (TLS_AUTH_CLIENTS.name, TLS_AUTH_CLIENTS.default.name()),
             (ENABLE_DEBUG_COMMAND.name, ENABLE_DEBUG_COMMAND.default.name()),

@@ -111,7 +111,7 @@ pub struct ServeOptions {
     pub sentinel_names: Vec<String>,
     /// Whether the Sentinel port asks for the cluster's password, where there is one.
     pub sentinel_auth: bool,
-    /// Which nodes call themselves master; see [`ServeOptions::roles_by_ports`].
+    /// Which nodes call themselves master; see [`ServeOptions::default_roles`].
     pub roles: Roles,
     /// Whether the node emulates a Redis Cluster with one shard.
     pub cluster_enabled: bool,
@@ -163,7 +163,7 @@ pub struct ServeOptions {
 
 /// The addresses that a node really listens on, once its ports are bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bound {
+pub struct BoundAddresses {
     /// Redis clients.
     pub resp: Option<SocketAddr>,
     /// The admin HTTP API.
@@ -260,7 +260,7 @@ impl ServeOptions {
     /// the nodes what they are: they are to tell of one master. Who knows the address of a node alone needs a master there.
     /// Redis Cluster clients compare the replies of several nodes too.
     #[must_use]
-    pub fn roles_by_ports(&self) -> Roles {
+    pub fn default_roles(&self) -> Roles {
         if self.has_sentinel() || self.cluster_enabled { Roles::Leader } else { Roles::Any }
     }
 
@@ -315,16 +315,16 @@ impl ServeOptions {
             None => self.announced_at(name, bind, peer_host.as_deref()),
         };
         // Clients are told one port: the plain one, where there is one, as there may be two kinds of them.
-        let told = |plain: &str, tls: Option<String>| {
+        let advertised = |plain: &str, tls: Option<String>| {
             if plain.is_empty() { tls.unwrap_or_default() } else { plain.to_owned() }
         };
         Ok(Addresses {
-            resp: one("resp", &self.announce_resp, &told(&self.resp_bind, self.tls_bind()))?,
+            resp: one("resp", &self.announce_resp, &advertised(&self.resp_bind, self.tls_bind()))?,
             admin: one("admin", &self.announce_admin, &self.admin_bind)?,
             sentinel: one(
                 "sentinel",
                 &self.announce_sentinel,
-                &told(&self.sentinel_bind, self.sentinel_tls_bind()),
+                &advertised(&self.sentinel_bind, self.sentinel_tls_bind()),
             )?,
             peer,
         })
@@ -332,7 +332,7 @@ impl ServeOptions {
 
     fn announced_at(&self, name: &str, bind: &str, fallback: Option<&str>) -> Result<String, OptionsError> {
         let binds = Binds::parse(bind)?;
-        let Some(bound) = binds.best() else { return Ok(String::new()) };
+        let Some(bound) = binds.preferred() else { return Ok(String::new()) };
         let host = match (&self.announce_host, fallback) {
             // A port that is bound to loopback is reached there only, whatever the host is called.
             (Some(host), _) if !bound.is_loopback() => host.trim_matches(['[', ']']),
@@ -362,7 +362,7 @@ impl ServeOptions {
         let mut taken: Vec<(&str, HostPort<'_>)> = Vec::new();
         for (name, bind) in binds.iter().filter(|(_, bind)| !bind.is_empty()) {
             let binds = Binds::parse(bind).map_err(|e| OptionsError(format!("{name}: {e}")))?;
-            if binds.best().is_none() {
+            if binds.preferred().is_none() {
                 return Err(OptionsError(format!(
                     "{name}: {bind:?} contains no address; give HOST:PORT, or an empty value to disable the port"
                 )));
@@ -404,9 +404,9 @@ impl ServeOptions {
             }
         }
         // A name stands in messages whose parts are set apart by spaces.
-        let wrong =
+        let is_invalid =
             |name: &&String| name.is_empty() || name.chars().any(|c| c.is_whitespace() || c.is_control());
-        if let Some(name) = self.sentinel_names.iter().find(wrong) {
+        if let Some(name) = self.sentinel_names.iter().find(is_invalid) {
             return Err(OptionsError(format!(
                 "sentinel-names: invalid master name {name:?}: expected a non-empty name without \
                  whitespace or control characters"

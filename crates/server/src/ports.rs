@@ -12,17 +12,17 @@ use quorate::Unbound;
 use quorate::admin::Addresses;
 use quorate_tls::Server;
 
-use crate::descriptors::Places;
-use crate::listening::Listening;
+use crate::descriptors::ConnectionLimit;
+use crate::multi_listener::MultiListener;
 use crate::resp::unix::UnixSocket;
 use crate::resp::{Listener, ListenerOptions};
 use crate::sentinel::Sockets;
-use crate::{Bound, ServeError, ServeOptions};
+use crate::{BoundAddresses, ServeError, ServeOptions};
 
 /// The bound sockets; none where nothing is to be served.
 pub(crate) struct Ports {
     pub(crate) resp: Option<Listener>,
-    pub(crate) admin: Option<Listening>,
+    pub(crate) admin: Option<MultiListener>,
     pub(crate) sentinel: Option<Sockets>,
 }
 
@@ -31,12 +31,12 @@ impl Ports {
     pub(crate) async fn bind(
         options: &ServeOptions,
         tls: Option<&Arc<Server>>,
-        places: &Places,
+        limit: &ConnectionLimit,
     ) -> Result<Ports, ServeError> {
         let listener_options = ListenerOptions {
             protected_mode: options.protected_mode,
             drain_max: Duration::from_millis(options.drain_ms_max),
-            places: places.clone(),
+            connection_limit: limit.clone(),
             ..ListenerOptions::default()
         };
         Ok(Ports {
@@ -73,12 +73,12 @@ impl Ports {
     }
 
     /// Where everything listens; peers at `peer`.
-    pub(crate) fn bound(&self, peer: SocketAddr) -> Bound {
+    pub(crate) fn bound(&self, peer: SocketAddr) -> BoundAddresses {
         let sentinel = self.sentinel.as_ref();
-        Bound {
+        BoundAddresses {
             resp: first(self.resp.as_ref().map(Listener::addresses)),
             tls: first(self.resp.as_ref().map(Listener::tls_addresses)),
-            admin: self.admin.as_ref().and_then(Listening::address),
+            admin: self.admin.as_ref().and_then(MultiListener::address),
             sentinel: sentinel.and_then(|sockets| sockets.plain.address()),
             sentinel_tls: sentinel.and_then(|sockets| sockets.tls.as_ref()?.0.address()),
             peer,
@@ -110,7 +110,7 @@ async fn bind_clients(
     if plain.is_empty() && secure.is_none() && unix.is_none() {
         return Ok(None);
     }
-    Ok(Some(Listener::of(plain, secure, unix, listener_options)))
+    Ok(Some(Listener::from_sockets(plain, secure, unix, listener_options)))
 }
 
 async fn bind_sentinel(
@@ -128,7 +128,7 @@ async fn bind_sentinel(
 }
 
 /// Listens at the addresses of a setting.
-async fn bind(name: &'static str, addresses: &str, only_v6: bool) -> Result<Listening, ServeError> {
+async fn bind(name: &'static str, addresses: &str, only_v6: bool) -> Result<MultiListener, ServeError> {
     let failed = |Unbound { address, source }| ServeError::Bind { name, address, source };
-    Listening::at(addresses, only_v6).await.map_err(failed)
+    MultiListener::bind_all(addresses, only_v6).await.map_err(failed)
 }

@@ -50,7 +50,7 @@ impl Secret {
         path: &Path,
     ) -> Result<(Vec<Self>, Option<&'static str>), ServeError> {
         let bytes = contents(name, path)?;
-        let wrong = |detail: &str| wrong(name, path, detail);
+        let invalid = |detail: &str| file_error(name, path, detail);
         let lines =
             bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
         let (mut comments, mut lines): (Vec<_>, Vec<_>) = lines.partition(|line| is_comment(line));
@@ -65,7 +65,7 @@ impl Secret {
                 comments.dedup();
             }
             if comments.len() != 1 {
-                return Err(wrong(&format!(
+                return Err(invalid(&format!(
                     "the file holds no secret: expected a line of at least {SECRET_BYTES_MIN} characters that does \
                      not start with #, or only one such line that does"
                 )));
@@ -77,7 +77,7 @@ impl Secret {
         }
         let secret = |line: &[u8]| check(line).map(|()| Self(String::from_utf8_lossy(line).into_owned()));
         let secrets: Result<_, _> = lines.into_iter().map(secret).collect();
-        Ok((secrets.map_err(|detail| wrong(&detail))?, warning))
+        Ok((secrets.map_err(|detail| invalid(&detail))?, warning))
     }
 
     /// The secret itself, for those who prove that they know it.
@@ -130,10 +130,10 @@ fn is_decoration(line: &[u8]) -> bool {
 /// If the file cannot be read, or its first line is empty, no text, or longer than [`SECRET_BYTES_MAX`].
 pub fn password(name: &'static str, path: &Path) -> Result<String, ServeError> {
     let bytes = contents(name, path)?;
-    let wrong = |detail: &str| wrong(name, path, detail);
-    let text = std::str::from_utf8(&bytes).map_err(|_| wrong("the file is not valid UTF-8"))?;
+    let invalid = |detail: &str| file_error(name, path, detail);
+    let text = std::str::from_utf8(&bytes).map_err(|_| invalid("the file is not valid UTF-8"))?;
     let first = text.lines().next().filter(|line| !line.is_empty());
-    let first = first.ok_or_else(|| wrong("the first line is empty: expected the password"))?;
+    let first = first.ok_or_else(|| invalid("the first line is empty: expected the password"))?;
     if !is_comment(first.as_bytes()) {
         return Ok(first.to_owned());
     }
@@ -146,17 +146,17 @@ pub fn password(name: &'static str, path: &Path) -> Result<String, ServeError> {
 const CONTAINER_SECRETS: &str = "/run/secrets";
 
 /// Whether every user of this machine may read a file that holds a secret.
-pub(crate) fn is_open_to_all(path: &Path) -> bool {
+pub(crate) fn is_world_readable(path: &Path) -> bool {
     !path.starts_with(CONTAINER_SECRETS)
         && std::fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o004 != 0)
 }
 
 /// What a file with a secret holds, as an editor shows it.
 fn contents(name: &'static str, path: &Path) -> Result<Vec<u8>, ServeError> {
-    quorate_tls::read_text(path, SECRET_BYTES_MAX as u64).map_err(|e| wrong(name, path, &e.to_string()))
+    quorate_tls::read_text(path, SECRET_BYTES_MAX as u64).map_err(|e| file_error(name, path, &e.to_string()))
 }
 
-fn wrong(name: &'static str, path: &Path, detail: &str) -> ServeError {
+fn file_error(name: &'static str, path: &Path, detail: &str) -> ServeError {
     ServeError::SecretFile { name, detail: format!("{}: {detail}", path.display()) }
 }
 
@@ -245,9 +245,9 @@ mod tests {
         std::fs::write(&path, "0123456789abcdef").expect("writes");
         for (mode, is_open) in [(0o600, false), (0o640, false), (0o644, true), (0o444, true)] {
             std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).expect("changed");
-            assert_eq!(is_open_to_all(&path), is_open, "{mode:o}");
+            assert_eq!(is_world_readable(&path), is_open, "{mode:o}");
         }
-        assert!(!is_open_to_all(&dir.path().join("missing")));
+        assert!(!is_world_readable(&dir.path().join("missing")));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use parking_lot::RwLock;
 use crate::{Secret, ServeError};
 
 /// How often the files are read. It is also how long a new secret may take to be known.
-const POLL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Secrets of which each is accepted. Copies share them.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ impl From<Secret> for Secrets {
     }
 }
 
-type Use = Box<dyn Fn(&[Secret]) + Send>;
+type OnChange = Box<dyn Fn(&[Secret]) + Send>;
 
 /// A file, and who is told what it holds.
 pub(crate) struct SecretFile {
@@ -41,8 +41,8 @@ pub(crate) struct SecretFile {
     path: PathBuf,
     known: Vec<Secret>,
     /// What was wrong with it when it was last read, so that it is told once.
-    trouble: String,
-    used_by: Use,
+    last_error: String,
+    on_change: OnChange,
 }
 
 impl SecretFile {
@@ -50,39 +50,46 @@ impl SecretFile {
     ///
     /// # Errors
     /// It cannot be used.
-    pub(crate) fn open(name: &'static str, path: PathBuf, used_by: Use) -> Result<SecretFile, ServeError> {
+    pub(crate) fn open(
+        name: &'static str,
+        path: PathBuf,
+        on_change: OnChange,
+    ) -> Result<SecretFile, ServeError> {
         let (known, warning) = Secret::read_with_warning(name, &path)?;
         warn(name, warning);
-        used_by(&known);
-        Ok(SecretFile { name, path, known, trouble: String::new(), used_by })
+        on_change(&known);
+        Ok(SecretFile { name, path, known, last_error: String::new(), on_change })
     }
 
     /// As [`SecretFile::open`], for a list.
     ///
     /// # Errors
     /// It cannot be used.
-    pub(crate) fn of(name: &'static str, path: PathBuf) -> Result<(SecretFile, Secrets), ServeError> {
+    pub(crate) fn open_shared(
+        name: &'static str,
+        path: PathBuf,
+    ) -> Result<(SecretFile, Secrets), ServeError> {
         let secrets = Secrets::default();
         let list = secrets.clone();
         let file = SecretFile::open(name, path, Box::new(move |known| *list.0.write() = known.to_vec()))?;
         Ok((file, secrets))
     }
 
-    fn look(&mut self) {
+    fn reload(&mut self) {
         match Secret::read_with_warning(self.name, &self.path) {
-            Ok((known, _)) if known == self.known => self.trouble.clear(),
+            Ok((known, _)) if known == self.known => self.last_error.clear(),
             Ok((known, warning)) => {
                 warn(self.name, warning);
                 tracing::info!(secrets = known.len(), "{}: the file has changed and was reloaded", self.name);
-                (self.used_by)(&known);
+                (self.on_change)(&known);
                 self.known = known;
-                self.trouble.clear();
+                self.last_error.clear();
             }
             Err(error) => {
-                let trouble = error.to_string();
-                if trouble != self.trouble {
-                    tracing::warn!("{trouble}; the previous contents stay in use");
-                    self.trouble = trouble;
+                let message = error.to_string();
+                if message != self.last_error {
+                    tracing::warn!("{message}; the previous contents stay in use");
+                    self.last_error = message;
                 }
             }
         }
@@ -98,13 +105,13 @@ fn warn(name: &str, warning: Option<&str>) {
 /// Has new secrets used as they come. Ends only by being dropped.
 pub(crate) async fn watch(mut files: Vec<SecretFile>) {
     while !files.is_empty() {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // They may be on a disk that takes its time.
-        let looked = tokio::task::spawn_blocking(move || {
-            files.iter_mut().for_each(SecretFile::look);
+        let reloaded = tokio::task::spawn_blocking(move || {
+            files.iter_mut().for_each(SecretFile::reload);
             files
         });
-        match looked.await {
+        match reloaded.await {
             Ok(same) => files = same,
             // A panic has been reported where it happened; else the runtime ends.
             Err(_) => return,
@@ -119,22 +126,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_file_holds_is_used_as_soon_as_it_is_right() {
+    fn only_valid_file_contents_are_reloaded() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("token");
         let (old, new) = ("0123456789abcdef", "fedcba9876543210");
         fs::write(&path, format!("{old}\n")).expect("written");
-        let (mut file, secrets) = SecretFile::of("admin-token-file", path.clone()).expect("a secret");
+        let (mut file, secrets) =
+            SecretFile::open_shared("admin-token-file", path.clone()).expect("a secret");
         let mut accepts = |text: String| {
             fs::write(&path, text).expect("written");
-            file.look();
+            file.reload();
             [old, new].map(|secret| secrets.matches(secret.as_bytes()))
         };
         assert_eq!(accepts(format!("{old}\n\n{new}\r\n")), [true, true]);
         assert_eq!(accepts("half\n".into()), [true, true], "a file that is being written changes nothing");
         assert_eq!(accepts(new.into()), [false, true]);
         fs::remove_file(&path).expect("removed");
-        file.look();
-        assert!(file.trouble.contains("token") && secrets.matches(new.as_bytes()));
+        file.reload();
+        assert!(file.last_error.contains("token") && secrets.matches(new.as_bytes()));
     }
 }

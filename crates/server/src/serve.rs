@@ -13,7 +13,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use quorate::admin::{Addresses, Call};
 use quorate::session::Backend as _;
-use quorate::{Components, Essential, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session};
+use quorate::{
+    Components, CriticalTasks, FirstPassword, Limits, Membership, Node, NodeOptions, Phase, session,
+};
 use quorate_commands::Settings;
 use quorate_settings::Choice as _;
 use quorate_tls::{Peers, Reload, Server};
@@ -23,21 +25,21 @@ use tokio_util::task::TaskTracker;
 
 use crate::admin::{self, AdminOptions};
 use crate::cluster::{Emulation, TlsPort};
-use crate::descriptors::Places;
+use crate::descriptors::ConnectionLimit;
 use crate::node_admin::NodeAdmin;
 use crate::ports::Ports;
-use crate::secret::{is_open_to_all, password};
+use crate::secret::{is_world_readable, password};
 use crate::secret_file::{self, SecretFile};
-use crate::sentinel::{Facade, FacadeOptions};
+use crate::sentinel::{Sentinel, SentinelOptions};
 use crate::targets::Connections;
-use crate::{Binds, Bound, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
+use crate::{Binds, BoundAddresses, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
 
 /// How long a node that has failed may take to end. What it waits for may never come.
-const FAILED_END_MAX: Duration = Duration::from_secs(5);
+const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a node that is still starting may take to end. It has no clients to wait for, and reading a large log or
 /// snapshot cannot be interrupted. Ending the process instead is as safe as any crash.
-const STARTING_END_TIMEOUT: Duration = Duration::from_secs(2);
+const STARTING_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a node did not start, or stopped unasked. One variant for each reaction of the operator; the cause
 /// is the source, so that who prints the whole chain says nothing twice.
@@ -76,7 +78,7 @@ pub enum ServeError {
          data from the other nodes",
         path.display()
     )]
-    Damaged {
+    Corrupt {
         /// The data directory.
         path: PathBuf,
         /// Which file, and where.
@@ -95,7 +97,7 @@ pub struct Hooks {
     /// Makes the allocator return freed memory to the system at once.
     pub release_memory: fn(),
     /// Called once, when all ports are bound.
-    pub bound: Arc<dyn Fn(Bound) + Send + Sync>,
+    pub bound: Arc<dyn Fn(BoundAddresses) + Send + Sync>,
     /// The log of the process, for `CONFIG SET loglevel`; `None` if clients cannot change it.
     pub log: Option<Arc<dyn session::Log>>,
     /// Notified to have certificates, keys and CAs read again.
@@ -150,8 +152,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     options.check_cluster()?;
     options.check()?;
     let tls = Tls::load(&options)?;
-    let places = Places::of_process(&options);
-    let ports = Ports::bind(&options, tls.clients.as_ref(), &places).await?;
+    let connection_limit = ConnectionLimit::of_process(&options);
+    let ports = Ports::bind(&options, tls.clients.as_ref(), &connection_limit).await?;
     let announce = ports.announce(&options)?;
     let cluster_tls = cluster_tls_port(&options, &ports, &announce);
     let mut secret_files = Vec::new();
@@ -160,10 +162,10 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     if let Some(path) = options.secret_file.clone() {
         let nodes = shared.clone();
         let bytes = |secret: &Secret| secret.expose().as_bytes().to_vec();
-        let used_by = Box::new(move |known: &[Secret]| nodes.set(known.iter().map(bytes)));
-        secret_files.push(SecretFile::open("secret-file", path, used_by)?);
+        let on_change = Box::new(move |known: &[Secret]| nodes.set(known.iter().map(bytes)));
+        secret_files.push(SecretFile::open("secret-file", path, on_change)?);
     }
-    warn_of_open_files(&options);
+    warn_of_readable_secrets(&options);
     let first_password =
         options.requirepass_file.as_deref().map(|path| password("requirepass-file", path)).transpose()?;
     let mut node_options = node_options(&options, announce, shared, &ports);
@@ -172,17 +174,17 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let node = Node::start(node_options, components).await.map_err(|error| start_error(&options, error))?;
     let memory = hooks.memory.clone();
     node.measure_memory_by(move || memory().map(|memory| memory.allocated_bytes));
-    node.front().release_memory_by(hooks.release_memory);
-    node.front().reach_others_by(Arc::new(Connections::default()));
+    node.front().set_memory_release(hooks.release_memory);
+    node.front().set_migrate_targets(Arc::new(Connections::default()));
     if let Some(log) = hooks.log.clone() {
-        node.front().log_by(log);
+        node.front().set_log(log);
     }
     (hooks.bound)(ports.bound(node.peer_addr()));
 
-    let [clients, sentinel, admin, others] = std::array::from_fn(|_| Part::of(&node));
+    let [clients, sentinel, admin, others] = std::array::from_fn(|_| TaskGroup::of(&node));
     let emulation = options.cluster_enabled.then(|| Emulation::new(node.clone(), options.roles, cluster_tls));
     if let Some(emulation) = &emulation {
-        node.front().emulate_cluster_by(emulation);
+        node.front().set_cluster_emulation(emulation);
         if cluster_tls.is_some() {
             others.run("peer TLS ports", emulation.clone().poll_tls_ports());
         }
@@ -192,8 +194,8 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         clients.tasks.spawn("clients", listener.serve(Arc::new(node.clone()), clients.stop.clone()));
     }
     if let Some(sockets) = ports.sentinel {
-        let facade = facade(&node, &options, places);
-        sentinel.tasks.spawn("sentinel port", facade.serve(sockets, sentinel.stop.clone()));
+        let sentinel_port = sentinel_emulation(&node, &options, connection_limit);
+        sentinel.tasks.spawn("sentinel port", sentinel_port.serve(sockets, sentinel.stop.clone()));
     }
     if !secret_files.is_empty() {
         others.run("secrets", secret_file::watch(secret_files));
@@ -209,28 +211,28 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
         admin.tasks.spawn("admin port", serving);
     }
 
-    let outcome = until_over(&node, &shutdown).await.map_err(|error| start_error(&options, error));
+    let outcome = wait_for_stop(&node, &shutdown).await.map_err(|error| start_error(&options, error));
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
-    let ending = async {
+    let stop_all = async {
         // Leadership moves while this node still answers; then its clients' open requests are finished.
         if !has_failed {
             node.drain().await;
         }
-        clients.end().await;
-        others.end().await;
+        clients.shutdown().await;
+        others.shutdown().await;
         // Until here it has sent clients to other nodes.
-        sentinel.end().await;
+        sentinel.shutdown().await;
         node.stop().await;
-        admin.end().await;
+        admin.shutdown().await;
     };
     if is_starting && !has_failed {
-        if tokio::time::timeout(STARTING_END_TIMEOUT, ending).await.is_err() {
+        if tokio::time::timeout(STARTING_SHUTDOWN_TIMEOUT, stop_all).await.is_err() {
             tracing::info!("startup aborted by shutdown");
         }
     } else if !has_failed {
-        ending.await;
-    } else if tokio::time::timeout(FAILED_END_MAX, ending).await.is_err() {
+        stop_all.await;
+    } else if tokio::time::timeout(FAILED_SHUTDOWN_TIMEOUT, stop_all).await.is_err() {
         tracing::warn!("graceful shutdown timed out");
     }
     outcome
@@ -240,7 +242,7 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
 fn admin_options(options: &ServeOptions, watched: &mut Vec<SecretFile>) -> Result<AdminOptions, ServeError> {
     let mut tokens = |name, path: &Option<PathBuf>| -> Result<_, ServeError> {
         let Some(path) = path else { return Ok(None) };
-        let (file, tokens) = SecretFile::of(name, path.clone())?;
+        let (file, tokens) = SecretFile::open_shared(name, path.clone())?;
         watched.push(file);
         Ok(Some(tokens))
     };
@@ -254,16 +256,16 @@ fn admin_options(options: &ServeOptions, watched: &mut Vec<SecretFile>) -> Resul
 }
 
 /// Tasks of a node's ports that end together.
-struct Part {
-    tasks: Essential,
+struct TaskGroup {
+    tasks: CriticalTasks,
     stop: CancellationToken,
     running: TaskTracker,
 }
 
-impl Part {
-    fn of(node: &Node) -> Part {
+impl TaskGroup {
+    fn of(node: &Node) -> TaskGroup {
         let (stop, running) = (CancellationToken::new(), TaskTracker::new());
-        Part { tasks: node.essential().until(&stop, &running), stop, running }
+        TaskGroup { tasks: node.essential().until(&stop, &running), stop, running }
     }
 
     /// Spawns what knows of no stop.
@@ -272,7 +274,7 @@ impl Part {
         self.tasks.spawn(task, async move { stop.run_until_cancelled(work).await.unwrap_or_default() });
     }
 
-    async fn end(&self) {
+    async fn shutdown(&self) {
         self.stop.cancel();
         self.running.close();
         self.running.wait().await;
@@ -292,15 +294,19 @@ fn cluster_tls_port(options: &ServeOptions, ports: &Ports, announce: &Addresses)
 }
 
 /// The Sentinel port of a node.
-fn facade(node: &Node, options: &ServeOptions, places: Places) -> Arc<Facade<Node>> {
-    let facade_options = FacadeOptions {
+fn sentinel_emulation(
+    node: &Node,
+    options: &ServeOptions,
+    connection_limit: ConnectionLimit,
+) -> Arc<Sentinel<Node>> {
+    let sentinel_options = SentinelOptions {
         names: options.sentinel_names.clone(),
         roles: options.roles,
-        asks_password: options.sentinel_auth,
-        places,
+        requires_password: options.sentinel_auth,
+        connection_limit,
     };
     let leading = node.clone();
-    Facade::new(Arc::new(node.clone()), facade_options, move || {
+    Sentinel::new(Arc::new(node.clone()), sentinel_options, move || {
         let node = leading.clone();
         tokio::spawn(async move {
             if let Err(refusal) = node.admin(Call::Transfer { to: None }).await {
@@ -311,7 +317,7 @@ fn facade(node: &Node, options: &ServeOptions, places: Places) -> Arc<Facade<Nod
 }
 
 /// Waits until the node is to stop, or has failed.
-async fn until_over(node: &Node, shutdown: &CancellationToken) -> Result<(), quorate::Error> {
+async fn wait_for_stop(node: &Node, shutdown: &CancellationToken) -> Result<(), quorate::Error> {
     let mut phase = node.phase();
     let over = phase.wait_for(|phase| matches!(phase, Phase::Stopped | Phase::Failed(_)));
     tokio::select! {
@@ -355,7 +361,7 @@ impl Tls {
 }
 
 /// Says which files with secrets are readable for every user of the machine. They are used all the same.
-fn warn_of_open_files(options: &ServeOptions) {
+fn warn_of_readable_secrets(options: &ServeOptions) {
     let secrets = [
         ("secret-file", &options.secret_file),
         ("requirepass-file", &options.requirepass_file),
@@ -365,7 +371,7 @@ fn warn_of_open_files(options: &ServeOptions) {
         ("peer-tls-key-file", &options.peer_tls_key_file),
     ];
     for (name, path) in secrets {
-        if let Some(path) = path.as_deref().filter(|path| is_open_to_all(path)) {
+        if let Some(path) = path.as_deref().filter(|path| is_world_readable(path)) {
             let path = path.display();
             tracing::warn!(
                 "{name}: every user on this host can read the file; fix it with: chmod o-r {path}"
@@ -468,7 +474,7 @@ struct InDirectory {
 
 fn start_error(options: &ServeOptions, error: quorate::Error) -> ServeError {
     if let Some(what) = error.damage() {
-        return ServeError::Damaged { path: options.data_dir.clone(), what: what.to_string() };
+        return ServeError::Corrupt { path: options.data_dir.clone(), what: what.to_string() };
     }
     match error {
         quorate::Error::Bind { address, source } => ServeError::Bind {

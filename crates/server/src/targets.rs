@@ -22,20 +22,20 @@ use tokio::time::{Instant, timeout};
 
 /// Most connections that are kept, and for how long, as in Redis.
 const IDLE_CONNECTIONS_MAX: usize = 64;
-const IDLE_MAX: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often those that have been idle for too long are looked for.
-const IDLE_TICK: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes that have to be taken in the time of one step.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Longest reply, which is a line.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// All connections to other servers of one node.
 #[derive(Debug, Default)]
-pub(crate) struct Connections(Arc<Mutex<Kept>>);
+pub(crate) struct Connections(Arc<Mutex<Pool>>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Pool {
     idle: Vec<Connection>,
     /// A task looks for those that have been idle for too long.
     is_watched: bool,
@@ -49,10 +49,10 @@ struct Connection {
 }
 
 /// Why a connection is not to be had.
-enum Refusal {
+enum OpenError {
     Lost(Lost),
     /// By the server, in its words.
-    Said(String),
+    Rejected(String),
 }
 
 impl Targets for Connections {
@@ -60,8 +60,10 @@ impl Targets for Connections {
         Box::pin(async move {
             let mut connection = match self.open(target).await {
                 Ok(connection) => connection,
-                Err(Refusal::Lost(lost)) => return Answers { replies: Vec::new(), lost: Some(lost) },
-                Err(Refusal::Said(text)) => return Answers { replies: vec![Err(text); count], lost: None },
+                Err(OpenError::Lost(lost)) => return Answers { replies: Vec::new(), lost: Some(lost) },
+                Err(OpenError::Rejected(text)) => {
+                    return Answers { replies: vec![Err(text); count], lost: None };
+                }
             };
             let mut answers = Answers::default();
             if connection.write(&requests, target.timeout).await.is_err() {
@@ -90,13 +92,13 @@ impl Targets for Connections {
 
 impl Connections {
     /// A connection that is logged in and has chosen its database.
-    async fn open(&self, target: &Target) -> Result<Connection, Refusal> {
+    async fn open(&self, target: &Target) -> Result<Connection, OpenError> {
         while let Some(mut connection) = self.take(target) {
             // One that the server has closed meanwhile is found out here, before anything is sent that counts.
             // One that does not answer in time is no closed one: another connection would only wait anew.
             let begun = Instant::now();
             match connection.log_in(target).await {
-                Err(Refusal::Lost(_)) if begun.elapsed() < target.timeout => {}
+                Err(OpenError::Lost(_)) if begun.elapsed() < target.timeout => {}
                 done => return done.map(|()| connection),
             }
         }
@@ -105,9 +107,9 @@ impl Connections {
         let stream = stream.map_err(|error| match error.kind() {
             // Redis finds out only when it writes.
             io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
-                Refusal::Lost(Lost::Writing)
+                OpenError::Lost(Lost::Writing)
             }
-            _ => Refusal::Lost(Lost::Connecting),
+            _ => OpenError::Lost(Lost::Connecting),
         })?;
         // Without it small requests only wait longer.
         let _as_it_is = stream.set_nodelay(true);
@@ -134,18 +136,18 @@ impl Connections {
         }
         kept.idle.push(Connection { idle_since: Instant::now(), ..connection });
         if !std::mem::replace(&mut kept.is_watched, true) {
-            tokio::spawn(let_go(Arc::downgrade(&self.0)));
+            tokio::spawn(close_idle(Arc::downgrade(&self.0)));
         }
     }
 }
 
 /// Closes connections that nobody has used for a while, until there are none.
-async fn let_go(kept: Weak<Mutex<Kept>>) {
+async fn close_idle(kept: Weak<Mutex<Pool>>) {
     loop {
-        tokio::time::sleep(IDLE_TICK).await;
+        tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
         let Some(kept) = kept.upgrade() else { return };
         let mut kept = kept.lock();
-        kept.idle.retain(|connection| connection.idle_since.elapsed() < IDLE_MAX);
+        kept.idle.retain(|connection| connection.idle_since.elapsed() < IDLE_TIMEOUT);
         if kept.idle.is_empty() {
             kept.is_watched = false;
             return;
@@ -154,7 +156,7 @@ async fn let_go(kept: Weak<Mutex<Kept>>) {
 }
 
 impl Connection {
-    async fn log_in(&mut self, target: &Target) -> Result<(), Refusal> {
+    async fn log_in(&mut self, target: &Target) -> Result<(), OpenError> {
         let mut requests = BytesMut::new();
         if !target.credentials.is_empty() {
             let name = Bytes::from_static(b"AUTH");
@@ -162,17 +164,17 @@ impl Connection {
             encode_request(args, &mut requests);
         }
         encode_request([b"SELECT", target.db.to_string().as_bytes()], &mut requests);
-        let lost = |lost: Lost| move |_: io::Error| Refusal::Lost(lost);
+        let lost = |lost: Lost| move |_: io::Error| OpenError::Lost(lost);
         self.write(&requests, target.timeout).await.map_err(lost(Lost::Writing))?;
         for _ in 0..1 + usize::from(!target.credentials.is_empty()) {
             let reply = self.reply(target.timeout).await.map_err(lost(Lost::Reading))?;
-            reply.map_err(Refusal::Said)?;
+            reply.map_err(OpenError::Rejected)?;
         }
         Ok(())
     }
 
     async fn write(&mut self, bytes: &[u8], step_max: Duration) -> io::Result<()> {
-        for piece in bytes.chunks(PIECE_BYTES) {
+        for piece in bytes.chunks(CHUNK_BYTES) {
             timeout(step_max, self.stream.write_all(piece)).await??;
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::Setting;
 
 /// A setting that is a number.
-pub type Number = Setting<u64, Allowed>;
+pub type Number = Setting<u64, Bounds>;
 
 /// What is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Unit {
 
     /// A number with the largest unit of which it is a multiple.
     #[must_use]
-    pub fn show(self, number: u64) -> String {
+    pub fn format(self, number: u64) -> String {
         let (units, smallest) = match self {
             Self::Count => (&[][..], ""),
             Self::Millis => (&TIMES[..], "ms"),
@@ -76,8 +76,8 @@ impl Unit {
 
     /// Numbers of this unit from `least` on.
     #[must_use]
-    pub const fn from(self, least: u64) -> Allowed {
-        Allowed { unit: self, least, most: u64::MAX }
+    pub const fn from(self, min: u64) -> Bounds {
+        Bounds { unit: self, min, max: u64::MAX }
     }
 }
 
@@ -94,30 +94,30 @@ fn scaled(text: &str, scale: impl Fn(&str) -> Option<u64>) -> Option<u64> {
 
 /// The numbers that a setting may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Allowed {
+pub struct Bounds {
     /// What it counts.
     pub unit: Unit,
     /// The least.
-    pub least: u64,
+    pub min: u64,
     /// The most; `u64::MAX` where there is no such bound.
-    pub most: u64,
+    pub max: u64,
 }
 
-impl Allowed {
+impl Bounds {
     /// No more than this.
     #[must_use]
-    pub const fn to(self, most: u64) -> Allowed {
-        Allowed { most, ..self }
+    pub const fn to(self, max: u64) -> Bounds {
+        Bounds { max, ..self }
     }
 }
 
 /// The bounds as words: `at least 5ms`, `from 1kb to 1gb`; empty where there are none.
-impl fmt::Display for Allowed {
+impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.least, self.most) {
+        match (self.min, self.max) {
             (0, u64::MAX) => Ok(()),
-            (least, u64::MAX) => write!(f, "at least {}", self.unit.show(least)),
-            (least, most) => write!(f, "from {} to {}", self.unit.show(least), self.unit.show(most)),
+            (least, u64::MAX) => write!(f, "at least {}", self.unit.format(least)),
+            (least, most) => write!(f, "from {} to {}", self.unit.format(least), self.unit.format(most)),
         }
     }
 }
@@ -127,13 +127,13 @@ impl fmt::Display for Allowed {
 pub struct OutOfBounds {
     name: &'static str,
     number: u64,
-    allowed: Allowed,
+    allowed: Bounds,
 }
 
 impl fmt::Display for OutOfBounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, number, allowed } = self;
-        write!(f, "{name}: {} is out of range: must be {allowed}", allowed.unit.show(*number))
+        write!(f, "{name}: {} is out of range: must be {allowed}", allowed.unit.format(*number))
     }
 }
 
@@ -145,7 +145,7 @@ impl Number {
     /// # Errors
     /// It may not. The text names the setting, the number and what is allowed.
     pub fn check(&self, number: u64) -> Result<(), OutOfBounds> {
-        if (self.allowed.least..=self.allowed.most).contains(&number) {
+        if (self.allowed.min..=self.allowed.max).contains(&number) {
             return Ok(());
         }
         Err(OutOfBounds { name: self.name, number, allowed: self.allowed })
@@ -153,7 +153,7 @@ impl Number {
 
     /// The default of a setting in milliseconds.
     #[must_use]
-    pub const fn default_time(&self) -> Duration {
+    pub const fn default_duration(&self) -> Duration {
         assert!(matches!(self.allowed.unit, Unit::Millis), "the setting is a time");
         Duration::from_millis(self.default)
     }
@@ -190,7 +190,7 @@ mod tests {
             (Unit::Bytes, "3 mb", 3 << 20),
         ] {
             assert_eq!(unit.parse(text), Ok(number), "{text}");
-            let shown = unit.show(number);
+            let shown = unit.format(number);
             assert_eq!(unit.parse(&shown), Ok(number), "{shown}");
         }
         for (unit, wrong) in [

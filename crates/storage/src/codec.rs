@@ -60,22 +60,22 @@ pub(crate) fn encode<T: Encode>(kind: Kind, value: &T) -> Result<Vec<u8>, Error>
 
 /// Decodes a frame that fills `bytes`; `file` names its place for the error.
 pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Result<T, Error> {
-    let damaged = |reason: &str| Error::corrupt(file, 0, reason);
+    let corrupt = |reason: &str| Error::corrupt(file, 0, reason);
     let field = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     let (Some(head), Some(body)) = (bytes.get(..16), bytes.get(HEADER_BYTES..)) else {
-        return Err(damaged("the structure is truncated"));
+        return Err(corrupt("the structure is truncated"));
     };
     if !head.starts_with(kind.magic) {
-        return Err(damaged("the structure has a wrong magic number"));
+        return Err(corrupt("the structure has a wrong magic number"));
     }
     let mut crc = Crc::new();
     crc.update(head);
     crc.update(body);
     if field(16) != Some(crc.finish()) {
-        return Err(damaged("the structure has a wrong checksum"));
+        return Err(corrupt("the structure has a wrong checksum"));
     }
     if field(12) != u32::try_from(body.len()).ok() {
-        return Err(damaged("the structure has a wrong length"));
+        return Err(corrupt("the structure has a wrong length"));
     }
     let version = field(8).unwrap_or(0);
     if version != kind.version {
@@ -83,7 +83,7 @@ pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Res
     }
     match bincode::decode_from_slice(body, config()) {
         Ok((value, used)) if used == body.len() => Ok(value),
-        _ => Err(damaged("the structure has a valid checksum but is malformed")),
+        _ => Err(corrupt("the structure has a valid checksum but is malformed")),
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     const KIND: Kind = Kind { magic: b"QRTESTTT", version: 3 };
 
     #[test]
-    fn every_damaged_byte_is_noticed() {
+    fn every_corrupt_byte_is_detected() {
         let frame = encode(KIND, &(7_u64, vec![1_u8, 2, 3], Some(true))).unwrap();
         let decoded: (u64, Vec<u8>, Option<bool>) = decode(KIND, &frame, "f").unwrap();
         assert_eq!(decoded, (7, vec![1, 2, 3], Some(true)));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn other_versions_and_shapes_are_refused() {
+    fn other_versions_and_shapes_are_rejected() {
         let newer = encode(Kind { version: 4, ..KIND }, &1_u64).unwrap();
         assert!(matches!(
             decode::<u64>(KIND, &newer, "f"),

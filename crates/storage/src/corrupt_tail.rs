@@ -55,8 +55,8 @@ impl CorruptTail {
         last: Option<LogId>,
         vote: Option<Vote>,
     ) -> Result<(), Error> {
-        let is_open = |tail: &Self| tail.last > last || tail.vote > vote;
-        match (found.filter(is_open), Self::load(disk)?) {
+        let is_ahead = |tail: &Self| tail.last > last || tail.vote > vote;
+        match (found.filter(is_ahead), Self::load(disk)?) {
             (Some(found), earlier) => {
                 let last = found.last.max(earlier.as_ref().and_then(|earlier| earlier.last));
                 let vote = found.vote.max(earlier.and_then(|earlier| earlier.vote));
@@ -65,7 +65,7 @@ impl CorruptTail {
                 disk::replace(disk, PATH, &codec::encode(KIND, &stored)?)
                     .map_err(|error| Error::io("write", PATH, error))
             }
-            (None, Some(earlier)) if !is_open(&earlier) => {
+            (None, Some(earlier)) if !is_ahead(&earlier) => {
                 disk.remove(PATH).map_err(|error| Error::io("remove", PATH, error))
             }
             (None, _) => Ok(()),

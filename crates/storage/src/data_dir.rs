@@ -19,7 +19,7 @@ use crate::{
     error::Error,
     id::{LogId, NodeId},
     identity::Identity,
-    ledger::{Ledger, LedgerVerdict},
+    ledger::{Ledger, LedgerCheck},
     log::{Executor, Log, LogEngineKind, LogOptions, Recovered},
     snapshot::SnapshotStore,
 };
@@ -68,7 +68,7 @@ pub struct DataDir {
     /// The ledger.
     pub ledger: Ledger,
     /// Whether this node may vote with what it found.
-    pub verdict: LedgerVerdict,
+    pub verdict: LedgerCheck,
     /// A corrupt last group whose entries or vote the log still lacks.
     pub corrupt_tail: Option<CorruptTail>,
     disk: Arc<dyn Disk>,
@@ -110,9 +110,9 @@ impl DataDir {
             reached.state.vote = reached.state.vote.max(tail.vote);
         }
         let verdict = match ledger.check(&reached, snapshot)? {
-            LedgerVerdict::Fine => missing_snapshot(&recovered, snapshot)
-                .or(opened.filter(|_| !recovered.is_new).map(LedgerVerdict::Rebuilt))
-                .unwrap_or(LedgerVerdict::Fine),
+            LedgerCheck::Consistent => missing_snapshot(&recovered, snapshot)
+                .or(opened.filter(|_| !recovered.is_new).map(LedgerCheck::Rebuilt))
+                .unwrap_or(LedgerCheck::Consistent),
             verdict => verdict,
         };
         // An identity file that went back must not give an incarnation twice: sequences would look like repeats.
@@ -161,8 +161,8 @@ fn take_lock(disk: &dyn Disk) -> Result<Box<dyn LockGuard>, Error> {
 }
 
 /// Entries are purged only once a snapshot holds them: without it, they are lost to this node.
-fn missing_snapshot(recovered: &Recovered, snapshot: Option<LogId>) -> Option<LedgerVerdict> {
+fn missing_snapshot(recovered: &Recovered, snapshot: Option<LogId>) -> Option<LedgerCheck> {
     let purged = recovered.state.purged?;
     let is_covered = snapshot.is_some_and(|snapshot| snapshot.index >= purged.index);
-    (!is_covered).then_some(LedgerVerdict::SnapshotLost { purged, snapshot })
+    (!is_covered).then_some(LedgerCheck::SnapshotLost { purged, snapshot })
 }

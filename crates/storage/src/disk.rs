@@ -22,7 +22,7 @@ mod real;
 pub mod sim;
 
 pub use real::RealDisk;
-pub(crate) use real::{free_bytes_at, make_folder};
+pub(crate) use real::{free_bytes_at, make_dir};
 
 /// A folder that holds a node's data. Calls block; they come from the log's threads, from snapshot tasks, and at start.
 pub trait Disk: Send + Sync + 'static {
@@ -103,10 +103,10 @@ pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result
     file.write_at(0, &[IoSlice::new(content)])?;
     file.sync_data()?;
     disk.rename(&temporary, path)?;
-    disk.sync_dir(folder_of(path))
+    disk.sync_dir(parent_dir(path))
 }
 
 /// The folder part of a path.
-pub(crate) fn folder_of(path: &str) -> &str {
+pub(crate) fn parent_dir(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }

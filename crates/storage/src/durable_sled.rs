@@ -27,13 +27,13 @@ pub(crate) const VALUE_BYTES_MAX: usize = 4000;
 const CACHE_BYTES: u64 = 8 << 20;
 /// Bytes of one commit of a copy.
 const COPY_BYTES_MAX: usize = 8 << 20;
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const SENTINEL_KEY: &[u8] = b"\0sentinel";
 const SENTINEL_VALUE: &[u8] = b"quorate sled store 1";
 
 /// How a database was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum Opened {
     /// There was none; it was made.
     New,
     /// It was there, with its sentinel.
@@ -48,7 +48,7 @@ pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 #[derive(Debug)]
 pub(crate) struct DurableSled {
     db: sled::Db,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Our own handle of sled's `db` file, for the syncs that sled leaves out.
     file: fs::File,
     syncs: AtomicU64,
@@ -96,33 +96,33 @@ impl DurableSled {
     /// # Errors
     /// [`Error::Corrupt`] if it does not open, panics, or lost its content. [`Error::DiskFull`] says nothing about the
     /// content.
-    pub(crate) fn open(folder: &Path) -> Result<(Self, Found), Error> {
-        let name = folder.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
-        let existed = folder.join("db").exists();
+    pub(crate) fn open(dir: &Path) -> Result<(Self, Opened), Error> {
+        let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
+        let existed = dir.join("db").exists();
         // sled creates files with the umask, so the directory must be private before it does.
-        let _reported_by_sled = disk::make_folder(folder);
+        let _reported_by_sled = disk::make_dir(dir);
         let config = sled::Config::default()
-            .path(folder)
+            .path(dir)
             .mode(sled::Mode::HighThroughput)
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None);
-        let db = open_unlocked(&config).map_err(|error| match error {
+        let db = open_when_unlocked(&config).map_err(|error| match error {
             Error::DiskFull { .. } => error,
             error => Error::corrupt(name.as_str(), 0, error.to_string()),
         })?;
         let io = |error| Error::io("open", name.as_str(), error);
-        let file = fs::OpenOptions::new().read(true).write(true).open(folder.join("db")).map_err(io)?;
-        sync_tree(folder).map_err(|error| Error::io("sync", name.as_str(), error))?;
+        let file = fs::OpenOptions::new().read(true).write(true).open(dir.join("db")).map_err(io)?;
+        sync_tree(dir).map_err(|error| Error::io("sync", name.as_str(), error))?;
         let store = Self {
             db,
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             file,
             syncs: AtomicU64::new(0),
             has_sync_failed: AtomicBool::new(false),
         };
         let sentinel = store.get(SENTINEL_KEY)?;
         match (existed, sentinel.as_deref() == Some(SENTINEL_VALUE)) {
-            (_, true) => Ok((store, Found::Existing)),
+            (_, true) => Ok((store, Opened::Existing)),
             (true, false) if !store.is_empty()? => {
                 Err(Error::corrupt(name, 0, "the database's marker key is missing"))
             }
@@ -134,8 +134,8 @@ impl DurableSled {
                 let mut changes = Changes::new();
                 changes.set(SENTINEL_KEY, SENTINEL_VALUE);
                 store.commit(changes)?;
-                sync_tree(folder).map_err(|error| Error::io("sync", name.as_str(), error))?;
-                Ok((store, Found::New))
+                sync_tree(dir).map_err(|error| Error::io("sync", name.as_str(), error))?;
+                Ok((store, Opened::New))
             }
         }
     }
@@ -266,7 +266,7 @@ impl DurableSled {
 impl Drop for DurableSled {
     fn drop(&mut self) {
         // Nothing is pending; this only tells of a folder that went away.
-        if let Err(error) = sync_tree(&self.folder) {
+        if let Err(error) = sync_tree(&self.dir) {
             tracing::debug!(%error, "cannot fsync the database directory");
         }
     }
@@ -274,8 +274,8 @@ impl Drop for DurableSled {
 
 /// Opens the database. Within one process sled's threads may hold the file's lock for a moment after a database was
 /// dropped; other processes are kept away by the lock of the data directory.
-fn open_unlocked(config: &sled::Config) -> Result<sled::Db, Error> {
-    let deadline = Instant::now() + LOCK_WAIT_MAX;
+fn open_when_unlocked(config: &sled::Config) -> Result<sled::Db, Error> {
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match guard(|| config.open()) {
             Err(Error::Sled(sled::Error::Io(error)))
@@ -306,9 +306,9 @@ fn guard<T>(call: impl FnOnce() -> Result<T, sled::Error>) -> Result<T, Error> {
 }
 
 /// Syncs all files that sled keeps in a folder, the folder and its parent.
-fn sync_tree(folder: &Path) -> io::Result<()> {
-    disk::private::restrict_tree(folder);
-    for entry in fs::read_dir(folder)? {
+fn sync_tree(dir: &Path) -> io::Result<()> {
+    disk::private::restrict_tree(dir);
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             for blob in fs::read_dir(entry.path())? {
@@ -317,8 +317,8 @@ fn sync_tree(folder: &Path) -> io::Result<()> {
         }
         fs::File::open(entry.path())?.sync_all()?;
     }
-    fs::File::open(folder)?.sync_all()?;
-    match folder.parent() {
+    fs::File::open(dir)?.sync_all()?;
+    match dir.parent() {
         Some(parent) => fs::File::open(parent)?.sync_all(),
         None => Ok(()),
     }
@@ -333,7 +333,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("db");
         let (store, found) = DurableSled::open(&path).unwrap();
-        assert_eq!((found, store.syncs()), (Found::New, 1));
+        assert_eq!((found, store.syncs()), (Opened::New, 1));
         for number in 0..20_u8 {
             let mut changes = Changes::new();
             changes.set_split(&[b'x', number], &vec![number; 150_000]);
@@ -346,18 +346,18 @@ mod tests {
         drop(store);
         assert_eq!(fs::read_dir(path.join("blobs")).unwrap().count(), 0);
         let (store, found) = DurableSled::open(&path).unwrap();
-        assert_eq!(found, Found::Existing);
+        assert_eq!(found, Opened::Existing);
         assert_eq!(store.get_split(b"x\x07").unwrap().unwrap(), vec![7; 150_000]);
         assert_eq!(store.get_split(b"y\x07").unwrap().unwrap(), b"");
         assert_eq!(store.get_split(b"z").unwrap(), None);
     }
 
     #[test]
-    fn a_database_that_lost_its_content_is_refused() {
+    fn a_database_that_lost_its_content_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("db");
         drop(DurableSled::open(&path).unwrap());
-        let db = open_unlocked(&sled::Config::default().path(&path)).unwrap();
+        let db = open_when_unlocked(&sled::Config::default().path(&path)).unwrap();
         db.remove(SENTINEL_KEY).unwrap();
         db.insert("other", "value").unwrap();
         db.flush().unwrap();

@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn any_segment() {
         Parser::new("storage-segment", segment, vec![fixture("segment.log")])
-            .refuses_cuts()
+            .rejects_truncated()
             .allocates(SEGMENT_BYTES, 200)
             .fuzz(500);
     }
@@ -193,7 +193,9 @@ mod tests {
 
     #[test]
     fn any_snapshot() {
-        Parser::new("storage-snapshot", snapshot, vec![fixture("snapshot.snap")]).refuses_cuts().fuzz(1000);
+        Parser::new("storage-snapshot", snapshot, vec![fixture("snapshot.snap")])
+            .rejects_truncated()
+            .fuzz(1000);
     }
 
     #[test]

@@ -19,12 +19,12 @@ use std::{
 
 use crate::{
     codec::{self, Kind, LogIdV1, VoteV1},
-    durable_sled::{Changes, DurableSled, Found},
+    durable_sled::{Changes, DurableSled, Opened},
     error::Error,
     id::{LogId, Vote},
     identity::Identity,
     log::Recovered,
-    sled_store::{SledStore, remove_folder},
+    sled_store::{SledStore, remove_dir_if_exists},
 };
 
 /// A larger database is rewritten at open, since sled gives no room back.
@@ -37,9 +37,9 @@ const KEY_POSITION: &[u8] = b"P";
 
 /// What the comparison of log and ledger said.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LedgerVerdict {
+pub enum LedgerCheck {
     /// They agree.
-    Fine,
+    Consistent,
     /// The ledger was missing or damaged, and was made anew from what is there. The node goes on.
     Rebuilt(String),
     /// The log is purged further than the newest snapshot reaches: this node has lost state, and must rejoin.
@@ -74,16 +74,16 @@ impl Ledger {
     /// Opens the ledger in the folder `ledger` of the data directory; the text says why it had to begin anew.
     /// A damaged one is set aside as `ledger.bad`. If even a new one cannot be made, the node goes on without.
     pub(crate) fn open(data_dir: &Path) -> (Self, Option<String>) {
-        let folder = data_dir.join("ledger");
-        let (opened, reason) = match open_compact(&folder) {
-            Ok((store, Found::Existing)) => return Self::with(store, None),
-            Ok((store, Found::New)) => return Self::with(store, Some("the ledger was missing".into())),
+        let dir = data_dir.join("ledger");
+        let (opened, reason) = match open_compact(&dir) {
+            Ok((store, Opened::Existing)) => return Self::with(store, None),
+            Ok((store, Opened::New)) => return Self::with(store, Some("the ledger was missing".into())),
             Err(error @ Error::DiskFull { .. }) => {
                 (Err(error), "not enough disk space to open the ledger".to_owned())
             }
             Err(error) => {
                 tracing::warn!(%error, "the ledger is corrupt; quarantining and recreating it");
-                (set_aside(&folder).and_then(|()| SledStore::open(&folder)), error.to_string())
+                (quarantine(&dir).and_then(|()| SledStore::open(&dir)), error.to_string())
             }
         };
         match opened {
@@ -104,14 +104,14 @@ impl Ledger {
     ///
     /// # Errors
     /// If the ledger cannot be read.
-    pub fn check(&self, recovered: &Recovered, snapshot: Option<LogId>) -> Result<LedgerVerdict, Error> {
+    pub fn check(&self, recovered: &Recovered, snapshot: Option<LogId>) -> Result<LedgerCheck, Error> {
         let ledger = (self.vote()?, self.position()?);
         let log = (recovered.state.vote, recovered.state.last);
         // `None` is less than everything.
         if ledger.0 > log.0 || ledger.1 > log.1.max(snapshot) {
-            return Ok(LedgerVerdict::LogRolledBack { ledger, log });
+            return Ok(LedgerCheck::LogRolledBack { ledger, log });
         }
-        Ok(LedgerVerdict::Fine)
+        Ok(LedgerCheck::Consistent)
     }
 
     /// The vote that the ledger remembers.
@@ -165,7 +165,7 @@ impl Ledger {
 }
 
 /// Opens the database, rewritten first if it has grown too large.
-fn open_compact(folder: &Path) -> Result<(SledStore, Found), Error> {
+fn open_compact(folder: &Path) -> Result<(SledStore, Opened), Error> {
     let (store, found) = SledStore::open(folder)?;
     if store.read(DurableSled::file_bytes)? > DATABASE_BYTES_MAX {
         // Every key starts with an ASCII character.
@@ -178,9 +178,9 @@ fn open_compact(folder: &Path) -> Result<(SledStore, Found), Error> {
 }
 
 /// Gives the folder the ending `.bad`, in place of an earlier one.
-fn set_aside(folder: &Path) -> Result<(), Error> {
-    let aside: PathBuf = folder.with_extension("bad");
-    remove_folder(&aside)
-        .and_then(|()| fs::rename(folder, &aside))
+fn quarantine(dir: &Path) -> Result<(), Error> {
+    let aside: PathBuf = dir.with_extension("bad");
+    remove_dir_if_exists(&aside)
+        .and_then(|()| fs::rename(dir, &aside))
         .map_err(|error| Error::io("quarantine", "ledger", error))
 }

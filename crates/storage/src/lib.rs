@@ -26,7 +26,7 @@ mod identity;
 mod ledger;
 mod log;
 mod panics;
-mod rejoin;
+mod quarantine;
 #[cfg(test)]
 mod released;
 mod sled_store;
@@ -41,7 +41,7 @@ pub use disk::{Disk, File, RealDisk};
 pub use error::{Error, ErrorKind};
 pub use id::{ENTRY_OVERHEAD_BYTES, Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 pub use identity::Identity;
-pub use ledger::{Ledger, LedgerVerdict};
+pub use ledger::{Ledger, LedgerCheck};
 pub use log::FORMAT_VERSION as LOG_FORMAT_VERSION;
 pub use log::{
     Done, Executor, Later, Log, LogEngineKind, LogMetrics, LogOptions, LogSpace, LogState, Recovered,

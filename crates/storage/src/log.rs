@@ -44,7 +44,7 @@ mod writer;
 pub(crate) use self::engine::{LogEngine, LogReader, Record};
 pub use self::metrics::{LogMetrics, SyncHistogram};
 pub use self::segments::FORMAT_VERSION;
-pub(crate) use self::sled_engine::FOLDER as SLED_FOLDER;
+pub(crate) use self::sled_engine::DIR as SLED_FOLDER;
 pub use self::space::LogSpace;
 use self::writer::Handle;
 

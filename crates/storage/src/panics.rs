@@ -11,7 +11,7 @@ use std::{
 use crate::error::Error;
 
 /// Runs `work`; a panic of it is the error that `what` panicked. What `work` has changed is not to be used any more then.
-pub(crate) fn caught<T>(what: &str, work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+pub(crate) fn catch_panic<T>(what: &str, work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         Err(Error::Poisoned { reason: format!("{what} panicked: {}", message(panic.as_ref())) })
     })

@@ -20,7 +20,7 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 
 use crate::{
-    durable_sled::{Changes, DurableSled, Found},
+    durable_sled::{Changes, DurableSled, Opened},
     error::Error,
 };
 
@@ -30,7 +30,7 @@ pub(crate) const OPEN_BYTES: u64 = 2 << 20;
 /// A sled database in a directory. Any thread may read while another one commits.
 #[derive(Debug)]
 pub(crate) struct SledStore {
-    folder: PathBuf,
+    dir: PathBuf,
     /// `None` after a repair that closed the database and could not open it again.
     db: RwLock<Option<DurableSled>>,
     /// Held during every change.
@@ -39,7 +39,7 @@ pub(crate) struct SledStore {
 
 #[derive(Debug)]
 enum Health {
-    Sound,
+    Healthy,
     /// A write failed. An fsync of this handle of the data file reports whether writeback has lost pages.
     WriteFailed(fs::File),
     /// The page cache may hold data that is not on the disk and will never be written.
@@ -48,11 +48,11 @@ enum Health {
 
 impl SledStore {
     /// Opens the database in `folder`, or creates one.
-    pub(crate) fn open(folder: &Path) -> Result<(Self, Found), Error> {
-        finish_rewrite(folder).map_err(|error| io_error("rename", folder, error))?;
-        let (db, found) = DurableSled::open(folder)?;
+    pub(crate) fn open(dir: &Path) -> Result<(Self, Opened), Error> {
+        finish_rewrite(dir).map_err(|error| io_error("rename", dir, error))?;
+        let (db, found) = DurableSled::open(dir)?;
         Ok((
-            Self { folder: folder.to_owned(), db: RwLock::new(Some(db)), health: Mutex::new(Health::Sound) },
+            Self { dir: dir.to_owned(), db: RwLock::new(Some(db)), health: Mutex::new(Health::Healthy) },
             found,
         ))
     }
@@ -60,7 +60,7 @@ impl SledStore {
     /// Reads from the database.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&DurableSled) -> Result<T, Error>) -> Result<T, Error> {
         let closed = || io::Error::other("the database could not be reopened after an I/O error");
-        read(self.db.read().as_ref().ok_or_else(|| io_error("read", &self.folder, closed()))?)
+        read(self.db.read().as_ref().ok_or_else(|| io_error("read", &self.dir, closed()))?)
     }
 
     /// Makes the changes durable, after a repair if one is due. After an error, all or none of them may be stored.
@@ -83,7 +83,7 @@ impl SledStore {
 
     fn restore(&self, health: &mut Health) -> Result<(), Error> {
         match health {
-            Health::Sound => return Ok(()),
+            Health::Healthy => return Ok(()),
             Health::WriteFailed(_) => self.check_free(OPEN_BYTES)?,
             Health::SyncFailed => {
                 self.check_free(self.read(DurableSled::file_bytes).unwrap_or(0) + OPEN_BYTES)?
@@ -94,20 +94,20 @@ impl SledStore {
             failed.close();
         }
         let is_durable = matches!(health, Health::WriteFailed(file) if file.sync_data().is_ok());
-        let reopened = match is_durable.then(|| DurableSled::open(&self.folder)) {
+        let reopened = match is_durable.then(|| DurableSled::open(&self.dir)) {
             Some(result @ (Ok(_) | Err(Error::DiskFull { .. }))) => result,
             // A copy also escapes a file lock that sled's threads still hold.
             Some(Err(_)) | None => {
                 *health = Health::SyncFailed;
-                finish_rewrite(&self.folder)
-                    .and_then(|()| replace_by_copy(&self.folder))
-                    .map_err(|error| io_error("copy", &self.folder, error))?;
-                DurableSled::open(&self.folder)
+                finish_rewrite(&self.dir)
+                    .and_then(|()| replace_by_copy(&self.dir))
+                    .map_err(|error| io_error("copy", &self.dir, error))?;
+                DurableSled::open(&self.dir)
             }
         };
         *db = Some(reopened?.0);
-        *health = Health::Sound;
-        tracing::info!(database = %self.folder.display(), "database reopened after an I/O error");
+        *health = Health::Healthy;
+        tracing::info!(database = %self.dir.display(), "database reopened after an I/O error");
         Ok(())
     }
 
@@ -118,9 +118,9 @@ impl SledStore {
     ) -> Result<(), Error> {
         let mut health = self.health.lock();
         self.restore(&mut health)?;
-        let (new, old) = (self.folder.with_extension("new"), self.folder.with_extension("old"));
-        let io = |error| io_error("rewrite", &self.folder, error);
-        finish_rewrite(&self.folder).map_err(io)?;
+        let (new, old) = (self.dir.with_extension("new"), self.dir.with_extension("old"));
+        let io = |error| io_error("rewrite", &self.dir, error);
+        finish_rewrite(&self.dir).map_err(io)?;
         let filled = DurableSled::open(&new).and_then(|(copy, _)| {
             let filled = self.read(|db| fill(db, &copy));
             copy.close();
@@ -128,15 +128,15 @@ impl SledStore {
         });
         if let Err(error) = filled {
             // If this fails as well, the next attempt deletes it.
-            let _ = remove_folder(&new);
+            let _ = remove_dir_if_exists(&new);
             return Err(error);
         }
         // From here until the new database is open, the open one is not the one on disk.
         *health = Health::SyncFailed;
-        fs::rename(&self.folder, &old).and_then(|()| finish_rewrite(&self.folder)).map_err(io)?;
-        let (copy, _) = DurableSled::open(&self.folder)?;
+        fs::rename(&self.dir, &old).and_then(|()| finish_rewrite(&self.dir)).map_err(io)?;
+        let (copy, _) = DurableSled::open(&self.dir)?;
         let replaced = self.db.write().replace(copy);
-        *health = Health::Sound;
+        *health = Health::Healthy;
         if let Some(replaced) = replaced {
             replaced.discard();
         }
@@ -144,7 +144,7 @@ impl SledStore {
     }
 
     fn check_free(&self, needed_bytes: u64) -> Result<(), Error> {
-        let parent = self.folder.parent().unwrap_or(&self.folder);
+        let parent = self.dir.parent().unwrap_or(&self.dir);
         let free = crate::disk::free_bytes_at(parent).map_err(|error| io_error("measure", parent, error))?;
         if free < needed_bytes {
             return Err(Error::DiskFull { what: "reopening a database", needed_bytes });
@@ -154,23 +154,23 @@ impl SledStore {
 }
 
 /// Completes a rewrite that stopped between its renames, and deletes what any rewrite left behind.
-fn finish_rewrite(folder: &Path) -> io::Result<()> {
-    let (new, old) = (folder.with_extension("new"), folder.with_extension("old"));
+fn finish_rewrite(dir: &Path) -> io::Result<()> {
+    let (new, old) = (dir.with_extension("new"), dir.with_extension("old"));
     if old.exists() {
-        if new.exists() && !folder.exists() {
-            fs::rename(&new, folder)?;
+        if new.exists() && !dir.exists() {
+            fs::rename(&new, dir)?;
         }
-        if let Some(parent) = folder.parent() {
+        if let Some(parent) = dir.parent() {
             fs::File::open(parent)?.sync_all()?;
         }
-        remove_folder(&old)?;
+        remove_dir_if_exists(&old)?;
     }
-    remove_folder(&new)
+    remove_dir_if_exists(&new)
 }
 
 /// Replaces sled's data file by an fsynced copy of what the page cache shows of it.
-fn replace_by_copy(folder: &Path) -> io::Result<()> {
-    let (path, temporary) = (folder.join("db"), folder.join("db.copy"));
+fn replace_by_copy(dir: &Path) -> io::Result<()> {
+    let (path, temporary) = (dir.join("db"), dir.join("db.copy"));
     let copied = crate::disk::private::create_file(&temporary).and_then(|copy| {
         // Not `fs::copy`: the kernel may share the disk's blocks with the copy instead of writing the cached pages.
         let (mut source, mut buffer) = (fs::File::open(&path)?, vec![0; 1 << 20]);
@@ -187,18 +187,18 @@ fn replace_by_copy(folder: &Path) -> io::Result<()> {
         return Err(error);
     }
     fs::rename(&temporary, &path)?;
-    fs::File::open(folder)?.sync_all()
+    fs::File::open(dir)?.sync_all()
 }
 
-pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
+pub(crate) fn remove_dir_if_exists(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-fn io_error(action: &'static str, folder: &Path, error: io::Error) -> Error {
-    Error::io(action, folder.file_name().unwrap_or_default().to_string_lossy(), error)
+fn io_error(action: &'static str, dir: &Path, error: io::Error) -> Error {
+    Error::io(action, dir.file_name().unwrap_or_default().to_string_lossy(), error)
 }
 
 #[cfg(test)]
@@ -231,7 +231,7 @@ mod tests {
         assert_ne!(fs::metadata(folder.join("db")).unwrap().ino(), failed.metadata().unwrap().ino());
         drop(store);
         let (store, found) = SledStore::open(&folder).unwrap();
-        assert_eq!((found, has(&store, b"before"), has(&store, b"after")), (Found::Existing, true, true));
+        assert_eq!((found, has(&store, b"before"), has(&store, b"after")), (Opened::Existing, true, true));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub use self::{
 #[cfg(any(test, fuzzing))]
 pub(crate) use self::reader::verify;
 
-const FOLDER: &str = "snapshots";
+const DIR: &str = "snapshots";
 /// Names of snapshots are not longer than this.
 const NAME_BYTES_MAX: usize = 80;
 
@@ -56,8 +56,8 @@ impl SnapshotId {
     /// # Errors
     /// [`Error::NotFound`] for a name that no snapshot can have.
     pub fn parse(name: &str) -> Result<Self, Error> {
-        let is_fine = |byte: u8| byte == b'-' || byte.is_ascii_digit() || byte.is_ascii_lowercase();
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_fine) {
+        let is_valid = |byte: u8| byte == b'-' || byte.is_ascii_digit() || byte.is_ascii_lowercase();
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_valid) {
             return Err(Error::NotFound(format!("snapshot {name:?}")));
         }
         Ok(Self(name.to_owned()))
@@ -70,11 +70,11 @@ impl SnapshotId {
     }
 
     fn path(&self) -> String {
-        format!("{FOLDER}/{}.snap", self.0)
+        format!("{DIR}/{}.snap", self.0)
     }
 
     fn part_path(&self) -> String {
-        format!("{FOLDER}/{}.part", self.0)
+        format!("{DIR}/{}.part", self.0)
     }
 }
 
@@ -144,8 +144,8 @@ impl SnapshotStore {
     /// ending `.bad`; whether it is missed is for the caller to find out, who compares with the log.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, Error> {
         let mut finished = Vec::new();
-        for name in disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))? {
-            let path = format!("{FOLDER}/{name}");
+        for name in disk.list(DIR).map_err(|error| Error::io("list", DIR, error))? {
+            let path = format!("{DIR}/{name}");
             if name.ends_with(".tmp") {
                 disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
             } else if let Some(id) = name.strip_suffix(".snap") {
@@ -162,7 +162,7 @@ impl SnapshotStore {
         }
         if !finished.is_empty() {
             // The process that finished the newest one may have died before its name was durable.
-            disk.sync_dir(FOLDER).map_err(|error| Error::io("sync", FOLDER, error))?;
+            disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))?;
         }
         finished.sort_by_key(|info| std::cmp::Reverse(sort_key(info)));
         let shared = Shared {
@@ -177,7 +177,7 @@ impl SnapshotStore {
     /// Starts writing a snapshot under a temporary name.
     pub fn create(&self) -> Result<SnapshotWriter, Error> {
         let number = self.shared.next_temporary.fetch_add(1, Relaxed);
-        SnapshotWriter::create(self.clone(), format!("{FOLDER}/{number}.tmp"))
+        SnapshotWriter::create(self.clone(), format!("{DIR}/{number}.tmp"))
     }
 
     /// All finished snapshots, newest first.
@@ -225,7 +225,7 @@ impl SnapshotStore {
             removed.push(id);
         }
         if !removed.is_empty() {
-            self.sync_folder()?;
+            self.sync_dir()?;
         }
         Ok(removed)
     }
@@ -239,7 +239,7 @@ impl SnapshotStore {
     pub fn receive(&self, id: &SnapshotId, total_bytes: u64) -> Result<SnapshotReceiver, Error> {
         self.delete_partial(Some(id))?;
         let receiver = SnapshotReceiver::open(self.clone(), id.clone(), total_bytes)?;
-        let free = self.shared.disk.free_bytes().map_err(|error| Error::io("measure", FOLDER, error))?;
+        let free = self.shared.disk.free_bytes().map_err(|error| Error::io("measure", DIR, error))?;
         if free < total_bytes.saturating_sub(receiver.offset()) {
             receiver.abort()?;
             return Err(Error::DiskFull { what: "a snapshot from the leader", needed_bytes: total_bytes });
@@ -249,9 +249,9 @@ impl SnapshotStore {
 
     /// Deletes partly received snapshots, except the one named.
     pub fn delete_partial(&self, except: Option<&SnapshotId>) -> Result<(), Error> {
-        for name in self.shared.disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))? {
+        for name in self.shared.disk.list(DIR).map_err(|error| Error::io("list", DIR, error))? {
             if name.strip_suffix(".part").is_some_and(|part| Some(part) != except.map(SnapshotId::as_str)) {
-                let path = format!("{FOLDER}/{name}");
+                let path = format!("{DIR}/{name}");
                 self.shared.disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
             }
         }
@@ -262,15 +262,15 @@ impl SnapshotStore {
         self.shared.finished.lock().iter().find(|info| info.id == *id).cloned()
     }
 
-    fn sync_folder(&self) -> Result<(), Error> {
-        self.shared.disk.sync_dir(FOLDER).map_err(|error| Error::io("sync", FOLDER, error))
+    fn sync_dir(&self) -> Result<(), Error> {
+        self.shared.disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))
     }
 
     /// Gives a whole and synced file its final name, durably, and lists it.
     fn publish(&self, temporary: &str, info: SnapshotInfo) -> Result<SnapshotInfo, Error> {
         let path = info.id.path();
         self.shared.disk.rename(temporary, &path).map_err(|error| Error::io("rename", path, error))?;
-        self.sync_folder()?;
+        self.sync_dir()?;
         let mut finished = self.shared.finished.lock();
         finished.retain(|known| known.id != info.id);
         finished.push(info.clone());

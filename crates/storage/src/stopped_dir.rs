@@ -33,7 +33,7 @@ pub struct StoppedDir {
     /// A corrupt last group that is not part of the log.
     pub corrupt_tail: Option<CorruptTail>,
     /// Corruption before the last group. The log is read up to it.
-    pub damage: Option<Error>,
+    pub corruption: Option<Error>,
     log: Inspection,
     disk: ReadOnlyDisk,
     _lock: Option<fs::File>,
@@ -67,8 +67,8 @@ impl StoppedDir {
         let committed = known.filter(|id| log.recovery.view.has(*id)).max();
         let corrupt_tail = log.corrupt_tail.take().or_else(|| CorruptTail::load(&disk).ok().flatten());
         let corrupt_tail = corrupt_tail.filter(|tail| tail.last > log.recovery.view.last());
-        let (crash, damage) = (apply_trace::last_crash(&disk), log.damage.take());
-        Ok(Self { committed, crash, corrupt_tail, damage, log, disk, _lock: lock })
+        let (crash, corruption) = (apply_trace::last_crash(&disk), log.corruption.take());
+        Ok(Self { committed, crash, corrupt_tail, corruption, log, disk, _lock: lock })
     }
 
     /// The indexes of the entries in the log.

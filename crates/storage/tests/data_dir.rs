@@ -6,7 +6,7 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use quorate_storage::{
-    DataDir, DataDirOptions, Error, Executor, Identity, LedgerVerdict, NodeId, RealDisk, disk::sim::SimDisk,
+    DataDir, DataDirOptions, Error, Executor, Identity, LedgerCheck, NodeId, RealDisk, disk::sim::SimDisk,
 };
 use support::*;
 
@@ -18,13 +18,13 @@ fn open(folder: &Path) -> Result<DataDir, Error> {
     DataDir::open(Arc::new(RealDisk::new(folder).unwrap()), options())
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &target);
+            copy_dir(&entry.path(), &target);
         } else {
             fs::copy(entry.path(), target).unwrap();
         }
@@ -32,10 +32,10 @@ fn copy_folder(from: &Path, to: &Path) {
 }
 
 /// A directory with a vote, entries and a checkpoint.
-fn used_folder() -> tempfile::TempDir {
+fn used_dir() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path()).unwrap();
-    assert_eq!((dir.verdict.clone(), dir.recovered.is_new), (LedgerVerdict::Fine, true));
+    assert_eq!((dir.verdict.clone(), dir.recovered.is_new), (LedgerCheck::Consistent, true));
     append(&dir.log, entries(1, 0..20)).unwrap();
     save_vote(&dir.log, vote(2)).unwrap();
     dir.ledger.record_vote(vote(2)).unwrap();
@@ -117,7 +117,7 @@ fn a_directory_without_a_cluster_takes_another_node_id() {
 
 /// The segments go one by one, and a log that has lost its first one looks damaged when it is opened.
 #[test]
-fn a_power_cut_while_data_is_set_aside_leaves_a_directory_that_can_be_opened() {
+fn a_power_cut_during_quarantine_is_recoverable() {
     let mut cuts = 0;
     for seed in 0..4 {
         for changes in 0.. {
@@ -134,19 +134,19 @@ fn a_power_cut_while_data_is_set_aside_leaves_a_directory_that_can_be_opened() {
             drop(dir);
 
             disk.cut_power_after(changes);
-            let is_done = DataDir::set_aside(&disk, "for the test").is_ok();
+            let is_done = DataDir::quarantine(&disk, "for the test").is_ok();
             disk.restart();
-            DataDir::finish_aside(&disk).unwrap();
+            DataDir::finish_quarantine(&disk).unwrap();
             let at = format!("seed {seed}, cut after {changes} changes");
             if Identity::load(&disk).unwrap().is_some() {
                 let dir = open(7).unwrap_or_else(|error| panic!("{at}: {error}"));
                 assert_eq!(
-                    (is_done, dir.lost(), dir.recovered.state.last),
+                    (is_done, dir.data_loss(), dir.recovered.state.last),
                     (false, None, Some(id(1, 299))),
                     "{at}"
                 );
             } else {
-                assert!(DataDir::was_set_aside(&disk), "{at}");
+                assert!(DataDir::has_quarantine(&disk), "{at}");
                 assert!(open(1007).unwrap().recovered.is_new, "{at}");
             }
             if is_done {
@@ -160,57 +160,57 @@ fn a_power_cut_while_data_is_set_aside_leaves_a_directory_that_can_be_opened() {
 
 #[test]
 fn an_unchanged_directory_is_fine() {
-    let folder = used_folder();
+    let folder = used_dir();
     let dir = open(folder.path()).unwrap();
-    assert_eq!(dir.verdict, LedgerVerdict::Fine);
+    assert_eq!(dir.verdict, LedgerCheck::Consistent);
     assert_eq!(dir.identity.incarnation, 2);
     assert_eq!(dir.ledger.vote().unwrap(), Some(vote(2)));
     assert_eq!(dir.ledger.identity().unwrap(), Some(dir.identity));
 }
 
 #[test]
-fn a_log_that_went_back_must_not_vote() {
-    let folder = used_folder();
+fn a_rolled_back_log_must_not_vote() {
+    let folder = used_dir();
     let older = tempfile::tempdir().unwrap();
-    copy_folder(&folder.path().join("log"), older.path());
+    copy_dir(&folder.path().join("log"), older.path());
     let dir = open(folder.path()).unwrap();
     save_vote(&dir.log, vote(3)).unwrap();
     dir.ledger.record_vote(vote(3)).unwrap();
     drop(dir);
     // The log's folder comes from a backup.
     fs::remove_dir_all(folder.path().join("log")).unwrap();
-    copy_folder(older.path(), &folder.path().join("log"));
+    copy_dir(older.path(), &folder.path().join("log"));
     let dir = open(folder.path()).unwrap();
-    let LedgerVerdict::LogRolledBack { ledger, log } = &dir.verdict else { panic!("{:?}", dir.verdict) };
+    let LedgerCheck::LogRolledBack { ledger, log } = &dir.verdict else { panic!("{:?}", dir.verdict) };
     assert_eq!((ledger.0, log.0), (Some(vote(3)), Some(vote(2))));
     drop(dir);
     // The log is gone altogether.
-    let folder = used_folder();
+    let folder = used_dir();
     fs::remove_dir_all(folder.path().join("log")).unwrap();
     let dir = open(folder.path()).unwrap();
     let log = (None, None);
-    assert_eq!(dir.verdict, LedgerVerdict::LogRolledBack { ledger: (Some(vote(2)), Some(id(1, 10))), log });
+    assert_eq!(dir.verdict, LedgerCheck::LogRolledBack { ledger: (Some(vote(2)), Some(id(1, 10))), log });
     assert!(dir.recovered.is_new);
 }
 
 /// A snapshot from the leader goes further than the log, which is purged a moment later.
 #[test]
-fn a_position_that_only_the_snapshot_covers_did_not_go_back() {
-    let folder = used_folder();
+fn a_position_covered_only_by_the_snapshot_is_not_a_rollback() {
+    let folder = used_dir();
     let dir = open(folder.path()).unwrap();
     dir.snapshots.create().unwrap().finish(Some(id(2, 500)), Bytes::new(), 1).unwrap();
     dir.ledger.checkpoint(id(2, 500)).unwrap();
     drop(dir);
     let dir = open(folder.path()).unwrap();
-    assert_eq!((dir.recovered.state.last, dir.verdict.clone()), (Some(id(1, 19)), LedgerVerdict::Fine));
+    assert_eq!((dir.recovered.state.last, dir.verdict.clone()), (Some(id(1, 19)), LedgerCheck::Consistent));
     dir.ledger.checkpoint(id(2, 501)).unwrap();
     drop(dir);
-    assert!(matches!(open(folder.path()).unwrap().verdict, LedgerVerdict::LogRolledBack { .. }));
+    assert!(matches!(open(folder.path()).unwrap().verdict, LedgerCheck::LogRolledBack { .. }));
 }
 
 #[test]
-fn an_identity_that_went_back_gives_no_incarnation_twice() {
-    let folder = used_folder();
+fn a_rolled_back_identity_reuses_no_incarnation() {
+    let folder = used_dir();
     let identity = fs::read(folder.path().join("identity")).unwrap();
     for _ in 0..3 {
         drop(open(folder.path()).unwrap());
@@ -220,13 +220,13 @@ fn an_identity_that_went_back_gives_no_incarnation_twice() {
 }
 
 #[test]
-fn a_lost_or_damaged_ledger_is_made_anew() {
-    let folder = used_folder();
+fn a_lost_or_corrupt_ledger_is_recreated() {
+    let folder = used_dir();
     fs::remove_dir_all(folder.path().join("ledger")).unwrap();
     let dir = open(folder.path()).unwrap();
-    assert!(matches!(dir.verdict, LedgerVerdict::Rebuilt(_)), "{:?}", dir.verdict);
+    assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "{:?}", dir.verdict);
     drop(dir);
-    assert_eq!(open(folder.path()).unwrap().verdict, LedgerVerdict::Fine);
+    assert_eq!(open(folder.path()).unwrap().verdict, LedgerCheck::Consistent);
     for damage in [0, 1, 2] {
         let db = folder.path().join("ledger").join("db");
         match damage {
@@ -239,7 +239,7 @@ fn a_lost_or_damaged_ledger_is_made_anew() {
             }
         }
         let dir = open(folder.path()).unwrap();
-        assert!(matches!(dir.verdict, LedgerVerdict::Rebuilt(_)), "damage {damage}: {:?}", dir.verdict);
+        assert!(matches!(dir.verdict, LedgerCheck::Rebuilt(_)), "damage {damage}: {:?}", dir.verdict);
         dir.ledger.record_vote(vote(2)).unwrap();
         drop(dir);
         let dir = open(folder.path()).unwrap();
@@ -249,14 +249,14 @@ fn a_lost_or_damaged_ledger_is_made_anew() {
 
 #[test]
 fn a_purged_log_without_its_snapshot_is_noticed() {
-    let folder = used_folder();
+    let folder = used_dir();
     let dir = open(folder.path()).unwrap();
     let writer = dir.snapshots.create().unwrap();
     let info = writer.finish(Some(id(1, 12)), Bytes::new(), 1).unwrap();
     purge(&dir.log, id(1, 12)).unwrap();
     drop(dir);
-    assert_eq!(open(folder.path()).unwrap().verdict, LedgerVerdict::Fine);
+    assert_eq!(open(folder.path()).unwrap().verdict, LedgerCheck::Consistent);
     fs::remove_file(folder.path().join(format!("snapshots/{}.snap", info.id))).unwrap();
     let verdict = open(folder.path()).unwrap().verdict;
-    assert_eq!(verdict, LedgerVerdict::SnapshotLost { purged: id(1, 12), snapshot: None });
+    assert_eq!(verdict, LedgerCheck::SnapshotLost { purged: id(1, 12), snapshot: None });
 }

@@ -74,7 +74,7 @@ fn identity() {
 }
 
 #[test]
-fn a_newer_format_is_refused_by_name() {
+fn a_newer_format_is_rejected_with_its_version() {
     let disk = SimDisk::new(1);
     let mut segment = include_bytes!("fixtures/v1/segment.log").to_vec();
     segment[8] = 9;

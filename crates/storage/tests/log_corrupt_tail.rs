@@ -53,10 +53,10 @@ fn group_of(disk: &SimDisk, write: impl FnOnce()) -> (String, Range<usize>) {
 }
 
 /// What a start finds on a copy of the disk after `damage`.
-fn found(disk: &SimDisk, damage: impl FnOnce(&SimDisk)) -> Option<CorruptTail> {
+fn recover_after(disk: &SimDisk, corrupt: impl FnOnce(&SimDisk)) -> Option<CorruptTail> {
     let copy = SimDisk::new(1);
-    copy.put_back(&disk.image());
-    damage(&copy);
+    copy.restore_image(&disk.image());
+    corrupt(&copy);
     open_dir(&copy).corrupt_tail
 }
 
@@ -82,7 +82,7 @@ fn any_wrong_byte_in_the_last_group_is_corruption_and_its_last_entry_is_known() 
             for (at, mask) in
                 offsets.filter(is_checked).filter(is_decidable).zip([1, 0x80, 0x5a].into_iter().cycle())
             {
-                let tail = found(&disk, |disk| assert!(disk.damage(&path, at, mask)));
+                let tail = recover_after(&disk, |disk| assert!(disk.corrupt(&path, at, mask)));
                 assert_eq!(
                     tail.and_then(|tail| tail.last),
                     Some(last),
@@ -101,7 +101,7 @@ fn garbage_over_the_last_record_is_corruption() {
     for (garbage, byte) in [(0..1160, 0xa5), (0..24, 0xa5), (0..8, 0xff), (600..700, 0xa5), (1150..1160, 0)] {
         let mut content = disk.content(&path).unwrap();
         content[range.clone()][garbage.clone()].fill(byte);
-        let tail = found(&disk, |disk| disk.put(&path, &content));
+        let tail = recover_after(&disk, |disk| disk.put(&path, &content));
         assert!(tail.and_then(|tail| tail.last) >= Some(id(TERM, 3)), "{garbage:?}");
     }
 }
@@ -112,7 +112,7 @@ fn a_corrupt_vote_is_still_known() {
     let dir = log_of(&disk, 3);
     let (path, range) = group_of(&disk, || save_vote(&dir.log, vote(5)).unwrap());
     for at in range {
-        let tail = found(&disk, |disk| assert!(disk.damage(&path, at, 4))).expect("it is corrupt");
+        let tail = recover_after(&disk, |disk| assert!(disk.corrupt(&path, at, 4))).expect("it is corrupt");
         assert_eq!((tail.vote, tail.last), (Some(vote(5)), Some(id(TERM, 2))), "at {at}");
     }
 }
@@ -144,13 +144,13 @@ fn corruption_is_remembered_until_the_log_has_the_entry_again() {
     let dir = log_of(&disk, 3);
     let (path, range) = group_of(&disk, || append(&dir.log, entries(TERM, 3..5)).unwrap());
     drop(dir);
-    assert!(disk.damage(&path, range.end - 16, 1));
+    assert!(disk.corrupt(&path, range.end - 16, 1));
     let image = disk.image();
     let options =
         || DataDirOptions { log: small(), executor: Executor::Inline, ..DataDirOptions::new(NodeId(1)) };
     // Wherever the power fails during the start that finds it.
     for changes in 0..20 {
-        disk.put_back(&image);
+        disk.restore_image(&image);
         disk.cut_power_after(changes);
         drop(DataDir::open(Arc::new(disk.clone()), options()));
         disk.restart();

@@ -54,7 +54,7 @@ fn a_failed_write_or_sync_poisons_until_restart() {
 
 /// The kernel gives back what a failed sync has lost, until the power goes.
 #[test]
-fn what_a_restart_finds_is_on_the_disk_before_anything_follows() {
+fn recovery_makes_what_it_found_durable() {
     for seed in 0..10 {
         let disk = SimDisk::new(seed);
         // The first segment has its name, and the folder is not synced.
@@ -168,7 +168,7 @@ fn queued_operations_behind_a_failure_fail_with_it() {
 
 /// The next segment is made ahead of its use: want of a descriptor then must not count against the log later.
 #[test]
-fn a_segment_that_could_not_be_made_ahead_is_made_when_it_is_needed() {
+fn a_failed_preallocation_is_retried_on_demand() {
     let disk = SimDisk::new(1);
     // Names are changed three times for the first segment; the next change is the second one's first.
     disk.fail(Operation::Name, 3, io::ErrorKind::Other);
@@ -191,7 +191,7 @@ fn fill(log: &quorate_storage::Log, from: u64) -> u64 {
 }
 
 #[test]
-fn a_full_disk_refuses_appends_and_heals() {
+fn a_full_disk_rejects_appends_and_recovers() {
     let disk = SimDisk::new(1);
     let options = LogOptions { recycled_segments_max: 0, ..small() };
     let (log, _) = open_sim(&disk, options.clone()).unwrap();
@@ -223,7 +223,7 @@ fn a_full_disk_refuses_appends_and_heals() {
 
 /// As file systems are that copy what is overwritten.
 #[test]
-fn a_disk_that_is_full_within_a_segment_refuses_and_heals() {
+fn a_disk_full_error_within_a_segment_is_recoverable() {
     for operation in [Operation::Write, Operation::Sync] {
         let disk = SimDisk::new(1);
         let (log, _) = open_sim(&disk, small()).unwrap();
@@ -279,7 +279,7 @@ fn a_full_disk_fails_everything_queued_behind_in_order() {
 }
 
 #[test]
-fn appends_may_wait_for_room() {
+fn appends_can_wait_for_free_space() {
     let disk = SimDisk::new(1);
     let options = LogOptions { when_full: WhenFull::Wait, ..small() };
     let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
@@ -301,7 +301,7 @@ fn appends_may_wait_for_room() {
 }
 
 #[test]
-fn a_purge_makes_room_for_appends_that_wait() {
+fn a_purge_frees_space_for_waiting_appends() {
     let disk = SimDisk::new(1);
     let options = LogOptions { when_full: WhenFull::Wait, ..small() };
     let (log, _) = open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Thread).unwrap();
@@ -389,7 +389,7 @@ fn entries_leave_the_reserve_free() {
 }
 
 #[test]
-fn damage_before_the_last_group_is_reported_and_changes_nothing() {
+fn corruption_before_the_last_group_is_reported_and_changes_nothing() {
     let disk = SimDisk::new(1);
     let (log, _) = open_sim(&disk, small()).unwrap();
     for index in 0..100 {
@@ -404,7 +404,7 @@ fn damage_before_the_last_group_is_reported_and_changes_nothing() {
     for path in names.iter().map(|name| format!("log/{name}")) {
         let length = disk.content(&path).unwrap().len();
         for offset in (0..length).step_by(61) {
-            assert!(disk.damage(&path, offset, 0x40));
+            assert!(disk.corrupt(&path, offset, 0x40));
             let before: Vec<_> =
                 disk.list("log").unwrap().iter().map(|name| disk.content(&format!("log/{name}"))).collect();
             match open_sim(&disk, small()) {
@@ -432,25 +432,25 @@ fn damage_before_the_last_group_is_reported_and_changes_nothing() {
                 Err(error) => panic!("{path} at {offset}: {error}"),
             }
             disk.restart_process();
-            assert!(disk.damage(&path, offset, 0x40));
+            assert!(disk.corrupt(&path, offset, 0x40));
         }
     }
     assert!(reported > 50, "{reported}");
 }
 
 #[test]
-fn damage_under_a_running_log_is_reported_to_the_reader() {
+fn corruption_in_a_running_log_is_reported_to_the_reader() {
     let disk = SimDisk::new(1);
     let (log, _) = open_sim(&disk, LogOptions { recent_bytes_max: 0, ..small() }).unwrap();
     append(&log, entries(1, 0..10)).unwrap();
     assert_eq!(log.read(0..10, 10_000).unwrap(), entries(1, 0..10));
-    assert!(disk.damage(FIRST_SEGMENT, 600, 1));
+    assert!(disk.corrupt(FIRST_SEGMENT, 600, 1));
     assert!(matches!(log.read(0..10, 10_000), Err(Error::Corrupt { .. })));
 }
 
 /// The engine still holds what was removed, under the same indexes.
 #[test]
-fn entries_in_place_of_removed_ones_stay_in_memory_until_they_are_durable() {
+fn replacement_entries_stay_in_memory_until_they_are_durable() {
     let disk = SimDisk::new(1);
     let options = LogOptions { recent_bytes_max: 0, group_bytes_max: 1, ..small() };
     let (log, _) = open_sim(&disk, options).unwrap();
@@ -494,7 +494,7 @@ fn random_bytes_never_panic() {
         for _ in 0..8 {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let (offset, mask) = ((state >> 20) as usize % 2600, (state >> 50) as u8 | 1);
-            disk.damage(FIRST_SEGMENT, offset, mask);
+            disk.corrupt(FIRST_SEGMENT, offset, mask);
         }
         disk.restart_process();
         if let Ok((log, _)) = open_sim(&disk, small()) {

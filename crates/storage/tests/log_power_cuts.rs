@@ -132,7 +132,7 @@ fn check_seed(seed: u64) {
             }
             Err(error) => panic!("seed {seed}, life {life}: {error}"),
         };
-        disk.calm();
+        disk.clear_faults();
         let found = Model::of(&log);
         assert_eq!(found, model, "seed {seed}, life {life}");
         disk.cut_power_after(random.below(120));

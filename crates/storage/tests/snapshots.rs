@@ -103,7 +103,7 @@ fn a_crash_at_any_step_leaves_a_whole_snapshot() {
             check_content(&snapshots, newest - 1000, 4);
             assert!(disk.list("snapshots").unwrap().iter().all(|name| name.ends_with(".snap")));
             if result.is_ok() {
-                disk.calm();
+                disk.clear_faults();
             }
             write(&snapshots, 3, 2).expect("the next one can be written");
         }
@@ -143,7 +143,7 @@ fn a_received_snapshot_has_the_same_bytes() {
 }
 
 #[test]
-fn receiving_goes_on_after_interruptions_and_power_cuts() {
+fn receiving_resumes_after_interruptions_and_power_cuts() {
     for seed in 0..20 {
         let (from, to) = (SimDisk::new(1), SimDisk::new(seed));
         let source = store(&from);
@@ -172,7 +172,7 @@ fn receiving_goes_on_after_interruptions_and_power_cuts() {
 
 /// The kernel gives back what a failed sync has lost, until the power goes.
 #[test]
-fn a_transfer_begins_anew_after_a_failed_sync() {
+fn a_transfer_restarts_after_a_failed_fsync() {
     let (from, to) = (SimDisk::new(1), SimDisk::new(2));
     let (source, target) = (store(&from), store(&to));
     let info = write(&source, 50, 20).unwrap();
@@ -187,7 +187,7 @@ fn a_transfer_begins_anew_after_a_failed_sync() {
 }
 
 #[test]
-fn wrong_bytes_are_refused_and_fetched_anew() {
+fn corrupt_bytes_are_rejected_and_fetched_again() {
     let (from, to) = (SimDisk::new(1), SimDisk::new(2));
     let source = store(&from);
     let info = write(&source, 50, 5).unwrap();
@@ -219,18 +219,18 @@ fn wrong_bytes_are_refused_and_fetched_anew() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_set_aside() {
+fn a_corrupt_snapshot_is_quarantined() {
     let disk = SimDisk::new(1);
     write(&store(&disk), 1, 3).unwrap();
     let info = write(&store(&disk), 2, 3).unwrap();
     let path = format!("snapshots/{}.snap", info.id);
     // Inside a block: noticed when it is read.
-    assert!(disk.damage(&path, 100, 1));
+    assert!(disk.corrupt(&path, 100, 1));
     let mut reader = store(&disk).latest().unwrap().unwrap();
     assert!(matches!(reader.next_block(), Err(Error::Corrupt { .. })));
     assert!(matches!(reader.verify(), Err(Error::Corrupt { .. })));
     // In the manifest: noticed at open.
-    assert!(disk.damage(&path, info.file_bytes as usize - 30, 1));
+    assert!(disk.corrupt(&path, info.file_bytes as usize - 30, 1));
     let snapshots = store(&disk);
     check_content(&snapshots, 1, 3);
     assert!(disk.content(&format!("{path}.bad")).is_some());

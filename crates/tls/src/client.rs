@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ClientConnection, ConfigBuilder, StreamOwned, WantsVe
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use crate::error::{explain_own, is_plain, pin_would_help};
+use crate::error::{explain_own, is_plaintext_peer, pin_would_help};
 use crate::pin::PinVerifier;
 use crate::{Error, Files, Pin, Stream, explain, files, provider};
 
@@ -171,7 +171,7 @@ pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
 }
 
 fn explained(error: &io::Error) -> io::Error {
-    let advice = if is_plain(error) {
+    let advice = if is_plaintext_peer(error) {
         "; use the server's TLS port, or connect without TLS"
     } else if pin_would_help(error) {
         ". To import from this server as it is, pin its certificate with `quorate import --source-pin`"

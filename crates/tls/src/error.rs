@@ -44,7 +44,7 @@ pub fn explain(error: &io::Error) -> String {
 }
 
 /// Whether an error of a connection says that the other side refuses us, or we it: trying again changes nothing.
-pub fn is_refusal(error: &io::Error) -> bool {
+pub fn is_rejection(error: &io::Error) -> bool {
     matches!(
         error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()),
         Some(rustls::Error::AlertReceived(_) | rustls::Error::InvalidCertificate(_))
@@ -52,7 +52,7 @@ pub fn is_refusal(error: &io::Error) -> bool {
 }
 
 /// Whether what listens there does not speak TLS at all: it answered something else or hung up.
-pub(crate) fn is_plain(error: &io::Error) -> bool {
+pub(crate) fn is_plaintext_peer(error: &io::Error) -> bool {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(error) => matches!(error, rustls::Error::InvalidMessage(_)),
         None => matches!(

@@ -14,7 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::advice::{self, Defect, NEW_KEY, SUPPORTED_KEYS};
 use crate::pem::{self, Section};
-use crate::validity::{Validity, first_end};
+use crate::validity::{Validity, earliest_expiry};
 use crate::x509::{self, Certificate};
 use crate::{Error, provider};
 
@@ -46,13 +46,14 @@ pub(crate) struct Material {
 }
 
 /// What a file looked like from outside: another inode, size or time of change is another file.
-pub(crate) type Mark = Vec<Option<(u64, u64, i64, i64)>>;
+pub(crate) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
 
 impl Files {
     pub(crate) fn load(&self) -> Result<Material, Error> {
         let cas = self.ca.as_deref().map(certs).transpose()?;
         let certs = certs(&self.cert)?;
-        let validity = Validity { own: first_end(&certs), ca: cas.as_deref().and_then(first_end) };
+        let validity =
+            Validity { own: earliest_expiry(&certs), ca: cas.as_deref().and_then(earliest_expiry) };
         let roots = self.ca.as_deref().zip(cas).map(|(path, cas)| store(path, cas)).transpose()?;
         let certified = self.certified(certs)?;
         let defect = Certificate::parse(&certified.cert[0]).as_ref().and_then(Defect::of);
@@ -70,7 +71,7 @@ impl Files {
             let what = kind.map_or("corrupt or unsupported private key".to_owned(), |kind| {
                 format!("unsupported private key type {kind}")
             });
-            contents(&self.key, &format!("{what}: expected {SUPPORTED_KEYS}; {NEW_KEY}"))
+            invalid_contents(&self.key, &format!("{what}: expected {SUPPORTED_KEYS}; {NEW_KEY}"))
         })?;
         if let Some(public) = key.public_key() {
             let matches = |cert: &CertificateDer<'_>| {
@@ -89,13 +90,13 @@ impl Files {
     }
 
     /// How the files look now, to be compared with how they looked before.
-    pub(crate) fn mark(&self) -> Mark {
+    pub(crate) fn stamps(&self) -> FileStamps {
         let paths = [Some(&self.cert), Some(&self.key), self.ca.as_ref()];
-        paths.into_iter().flatten().map(|path| mark(path)).collect()
+        paths.into_iter().flatten().map(|path| stamp(path)).collect()
     }
 }
 
-fn mark(path: &Path) -> Option<(u64, u64, i64, i64)> {
+fn stamp(path: &Path) -> Option<(u64, u64, i64, i64)> {
     let found = fs::metadata(path).ok()?;
     Some((found.ino(), found.size(), found.mtime(), found.mtime_nsec()))
 }
@@ -137,7 +138,7 @@ pub(crate) fn certs(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
         certs.push(cert.ok_or_else(|| corrupt_certificate(path, certs.len() + 1))?);
     }
     if certs.is_empty() {
-        return Err(contents(
+        return Err(invalid_contents(
             path,
             &format!("no PEM certificate found{}", other_format(path, &bytes, &sections)),
         ));
@@ -155,7 +156,10 @@ fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     }
     let section = key_section(path, &bytes)?;
     section.decode(&section.label).ok_or_else(|| {
-        contents(path, &format!("corrupt or unsupported private key: expected {SUPPORTED_KEYS}; {NEW_KEY}"))
+        invalid_contents(
+            path,
+            &format!("corrupt or unsupported private key: expected {SUPPORTED_KEYS}; {NEW_KEY}"),
+        )
     })
 }
 
@@ -170,10 +174,11 @@ fn key_section(path: &Path, bytes: &[u8]) -> Result<Section, Error> {
         sections(path, bytes)?.into_iter().partition(|section| section.label.ends_with("PRIVATE KEY"));
     match keys.iter().position(|key| !key.is_encrypted()) {
         Some(plain) => Ok(keys.swap_remove(plain)),
-        None if keys.is_empty() => {
-            Err(contents(path, &format!("no PEM private key found{}", other_format(path, bytes, &others))))
-        }
-        None => Err(contents(
+        None if keys.is_empty() => Err(invalid_contents(
+            path,
+            &format!("no PEM private key found{}", other_format(path, bytes, &others)),
+        )),
+        None => Err(invalid_contents(
             path,
             &format!(
                 "encrypted private keys are not supported; decrypt the key with `openssl pkey -in {} -out KEY`",
@@ -184,8 +189,9 @@ fn key_section(path: &Path, bytes: &[u8]) -> Result<Section, Error> {
 }
 
 fn sections(path: &Path, bytes: &[u8]) -> Result<Vec<Section>, Error> {
-    pem::sections(bytes)
-        .ok_or_else(|| contents(path, "invalid or corrupt PEM file: a BEGIN line has no matching END line"))
+    pem::sections(bytes).ok_or_else(|| {
+        invalid_contents(path, "invalid or corrupt PEM file: a BEGIN line has no matching END line")
+    })
 }
 
 /// Whether the file is exactly one DER structure.
@@ -229,7 +235,7 @@ fn corrupt_certificate(path: &Path, number: usize) -> Error {
          -noout -text -certs {}`",
         path.display()
     );
-    contents(path, &what)
+    invalid_contents(path, &what)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
@@ -242,13 +248,15 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// The file cannot be read, is longer than `bytes_max`, or is in UTF-16, where every second byte would be zero.
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let wrong = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     if fs::metadata(path)?.len() > bytes_max {
-        return Err(wrong(format!("the file is too large: the limit is {bytes_max} bytes; check the path")));
+        return Err(invalid(format!(
+            "the file is too large: the limit is {bytes_max} bytes; check the path"
+        )));
     }
     let mut bytes = fs::read(path)?;
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(wrong("the file starts with a UTF-16 byte-order mark; save it as UTF-8".to_owned()));
+        return Err(invalid("the file starts with a UTF-16 byte-order mark; save it as UTF-8".to_owned()));
     }
     if bytes.starts_with("\u{feff}".as_bytes()) {
         bytes.drain(..3);
@@ -256,6 +264,6 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn contents(path: &Path, what: &str) -> Error {
+fn invalid_contents(path: &Path, what: &str) -> Error {
     Error::Contents { path: path.to_owned(), what: what.to_owned() }
 }

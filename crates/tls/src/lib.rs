@@ -22,7 +22,7 @@ mod files;
 mod peers;
 mod pem;
 mod pin;
-mod refusals;
+mod rejections;
 mod server;
 mod validity;
 mod watch;
@@ -33,7 +33,7 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 
 pub use self::client::{BlockingStream, Client, ClientMaterial, ClientOptions};
-pub use self::error::{Error, explain, is_refusal};
+pub use self::error::{Error, explain, is_rejection};
 pub use self::files::{Files, read_text};
 pub use self::peers::{PeerCertificate, PeerFailure, PeerMode, Peers, PeersOptions};
 pub use self::pin::Pin;

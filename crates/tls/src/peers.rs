@@ -22,9 +22,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::advice::Defect;
 use crate::client::server_name;
-use crate::error::{explain_tls, is_plain};
-use crate::files::Mark;
-use crate::refusals::Refusals;
+use crate::error::{explain_tls, is_plaintext_peer};
+use crate::files::FileStamps;
+use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, explain, provider};
 
 /// The port of peers, where refusals are counted.
@@ -54,12 +54,12 @@ pub struct PeersOptions {
 /// Both ends of the connections of one node.
 pub struct Peers {
     options: PeersOptions,
-    current: RwLock<Arc<Ends>>,
-    tried: Mutex<Mark>,
-    refusals: Refusals,
+    current: RwLock<Arc<Configs>>,
+    last_read: Mutex<FileStamps>,
+    rejections: Rejections,
 }
 
-struct Ends {
+struct Configs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     validity: Validity,
@@ -84,11 +84,11 @@ impl Peers {
     /// # Errors
     /// They cannot be used.
     pub fn load(options: PeersOptions) -> Result<Arc<Peers>, Error> {
-        let tried = Mutex::new(options.files.mark());
-        let current = RwLock::new(ends(&options.files)?);
-        let refusals = Refusals::default();
-        refusals.open(PORT);
-        Ok(Arc::new(Peers { options, current, tried, refusals }))
+        let last_read = Mutex::new(options.files.stamps());
+        let current = RwLock::new(load_configs(&options.files)?);
+        let rejections = Rejections::default();
+        rejections.register(PORT);
+        Ok(Arc::new(Peers { options, current, last_read, rejections }))
     }
 
     /// Whether plain connections are taken and made as well.
@@ -99,7 +99,7 @@ impl Peers {
 
     /// Counts a caller that was refused, for a reason that has to do with TLS.
     pub fn note_refused(&self) {
-        self.refusals.note(PORT);
+        self.rejections.increment(PORT);
     }
 
     /// Answers a node that calls.
@@ -132,7 +132,7 @@ impl Peers {
 }
 
 fn failure(error: io::Error) -> PeerFailure {
-    if is_plain(&error) { PeerFailure::Plain(error) } else { PeerFailure::Refused(explain(&error)) }
+    if is_plaintext_peer(&error) { PeerFailure::Plain(error) } else { PeerFailure::Refused(explain(&error)) }
 }
 
 /// The host of `host:port`.
@@ -164,9 +164,9 @@ impl Reload for Peers {
     }
 
     fn reload(&self) -> Result<(), Error> {
-        *self.tried.lock() = self.options.files.mark();
-        let ends = ends(&self.options.files)?;
-        *self.current.write() = ends;
+        *self.last_read.lock() = self.options.files.stamps();
+        let configs = load_configs(&self.options.files)?;
+        *self.current.write() = configs;
         Ok(())
     }
 
@@ -175,15 +175,15 @@ impl Reload for Peers {
     }
 
     fn refused(&self) -> Vec<(&'static str, u64)> {
-        self.refusals.counts()
+        self.rejections.counts()
     }
 
     fn has_changed(&self) -> bool {
-        *self.tried.lock() != self.options.files.mark()
+        *self.last_read.lock() != self.options.files.stamps()
     }
 }
 
-fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
+fn load_configs(files: &Files) -> Result<Arc<Configs>, Error> {
     let material = files.load()?;
     if let Some(defect) = material.defect {
         let what = format!("other nodes reject this certificate: it {}", defect.advice());
@@ -218,5 +218,5 @@ fn ends(files: &Files) -> Result<Arc<Ends>, Error> {
         .map_err(together)?
         .with_root_certificates(roots)
         .with_client_cert_resolver(material.identity);
-    Ok(Arc::new(Ends { server: Arc::new(server), client: Arc::new(client), validity: material.validity }))
+    Ok(Arc::new(Configs { server: Arc::new(server), client: Arc::new(client), validity: material.validity }))
 }

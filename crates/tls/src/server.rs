@@ -10,8 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
 use crate::advice::Defect;
-use crate::files::Mark;
-use crate::refusals::Refusals;
+use crate::files::FileStamps;
+use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, provider};
 
 /// Whether clients show a certificate; Redis' `tls-auth-clients`.
@@ -94,8 +94,8 @@ pub struct ServerOptions {
 pub struct Server {
     options: ServerOptions,
     current: RwLock<(Arc<ServerConfig>, Validity)>,
-    tried: Mutex<Mark>,
-    refusals: Refusals,
+    last_read: Mutex<FileStamps>,
+    rejections: Rejections,
 }
 
 impl Server {
@@ -104,19 +104,19 @@ impl Server {
     /// # Errors
     /// They cannot be used.
     pub fn load(options: ServerOptions) -> Result<Arc<Server>, Error> {
-        let tried = Mutex::new(options.files.mark());
+        let last_read = Mutex::new(options.files.stamps());
         let current = RwLock::new(config(&options)?);
-        Ok(Arc::new(Server { options, current, tried, refusals: Refusals::default() }))
+        Ok(Arc::new(Server { options, current, last_read, rejections: Rejections::default() }))
     }
 
     /// A port begins to answer with it: from now on it is among those that are counted.
-    pub fn open(&self, port: &'static str) {
-        self.refusals.open(port);
+    pub fn register_port(&self, port: &'static str) {
+        self.rejections.register(port);
     }
 
     /// Counts a client that was refused at a port, for whatever reason.
-    pub fn note_refused(&self, port: &'static str) {
-        self.refusals.note(port);
+    pub fn record_rejection(&self, port: &'static str) {
+        self.rejections.increment(port);
     }
 
     /// Shakes hands with a client; bounded in time by the caller.
@@ -141,7 +141,7 @@ impl Reload for Server {
     }
 
     fn reload(&self) -> Result<(), Error> {
-        *self.tried.lock() = self.options.files.mark();
+        *self.last_read.lock() = self.options.files.stamps();
         let config = config(&self.options)?;
         *self.current.write() = config;
         Ok(())
@@ -152,11 +152,11 @@ impl Reload for Server {
     }
 
     fn refused(&self) -> Vec<(&'static str, u64)> {
-        self.refusals.counts()
+        self.rejections.counts()
     }
 
     fn has_changed(&self) -> bool {
-        *self.tried.lock() != self.options.files.mark()
+        *self.last_read.lock() != self.options.files.stamps()
     }
 }
 

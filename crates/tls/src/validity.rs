@@ -19,7 +19,7 @@ pub struct Validity {
 }
 
 /// When the first of them ends.
-pub(crate) fn first_end(certs: &[CertificateDer<'_>]) -> Option<i64> {
+pub(crate) fn earliest_expiry(certs: &[CertificateDer<'_>]) -> Option<i64> {
     certs.iter().filter_map(|cert| end(cert)).min()
 }
 

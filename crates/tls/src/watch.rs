@@ -40,30 +40,30 @@ pub trait Reload: Send + Sync {
 }
 
 /// Reloads what has changed, and all of it when `asked` is notified. Ends only by being dropped.
-pub async fn watch(all: Vec<Arc<dyn Reload>>, asked: Arc<Notify>) {
+pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
     if all.is_empty() {
         return;
     }
-    let mut warned = Warned::default();
+    let mut warned = ExpiryWarnings::default();
     loop {
         for one in &all {
             let lines = warned.lines(one.name(), one.validity(), unix_now());
             lines.iter().for_each(|line| tracing::warn!(what = one.name(), "TLS: {line}"));
         }
-        let by_demand = tokio::select! {
-            () = asked.notified() => true,
+        let forced = tokio::select! {
+            () = requested.notified() => true,
             () = tokio::time::sleep(POLL_INTERVAL) => false,
         };
         for one in &all {
             let one = Arc::clone(one);
             // Files may be on a disk that takes its time. A panic has been reported where it happened.
-            let _done = tokio::task::spawn_blocking(move || look(&*one, by_demand)).await;
+            let _done = tokio::task::spawn_blocking(move || reload(&*one, forced)).await;
         }
     }
 }
 
-fn look(one: &dyn Reload, by_demand: bool) {
-    if !by_demand && !one.has_changed() {
+fn reload(one: &dyn Reload, forced: bool) {
+    if !forced && !one.has_changed() {
         return;
     }
     match one.reload() {
@@ -81,9 +81,9 @@ fn look(one: &dyn Reload, by_demand: bool) {
 
 /// What has been warned of, and when.
 #[derive(Debug, Default)]
-struct Warned(BTreeMap<(String, &'static str), i64>);
+struct ExpiryWarnings(BTreeMap<(String, &'static str), i64>);
 
-impl Warned {
+impl ExpiryWarnings {
     /// What is to be said now of the certificates of one end.
     fn lines(&mut self, name: &str, validity: Validity, now: i64) -> Vec<String> {
         let mut lines = Vec::new();
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_is_warned_of_daily_until_there_is_another_certificate() {
-        let mut warned = Warned::default();
+    fn expiry_warnings_repeat_daily_until_rotation() {
+        let mut warned = ExpiryWarnings::default();
         let own = |end| Validity { own: Some(end), ca: None };
         let end = 100 * DAY;
         let expires = |text: &str| vec![format!("the node's certificate {text}")];

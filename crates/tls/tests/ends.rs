@@ -11,22 +11,22 @@ use quorate_tls::{
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-struct Place {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
     ca: Authority,
 }
 
-impl Place {
-    fn new() -> Place {
-        let folder = tempfile::tempdir().expect("a folder");
+impl Fixture {
+    fn new() -> Fixture {
+        let dir = tempfile::tempdir().expect("a folder");
         let ca = Authority::new("ours");
-        ca.write(folder.path(), "ca");
-        ca.issue(folder.path(), "server", &["localhost", "127.0.0.1"], Valid::Now);
-        Place { folder, ca }
+        ca.write(dir.path(), "ca");
+        ca.issue(dir.path(), "server", &["localhost", "127.0.0.1"], Valid::Now);
+        Fixture { dir, ca }
     }
 
     fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     fn files(&self, name: &str, ca: &str) -> Files {
@@ -59,7 +59,7 @@ impl Place {
 }
 
 /// What each end says of a meeting in which the client sends a byte and waits for it to come back.
-async fn meet(server: &Server, client: &Client, host: &str) -> (String, String) {
+async fn handshake(server: &Server, client: &Client, host: &str) -> (String, String) {
     let (near, far) = duplex(1 << 16);
     let calling = async {
         let mut stream = client.connect(host, near).await?;
@@ -85,7 +85,7 @@ async fn meet(server: &Server, client: &Client, host: &str) -> (String, String) 
 
 #[tokio::test]
 async fn clients_are_let_in_by_the_rules() {
-    let place = Place::new();
+    let place = Fixture::new();
     let foreign = Authority::new("foreign");
     place.ca.issue(place.path(), "good", &["client"], Valid::Now);
     place.ca.issue(place.path(), "old", &["client"], Valid::Past);
@@ -110,7 +110,7 @@ async fn clients_are_let_in_by_the_rules() {
         (Required, Some("foreign"), "localhost", "does not trust the CA", "not signed by a trusted CA"),
     ];
     for (clients, certificate, host, client_says, server_says) in cases {
-        let said = meet(&place.server(clients), &place.client(certificate), host).await;
+        let said = handshake(&place.server(clients), &place.client(certificate), host).await;
         assert!(said.0.contains(client_says), "{clients:?} {certificate:?} {host}: the client says {said:?}");
         assert!(said.1.contains(server_says), "{clients:?} {certificate:?} {host}: the server says {said:?}");
     }
@@ -120,8 +120,8 @@ async fn clients_are_let_in_by_the_rules() {
 const ENDS: [i64; 2] = [1_609_459_200, 4_733_510_400];
 
 #[test]
-fn the_end_of_the_certificates_in_use_is_known() {
-    let place = Place::new();
+fn the_expiry_of_the_certificates_in_use_is_known() {
+    let place = Fixture::new();
     let server = place.server(ClientCertificates::Required);
     assert_eq!(server.validity().own, Some(ENDS[1]));
     assert!(server.validity().ca.is_some_and(|end| end > ENDS[1]), "the CA's is the year 4096");
@@ -141,18 +141,18 @@ fn the_end_of_the_certificates_in_use_is_known() {
 
 #[tokio::test]
 async fn new_files_are_used_and_bad_ones_are_not() {
-    let place = Place::new();
+    let place = Fixture::new();
     let server = place.server(ClientCertificates::No);
     let client = place.client(None);
     assert!(!server.has_changed());
-    assert_eq!(meet(&server, &client, "localhost").await.0, "well");
+    assert_eq!(handshake(&server, &client, "localhost").await.0, "well");
 
     place.ca.issue(place.path(), "server", &["renewed"], Valid::Now);
     assert!(server.has_changed());
-    assert!(meet(&server, &client, "renewed").await.0.contains("is not valid for"), "not read yet");
+    assert!(handshake(&server, &client, "renewed").await.0.contains("is not valid for"), "not read yet");
     server.reload().expect("good files");
     assert!(!server.has_changed());
-    assert_eq!(meet(&server, &client, "renewed").await.0, "well");
+    assert_eq!(handshake(&server, &client, "renewed").await.0, "well");
 
     // The key of another certificate, something that is no key, and nothing at all.
     place.ca.issue(place.path(), "other", &["other"], Valid::Now);
@@ -174,11 +174,11 @@ async fn new_files_are_used_and_bad_ones_are_not() {
         assert!(error.contains(expected) && error.contains("server.key"), "{error}");
         assert!(!secret.lines().any(|line| line.len() > 20 && error.contains(line)), "a key in an error");
         assert!(!server.has_changed(), "what was tried is not tried again before it changes");
-        assert_eq!(meet(&server, &client, "renewed").await.0, "well", "the old files stay");
+        assert_eq!(handshake(&server, &client, "renewed").await.0, "well", "the old files stay");
     }
 }
 
-async fn meet_peers(caller: &Peers, answerer: &Peers, address: &str, claimed: &str) -> (String, String) {
+async fn peer_handshake(caller: &Peers, answerer: &Peers, address: &str, claimed: &str) -> (String, String) {
     let (near, far) = duplex(1 << 16);
     let said = |failure: PeerFailure| match failure {
         PeerFailure::Plain(error) => format!("plain: {error}"),
@@ -204,7 +204,7 @@ async fn meet_peers(caller: &Peers, answerer: &Peers, address: &str, claimed: &s
 
 #[tokio::test]
 async fn nodes_know_each_other_by_their_hosts() {
-    let place = Place::new();
+    let place = Fixture::new();
     let foreign = Authority::new("foreign");
     foreign.write(place.path(), "foreign-ca");
     place.ca.issue(place.path(), "one", &["10.0.0.1", "one.example"], Valid::Now);
@@ -227,17 +227,17 @@ async fn nodes_know_each_other_by_their_hosts() {
         ("foreign", "10.0.0.2:1", "10.0.0.1:1", "does not trust the CA", "not signed by a trusted CA"),
     ];
     for (name, address, claimed, caller_says, answerer_says) in cases {
-        let said = meet_peers(&place.peers(name, "ca"), &answerer, address, claimed).await;
+        let said = peer_handshake(&place.peers(name, "ca"), &answerer, address, claimed).await;
         assert!(said.0.contains(caller_says), "{name} {address} {claimed}: the caller says {said:?}");
         assert!(said.1.contains(answerer_says), "{name} {address} {claimed}: the answerer says {said:?}");
     }
-    let said = meet_peers(&place.peers("one", "foreign-ca"), &answerer, "10.0.0.2:1", "10.0.0.1:1").await;
+    let said = peer_handshake(&place.peers("one", "foreign-ca"), &answerer, "10.0.0.2:1", "10.0.0.1:1").await;
     assert!(said.0.contains("not signed by a trusted CA"), "{said:?}");
 }
 
 #[tokio::test]
-async fn who_speaks_plainly_is_told_apart_from_who_is_refused() {
-    let place = Place::new();
+async fn a_plaintext_peer_is_distinguished_from_a_rejection() {
+    let place = Fixture::new();
     let peers = place.peers("server", "ca");
     let plain = async |words: &[u8], mut far: DuplexStream| {
         far.write_all(words).await.expect("it fits");

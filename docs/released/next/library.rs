@@ -484,7 +484,7 @@ fn call_session_front_carry_messages(this: &quorate::session::Front) -> impl Fut
 fn call_session_front_backlog(this: &quorate::session::Front) -> i32 { quorate::session::Front::backlog(this) }
 fn call_session_front_reach_others_by(this: &quorate::session::Front, targets: Arc<dyn quorate::session::Targets>) { quorate::session::Front::reach_others_by(this, targets) }
 fn call_session_front_log_by(this: &quorate::session::Front, log: Arc<dyn quorate::session::Log>) { quorate::session::Front::log_by(this, log) }
-fn call_session_front_release_memory_by(this: &quorate::session::Front, release: fn()) { quorate::session::Front::release_memory_by(this, release) }
+fn call_session_front_set_memory_release(this: &quorate::session::Front, release: fn()) { quorate::session::Front::set_memory_release(this, release) }
 fn read_session_group_bytes_max() -> usize { quorate::session::GROUP_BYTES_MAX }
 fn read_session_group_reads_max() -> usize { quorate::session::GROUP_READS_MAX }
 fn read_session_group_requests_max() -> usize { quorate::session::GROUP_REQUESTS_MAX }

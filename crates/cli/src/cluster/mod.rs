@@ -24,7 +24,7 @@ use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 
 /// Between two tries of a call that is too early.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How to reach a cluster, and what to do with it.
 #[derive(Debug, Args)]
@@ -69,7 +69,7 @@ enum Action {
         /// The id of the learner that replaces it.
         new: u64,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Transfer leadership to another voter.
     Transfer {
@@ -112,7 +112,7 @@ struct AddArgs {
     #[arg(long)]
     promote: bool,
     #[command(flatten)]
-    how: How,
+    how: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -121,11 +121,11 @@ struct ChangeArgs {
     #[arg(required = true, value_name = "ID")]
     nodes: Vec<u64>,
     #[command(flatten)]
-    how: How,
+    how: ChangeOptions,
 }
 
 #[derive(Debug, Args, Default)]
-struct How {
+struct ChangeOptions {
     /// Apply the change even if it leaves an even number of voters, puts the quorum at risk, or a node lags.
     #[arg(long)]
     force: bool,
@@ -137,7 +137,7 @@ struct How {
 /// Carries the command out and prints what it did.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let credentials = args.credentials.read()?;
-    let found = args.url.found(|note| {
+    let found = args.url.resolve(|note| {
         // Scripts read what is on standard error as JSON.
         if !args.json {
             output::note(&format!("quorate: {note}\n"));
@@ -150,61 +150,61 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
         Action::Status { watch: Some(pause) } => watch::run(&client, *pause, args.json),
         action => change(&client, action, args.json),
     };
-    result.map_err(|error| tell(error, args.json))
+    result.map_err(|error| report_error(error, args.json))
 }
 
 /// With `--json`, errors are JSON as well.
-fn tell(error: Trouble, json: bool) -> Failure {
+fn report_error(error: ClusterError, json: bool) -> Failure {
     let problem = match &error {
-        Trouble::Call(CallError::Problem(problem)) if json => Some(serde_json::json!(problem)),
+        ClusterError::Call(CallError::Problem(problem)) if json => Some(serde_json::json!(problem)),
         _ => None,
     };
     let mut failure = Failure::from(error);
-    if json && !failure.said {
+    if json && !failure.reported {
         let fallback = || json!({ "detail": failure.to_string(), "exit_status": failure.code as u8 });
         output::note(&format!("{}\n", problem.unwrap_or_else(fallback)));
-        failure.said = true;
+        failure.reported = true;
     }
     failure
 }
 
 /// A failed call, or an answer that is itself bad news.
-enum Trouble {
+enum ClusterError {
     Call(CallError),
     /// The status was printed, and says that the cluster does not work.
     NoQuorum,
 }
 
-impl From<CallError> for Trouble {
+impl From<CallError> for ClusterError {
     fn from(error: CallError) -> Self {
         Self::Call(error)
     }
 }
 
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        match trouble {
-            Trouble::Call(error) => error.into(),
-            Trouble::NoQuorum => {
+impl From<ClusterError> for Failure {
+    fn from(failure: ClusterError) -> Self {
+        match failure {
+            ClusterError::Call(error) => error.into(),
+            ClusterError::NoQuorum => {
                 let reason = anyhow::anyhow!("the cluster has no leader or no quorum");
-                Self { said: true, ..Self::new(Code::Unavailable, reason) }
+                Self { reported: true, ..Self::new(Code::Unavailable, reason) }
             }
         }
     }
 }
 
-fn status(client: &AdminClient, json: bool) -> Result<(), Trouble> {
+fn status(client: &AdminClient, json: bool) -> Result<(), ClusterError> {
     let status = client.status()?;
     if json {
         print_json(&status)
     } else {
         output::text(&table::render(&status))
     }
-    if status.quorum && status.leader.is_some() { Ok(()) } else { Err(Trouble::NoQuorum) }
+    if status.quorum && status.leader.is_some() { Ok(()) } else { Err(ClusterError::NoQuorum) }
 }
 
-fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Trouble> {
-    let none = How::default();
+fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), ClusterError> {
+    let none = ChangeOptions::default();
     let done = match action {
         Action::Status { .. } => unreachable!("it changes nothing and is handled apart"),
         Action::Add(add) => return self::add(client, add, json),
@@ -236,7 +236,7 @@ fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), Troub
     Ok(())
 }
 
-fn add(client: &AdminClient, add: &AddArgs, json: bool) -> Result<(), Trouble> {
+fn add(client: &AdminClient, add: &AddArgs, json: bool) -> Result<(), ClusterError> {
     let addresses = Addresses {
         peer: add.peer.clone(),
         resp: add.resp.clone(),
@@ -249,13 +249,18 @@ fn add(client: &AdminClient, add: &AddArgs, json: bool) -> Result<(), Trouble> {
     if add.promote {
         // It has to catch up first, which may take as long as the data is large.
         let wait = add.how.wait.unwrap_or(Duration::from_secs(3600));
-        let how = How { force: add.how.force, wait: Some(wait) };
+        let how = ChangeOptions { force: add.how.force, wait: Some(wait) };
         print_done(&post_nodes(client, "/v1/voters", &done.nodes, &how)?, json);
     }
     Ok(())
 }
 
-fn post_nodes(client: &AdminClient, path: &str, nodes: &[u64], how: &How) -> Result<Done, CallError> {
+fn post_nodes(
+    client: &AdminClient,
+    path: &str,
+    nodes: &[u64],
+    how: &ChangeOptions,
+) -> Result<Done, CallError> {
     let body = Nodes { nodes: nodes.to_vec(), force: how.force };
     call(client, "POST", path, Some(&body), nodes, how)
 }
@@ -267,7 +272,7 @@ fn call<B: Serialize + Sync>(
     path: &str,
     body: Option<&B>,
     nodes: &[u64],
-    how: &How,
+    how: &ChangeOptions,
 ) -> Result<Done, CallError> {
     let start = Instant::now();
     let deadline = start + how.wait.unwrap_or_default();
@@ -276,8 +281,8 @@ fn call<B: Serialize + Sync>(
         scope.spawn(move || progress(client, nodes, start, &wait));
         let result = loop {
             match client.send(method, path, body) {
-                Err(error) if error.is_busy() && Instant::now() + RETRY_PAUSE < deadline => {
-                    std::thread::sleep(RETRY_PAUSE);
+                Err(error) if error.is_busy() && Instant::now() + RETRY_BACKOFF < deadline => {
+                    std::thread::sleep(RETRY_BACKOFF);
                 }
                 result => break result,
             }

@@ -3,15 +3,16 @@
 use quorate::admin::{ClusterStatus, NodeReport, NodeStatus, Role};
 use quorate::clock::APART_MAX;
 
-const HEAD: [&str; 12] =
+const COLUMNS: [&str; 12] =
     ["ID", "NODE", "ROLE", "STATE", "RESP", "PEER", "APPLIED", "LAG", "KEYS", "MEMORY", "CLIENTS", "UP"];
 
 /// One line about the cluster and one about each node.
 pub(super) fn render(status: &ClusterStatus) -> String {
-    let mut rows = vec![HEAD.map(str::to_owned)];
+    let mut rows = vec![COLUMNS.map(str::to_owned)];
     rows.extend(status.nodes.values().map(|node| row(status, node)));
-    let widths: Vec<usize> =
-        (0..HEAD.len()).map(|i| rows.iter().map(|row| row[i].chars().count()).max().unwrap_or(0)).collect();
+    let widths: Vec<usize> = (0..COLUMNS.len())
+        .map(|i| rows.iter().map(|row| row[i].chars().count()).max().unwrap_or(0))
+        .collect();
     let mut text = headline(status);
     for row in rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
@@ -26,27 +27,28 @@ pub(super) fn render(status: &ClusterStatus) -> String {
             "learners do not vote; to make them voters, run: quorate cluster promote {ids}\n"
         ));
     }
-    let troubles = status.nodes.values().filter_map(|node| Some((node, node.report.as_ref()?)));
-    for (node, report) in troubles.filter(|(_, report)| !report.trouble.is_empty()) {
+    let reports = status.nodes.values().filter_map(|node| Some((node, node.report.as_ref()?)));
+    for (node, report) in reports.filter(|(_, report)| !report.trouble.is_empty()) {
         text.push_str(&format!("node {}: {}\n", node.id, report.trouble));
     }
     for node in status.nodes.values().filter(|node| !node.trouble.is_empty()) {
         text.push_str(&format!("node {} is unreachable: {}\n", node.id, node.trouble));
     }
     for node in status.nodes.values() {
-        text.extend(wrong_clock(node));
+        text.extend(clock_skew_warning(node));
     }
     text
 }
 
 /// A line about a clock that differs by more than it should.
-fn wrong_clock(node: &NodeStatus) -> Option<String> {
+fn clock_skew_warning(node: &NodeStatus) -> Option<String> {
     let ahead_ms = node.clock_ahead_ms?;
-    let apart_ms = ahead_ms.unsigned_abs();
-    let (seconds, tenths) = (apart_ms / 1000, apart_ms % 1000 / 100);
-    let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
-    let is_wrong = u128::from(apart_ms) > APART_MAX.as_millis();
-    is_wrong.then(|| format!("node {}: its clock is {seconds}.{tenths} s {way} cluster time\n", node.id))
+    let skew_ms = ahead_ms.unsigned_abs();
+    let (seconds, tenths) = (skew_ms / 1000, skew_ms % 1000 / 100);
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let is_wrong = u128::from(skew_ms) > APART_MAX.as_millis();
+    is_wrong
+        .then(|| format!("node {}: its clock is {seconds}.{tenths} s {direction} cluster time\n", node.id))
 }
 
 fn headline(status: &ClusterStatus) -> String {
@@ -60,9 +62,9 @@ fn headline(status: &ClusterStatus) -> String {
     )
 }
 
-fn row(status: &ClusterStatus, node: &NodeStatus) -> [String; HEAD.len()] {
+fn row(status: &ClusterStatus, node: &NodeStatus) -> [String; COLUMNS.len()] {
     let report = node.report.as_ref();
-    let figure = |read: fn(&NodeReport) -> String| report.map_or("-".to_owned(), read);
+    let cell = |read: fn(&NodeReport) -> String| report.map_or("-".to_owned(), read);
     let address = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     [
         node.id.to_string(),
@@ -71,12 +73,12 @@ fn row(status: &ClusterStatus, node: &NodeStatus) -> [String; HEAD.len()] {
         state(node).to_owned(),
         address(&node.addresses.resp),
         address(&node.addresses.peer),
-        figure(|r| r.applied.to_string()),
+        cell(|r| r.applied.to_string()),
         report.map_or("-".to_owned(), |r| status.committed.saturating_sub(r.applied).to_string()),
-        figure(|r| r.keys.to_string()),
-        figure(|r| bytes(r.memory_bytes)),
-        figure(|r| r.clients.to_string()),
-        figure(|r| seconds(r.uptime_seconds)),
+        cell(|r| r.keys.to_string()),
+        cell(|r| bytes(r.memory_bytes)),
+        cell(|r| r.clients.to_string()),
+        cell(|r| seconds(r.uptime_seconds)),
     ]
 }
 
@@ -137,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_lines_up_and_shows_trouble() {
+    fn table_is_aligned_and_lists_problems() {
         let report = serde_json::json!({
             "version": "0.1.0", "uptime_seconds": 3700, "incarnation": 1, "term": 2, "leader": 1, "last_log": 12,
             "applied": 10, "snapshot": 0, "first_log": 1, "log_bytes": 100, "keys": 3, "memory_bytes": 1_600_000,
@@ -171,7 +173,7 @@ node 2: its clock is 86400.0 s behind cluster time
     }
 
     #[test]
-    fn figures_are_short() {
+    fn sizes_and_durations_are_abbreviated() {
         let cases = [(0, "0B"), (1023, "1023B"), (1024, "1.0K"), (1_600_000, "1.5M"), (5 << 30, "5.0G")];
         for (count, text) in cases {
             assert_eq!(bytes(count), text);

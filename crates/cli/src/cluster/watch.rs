@@ -3,13 +3,13 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use super::{Trouble, print_json, table};
+use super::{ClusterError, print_json, table};
 use crate::exit::Failure;
 use crate::http::AdminClient;
 use crate::output;
 
 /// Shows the status every `pause`. A node that does not answer is shown too and asked again.
-pub(super) fn run(client: &AdminClient, pause: Duration, json: bool) -> Result<(), Trouble> {
+pub(super) fn run(client: &AdminClient, interval: Duration, json: bool) -> Result<(), ClusterError> {
     let terminal = std::io::stdout().is_terminal();
     loop {
         let status = client.status();
@@ -30,6 +30,6 @@ pub(super) fn run(client: &AdminClient, pause: Duration, json: bool) -> Result<(
                 output::bytes(screen.as_bytes());
             }
         }
-        std::thread::sleep(pause);
+        std::thread::sleep(interval);
     }
 }

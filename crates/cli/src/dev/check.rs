@@ -11,7 +11,7 @@ use super::plan::Plan;
 use crate::resp::{Client, Refused};
 
 /// For one reply; longer than requests are held through an election.
-const REPLY_TIME_MAX: Duration = Duration::from_secs(12);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 /// A key that no user's data is likely to have; removed after.
 const KEY: &str = "quorate:dev:check";
 
@@ -30,10 +30,10 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
     let [(first, address), others @ ..] = nodes else {
         anyhow::bail!("the cluster has no nodes");
     };
-    let mut writer = Client::connect(*address, REPLY_TIME_MAX)?;
+    let mut writer = Client::connect(*address, REPLY_TIMEOUT)?;
     let mut readers = Vec::new();
     for (node, address) in others {
-        readers.push((*node, Client::connect(*address, REPLY_TIME_MAX)?));
+        readers.push((*node, Client::connect(*address, REPLY_TIMEOUT)?));
     }
     // Different each time, so that an old value is not taken for the new one.
     let value = RandomState::new().build_hasher().finish().to_string();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_on_one_node_is_read_on_the_others() {
+    fn write_is_visible_on_other_nodes() {
         let shared = Arc::default();
         let nodes = [(1, node(&shared, None)), (2, node(&shared, None)), (3, node(&shared, None))];
         let event = run(&nodes).expect("checked");

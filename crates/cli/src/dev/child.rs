@@ -20,16 +20,16 @@ use tokio::time::{sleep, timeout};
 use super::plan::NodePlan;
 
 /// After a node died, before it is started again.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_BACKOFF: Duration = Duration::from_secs(1);
 /// For a planned stop; killed beyond.
-const STOP_TIME_MAX: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much of the end of a log is looked at to tell why its node died.
 const TAIL_BYTES: u64 = 8 << 10;
 const TAIL_LINES: usize = 12;
 
 /// What a supervisor is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum Control {
     /// Kill the process as a crash would; it is started again.
     Kill,
     /// Ask the process to stop, and end.
@@ -40,45 +40,45 @@ pub(super) enum Order {
 
 /// What a supervisor tells.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Happened {
+pub(super) enum ChildEvent {
     Started { node: u32, pid: u32 },
-    Died { node: u32, reason: Death, log_tail: Vec<String> },
+    Died { node: u32, reason: ExitReason, log_tail: Vec<String> },
 }
 
 /// How the process of a node has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Death {
+pub(super) enum ExitReason {
     /// It has not begun, for this reason.
     NotStarted(String),
     Status(i32),
     Signal(i32),
     /// The system does not tell more than this.
-    Unclear(String),
+    Unknown(String),
 }
 
 /// `SIGKILL`, which nothing sends by itself.
-const KILL: i32 = 9;
+const SIGKILL: i32 = 9;
 
-impl Death {
+impl ExitReason {
     /// Whether somebody has killed it: a person, or `--kill-leader-every`.
-    pub(super) fn is_by_hand(&self) -> bool {
-        *self == Death::Signal(KILL)
+    pub(super) fn is_sigkill(&self) -> bool {
+        *self == ExitReason::Signal(SIGKILL)
     }
 }
 
-impl fmt::Display for Death {
+impl fmt::Display for ExitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Death::NotStarted(why) => write!(f, "failed to start: {why}"),
-            Death::Status(0) => f.write_str("stopped"),
-            Death::Status(code) => write!(f, "exited with status {code}"),
-            Death::Signal(signal) => write!(f, "was killed by signal {signal}"),
-            Death::Unclear(what) => f.write_str(what),
+            ExitReason::NotStarted(why) => write!(f, "failed to start: {why}"),
+            ExitReason::Status(0) => f.write_str("stopped"),
+            ExitReason::Status(code) => write!(f, "exited with status {code}"),
+            ExitReason::Signal(signal) => write!(f, "was killed by signal {signal}"),
+            ExitReason::Unknown(what) => f.write_str(what),
         }
     }
 }
 
-impl Serialize for Death {
+impl Serialize for ExitReason {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
@@ -87,64 +87,64 @@ impl Serialize for Death {
 /// Keeps one node running until it is told to stop. `orders` closing means [`Order::StopNow`].
 pub(super) async fn supervise(
     plan: NodePlan,
-    mut orders: mpsc::Receiver<Order>,
-    happened: mpsc::UnboundedSender<Happened>,
+    mut controls: mpsc::Receiver<Control>,
+    events: mpsc::UnboundedSender<ChildEvent>,
 ) {
     let node = plan.number;
     loop {
         let reason = match start(&plan) {
-            Err(error) => Death::NotStarted(error.to_string()),
+            Err(error) => ExitReason::NotStarted(error.to_string()),
             Ok((mut child, pid)) => {
                 // Held apart for as long as the process is to live, for waiting on a child closes its pipe.
                 let _stdin = child.stdin.take();
-                let _ = happened.send(Happened::Started { node, pid });
-                match attend(&mut child, &mut orders).await {
-                    Some(status) => death(status),
+                let _ = events.send(ChildEvent::Started { node, pid });
+                match wait_for_exit(&mut child, &mut controls).await {
+                    Some(status) => exit_reason(status),
                     None => return,
                 }
             }
         };
         let log_tail = tail(&plan.log);
-        let _ = happened.send(Happened::Died { node, reason, log_tail });
-        if pause(&mut orders).await.is_break() {
+        let _ = events.send(ChildEvent::Died { node, reason, log_tail });
+        if wait_before_restart(&mut controls).await.is_break() {
             return;
         }
     }
 }
 
 /// Waits for the process to die by itself or by [`Order::Kill`]; `None` once it was stopped for good.
-async fn attend(
+async fn wait_for_exit(
     child: &mut Child,
-    orders: &mut mpsc::Receiver<Order>,
+    controls: &mut mpsc::Receiver<Control>,
 ) -> Option<std::io::Result<ExitStatus>> {
     loop {
-        let order = tokio::select! {
+        let control = tokio::select! {
             status = child.wait() => return Some(status),
-            order = orders.recv() => order.unwrap_or(Order::StopNow),
+            order = controls.recv() => order.unwrap_or(Control::StopNow),
         };
-        match order {
-            Order::Kill => {
+        match control {
+            Control::Kill => {
                 let _ = child.start_kill();
             }
-            Order::StopNow => {
+            Control::StopNow => {
                 let _ = child.kill().await;
                 return None;
             }
-            Order::Stop => {
-                stop(child, orders).await;
+            Control::Stop => {
+                stop(child, controls).await;
                 return None;
             }
         }
     }
 }
 
-async fn stop(child: &mut Child, orders: &mut mpsc::Receiver<Order>) {
+async fn stop(child: &mut Child, controls: &mut mpsc::Receiver<Control>) {
     terminate(child);
-    let impatient = async { while !matches!(orders.recv().await, Some(Order::StopNow) | None) {} };
+    let forced = async { while !matches!(controls.recv().await, Some(Control::StopNow) | None) {} };
     let stopped = async {
-        tokio::select! { _ = child.wait() => (), () = impatient => () }
+        tokio::select! { _ = child.wait() => (), () = forced => () }
     };
-    let _ = timeout(STOP_TIME_MAX, stopped).await;
+    let _ = timeout(STOP_TIMEOUT, stopped).await;
     // Does nothing to a process that has ended and been waited for.
     let _ = child.kill().await;
 }
@@ -157,10 +157,10 @@ fn terminate(child: &Child) {
     }
 }
 
-async fn pause(orders: &mut mpsc::Receiver<Order>) -> std::ops::ControlFlow<()> {
-    let stop = async { while matches!(orders.recv().await, Some(Order::Kill)) {} };
+async fn wait_before_restart(controls: &mut mpsc::Receiver<Control>) -> std::ops::ControlFlow<()> {
+    let stop = async { while matches!(controls.recv().await, Some(Control::Kill)) {} };
     tokio::select! {
-        () = sleep(RESTART_PAUSE) => std::ops::ControlFlow::Continue(()),
+        () = sleep(RESTART_BACKOFF) => std::ops::ControlFlow::Continue(()),
         () = stop => std::ops::ControlFlow::Break(()),
     }
 }
@@ -190,15 +190,15 @@ fn start(plan: &NodePlan) -> std::io::Result<(Child, u32)> {
     Ok((child, pid))
 }
 
-fn death(status: std::io::Result<ExitStatus>) -> Death {
+fn exit_reason(status: std::io::Result<ExitStatus>) -> ExitReason {
     use std::os::unix::process::ExitStatusExt;
     match status {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(code), _) => Death::Status(code),
-            (None, Some(signal)) => Death::Signal(signal),
-            (None, None) => Death::Unclear(status.to_string()),
+            (Some(code), _) => ExitReason::Status(code),
+            (None, Some(signal)) => ExitReason::Signal(signal),
+            (None, None) => ExitReason::Unknown(status.to_string()),
         },
-        Err(error) => Death::Unclear(format!("has an unknown exit status: {error}")),
+        Err(error) => ExitReason::Unknown(format!("has an unknown exit status: {error}")),
     }
 }
 
@@ -249,8 +249,8 @@ mod tests {
     }
 
     struct Supervised {
-        orders: mpsc::Sender<Order>,
-        happened: mpsc::UnboundedReceiver<Happened>,
+        controls: mpsc::Sender<Control>,
+        events: mpsc::UnboundedReceiver<ChildEvent>,
         task: tokio::task::JoinHandle<()>,
         _dir: tempfile::TempDir,
     }
@@ -258,26 +258,26 @@ mod tests {
     fn supervised(script: &str) -> Supervised {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (orders, received) = mpsc::channel(4);
-        let (tell, happened) = mpsc::unbounded_channel();
-        let task = tokio::spawn(supervise(plan(dir.path(), script), received, tell));
-        Supervised { orders, happened, task, _dir: dir }
+        let (sender, happened) = mpsc::unbounded_channel();
+        let task = tokio::spawn(supervise(plan(dir.path(), script), received, sender));
+        Supervised { controls: orders, events: happened, task, _dir: dir }
     }
 
     impl Supervised {
-        async fn next(&mut self) -> Happened {
-            timeout(Duration::from_secs(20), self.happened.recv())
+        async fn next(&mut self) -> ChildEvent {
+            timeout(Duration::from_secs(20), self.events.recv())
                 .await
                 .expect("in time")
                 .expect("still supervised")
         }
         async fn started(&mut self) -> u32 {
             match self.next().await {
-                Happened::Started { node: 1, pid } => pid,
+                ChildEvent::Started { node: 1, pid } => pid,
                 other => panic!("{other:?} instead of a start"),
             }
         }
-        async fn end(self, order: Order) {
-            self.orders.send(order).await.expect("still supervised");
+        async fn end(self, order: Control) {
+            self.controls.send(order).await.expect("still supervised");
             timeout(Duration::from_secs(20), self.task).await.expect("ends in time").expect("no panic");
         }
     }
@@ -291,35 +291,35 @@ mod tests {
     async fn a_killed_node_is_started_again() {
         let mut node = supervised("exec cat");
         let first = node.started().await;
-        node.orders.send(Order::Kill).await.expect("still supervised");
+        node.controls.send(Control::Kill).await.expect("still supervised");
         let died = node.next().await;
         assert!(
-            matches!(&died, Happened::Died { reason, .. } if reason.to_string() == "was killed by signal 9"),
+            matches!(&died, ChildEvent::Died { reason, .. } if reason.to_string() == "was killed by signal 9"),
             "{died:?}"
         );
         let second = node.started().await;
         assert_ne!(first, second);
         assert!(!is_running(first) && is_running(second));
-        node.end(Order::StopNow).await;
+        node.end(Control::StopNow).await;
         assert!(!is_running(second));
     }
 
     #[tokio::test]
-    async fn a_node_that_fails_says_its_last_lines() {
+    async fn failed_node_reports_its_log_tail() {
         let mut node = supervised("echo starting; echo no such disk >&2; exit 7");
         node.started().await;
-        let expected = Happened::Died {
+        let expected = ChildEvent::Died {
             node: 1,
-            reason: Death::Status(7),
+            reason: ExitReason::Status(7),
             log_tail: vec!["starting".into(), "no such disk".into()],
         };
         assert_eq!(node.next().await, expected);
         // Between two starts it stops at once.
-        node.end(Order::Stop).await;
+        node.end(Control::Stop).await;
     }
 
     #[tokio::test]
-    async fn a_planned_stop_is_sigterm() {
+    async fn graceful_stop_sends_sigterm() {
         let mut node = supervised(
             "trap 'echo planned; exit 0' TERM; echo up; while :; do read -r _ || sleep 0.01; done",
         );
@@ -331,7 +331,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let keep = dir.path().join("log.txt");
         std::fs::hard_link(&log, &keep).or_else(|_| std::fs::copy(&log, &keep).map(drop)).expect("kept");
-        node.end(Order::Stop).await;
+        node.end(Control::Stop).await;
         assert!(!is_running(pid));
         assert!(tail(&keep).contains(&"planned".to_owned()), "{:?}", tail(&keep));
     }
@@ -340,32 +340,32 @@ mod tests {
     async fn a_node_that_does_not_stop_is_killed_on_demand() {
         let mut node = supervised("trap '' TERM; while :; do sleep 0.05; done");
         let pid = node.started().await;
-        node.orders.send(Order::Stop).await.expect("still supervised");
-        node.end(Order::StopNow).await;
+        node.controls.send(Control::Stop).await.expect("still supervised");
+        node.end(Control::StopNow).await;
         assert!(!is_running(pid));
     }
 
     #[tokio::test]
-    async fn a_node_that_nobody_gives_orders_to_is_killed() {
+    async fn closing_the_control_channel_kills_the_node() {
         let mut node = supervised("exec cat");
         let pid = node.started().await;
         assert!(is_running(pid));
         // Without orders the supervisor ends, and its process with it.
-        drop(node.orders);
+        drop(node.controls);
         timeout(Duration::from_secs(20), node.task).await.expect("ends in time").expect("no panic");
         assert!(!is_running(pid));
     }
 
     #[tokio::test]
-    async fn a_program_that_is_missing_is_told() {
+    async fn missing_binary_is_reported() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut plan = plan(dir.path(), "");
         plan.command = vec!["/nowhere/quorate".into()];
         let (orders, received) = mpsc::channel(4);
-        let (tell, mut happened) = mpsc::unbounded_channel();
-        let task = tokio::spawn(supervise(plan, received, tell));
+        let (sender, mut happened) = mpsc::unbounded_channel();
+        let task = tokio::spawn(supervise(plan, received, sender));
         let died = happened.recv().await.expect("told");
-        assert!(matches!(&died, Happened::Died { reason: Death::NotStarted(_), .. }), "{died:?}");
+        assert!(matches!(&died, ChildEvent::Died { reason: ExitReason::NotStarted(_), .. }), "{died:?}");
         drop(orders);
         task.await.expect("no panic");
     }

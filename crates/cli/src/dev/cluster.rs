@@ -12,39 +12,39 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::check;
-use super::child::{Happened, Order, supervise};
+use super::child::{ChildEvent, Control, supervise};
 use super::event::{Event, Screen, Summary};
 use super::plan::Plan;
 use crate::exit::{Failure, in_one_line};
 use crate::http::AdminClient;
 
 /// Between two looks at the cluster.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two looks at a cluster that is coming up.
-const START_PAUSE: Duration = Duration::from_millis(100);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For one answer of the admin API.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that dies this often while the cluster comes up will not come up by trying on.
-const START_DEATHS_MAX: u32 = 3;
+const STARTUP_EXITS_MAX: u32 = 3;
 
 /// How the cluster is treated.
-pub(super) struct Rules {
+pub(super) struct RunOptions {
     pub(super) kill_leader_every: Option<Duration>,
-    pub(super) start_max: Duration,
+    pub(super) start_timeout: Duration,
 }
 
 /// Runs the cluster until the first of `stops`, or until it fails to come up. A second one hurries the stop.
 pub(super) async fn run(
     plan: &Plan,
-    rules: &Rules,
+    options: &RunOptions,
     screen: &mut Screen,
     mut stops: mpsc::Receiver<()>,
 ) -> Result<(), Failure> {
-    screen.tell(&Event::Starting { dir: plan.dir.display().to_string(), nodes: plan.nodes.len() });
+    screen.emit(&Event::Starting { dir: plan.dir.display().to_string(), nodes: plan.nodes.len() });
     let mut nodes = Nodes::start(plan);
     let life = async {
-        nodes.bring_up(rules, screen).await?;
-        nodes.watch(rules, screen).await
+        nodes.bring_up(options, screen).await?;
+        nodes.watch(options, screen).await
     };
     let result = tokio::select! {
         result = life => result,
@@ -72,42 +72,48 @@ pub(super) fn signals() -> std::io::Result<mpsc::Receiver<()>> {
 /// The supervisors and what is known of their nodes.
 struct Nodes<'a> {
     plan: &'a Plan,
-    orders: BTreeMap<u32, mpsc::Sender<Order>>,
+    controls: BTreeMap<u32, mpsc::Sender<Control>>,
     tasks: Vec<JoinHandle<()>>,
-    happened: mpsc::UnboundedReceiver<Happened>,
+    events: mpsc::UnboundedReceiver<ChildEvent>,
     client: AdminClient,
 }
 
 impl<'a> Nodes<'a> {
     fn start(plan: &'a Plan) -> Self {
-        let (tell, happened) = mpsc::unbounded_channel();
+        let (sender, happened) = mpsc::unbounded_channel();
         let (mut orders, mut tasks) = (BTreeMap::new(), Vec::new());
         for node in &plan.nodes {
             let (order, received) = mpsc::channel(4);
             orders.insert(node.number, order);
-            tasks.push(tokio::spawn(supervise(node.clone(), received, tell.clone())));
+            tasks.push(tokio::spawn(supervise(node.clone(), received, sender.clone())));
         }
         let urls: Vec<String> = plan.nodes.iter().map(|node| node.admin_url()).collect();
-        Self { plan, orders, tasks, happened, client: AdminClient::new(&urls, None, ANSWER_TIME_MAX) }
+        Self {
+            plan,
+            controls: orders,
+            tasks,
+            events: happened,
+            client: AdminClient::new(&urls, None, ADMIN_TIMEOUT),
+        }
     }
 
     /// Waits until every node is ready, then writes and reads.
-    async fn bring_up(&mut self, rules: &Rules, screen: &mut Screen) -> Result<(), Failure> {
+    async fn bring_up(&mut self, options: &RunOptions, screen: &mut Screen) -> Result<(), Failure> {
         let start = Instant::now();
         let mut reason = "no node responded".to_owned();
         let brought_up = async {
             self.wait_ready(screen, &mut reason).await?;
             self.check(screen, &mut reason).await
         };
-        match tokio::time::timeout(rules.start_max, brought_up).await {
+        match tokio::time::timeout(options.start_timeout, brought_up).await {
             Ok(result) => result?,
             Err(_) => {
-                let bound = rules.start_max.as_secs_f32();
+                let bound = options.start_timeout.as_secs_f32();
                 return Err(anyhow!("the cluster did not come up within {bound} s: {reason}").into());
             }
         }
         let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
-        screen.tell(&Event::Up { elapsed_ms, hints: self.hints() });
+        screen.emit(&Event::Up { elapsed_ms, hints: self.hints() });
         Ok(())
     }
 
@@ -115,11 +121,11 @@ impl<'a> Nodes<'a> {
         let mut waiting: Vec<u32> = self.plan.nodes.iter().map(|node| node.number).collect();
         let mut deaths: BTreeMap<u32, u32> = BTreeMap::new();
         loop {
-            while let Ok(happened) = self.happened.try_recv() {
-                if let Happened::Died { node, reason, log_tail } = &happened {
+            while let Ok(happened) = self.events.try_recv() {
+                if let ChildEvent::Died { node, reason, log_tail } = &happened {
                     let count = deaths.entry(*node).or_default();
                     *count += 1;
-                    if *count == START_DEATHS_MAX {
+                    if *count == STARTUP_EXITS_MAX {
                         let lines = log_tail.iter().map(|line| format!("\n  | {line}")).collect::<String>();
                         return Err(
                             anyhow!("the cluster did not come up: node {node} {reason}{lines}").into()
@@ -129,30 +135,31 @@ impl<'a> Nodes<'a> {
                     waiting.sort_unstable();
                     waiting.dedup();
                 }
-                self.tell(&happened, screen);
+                self.report(&happened, screen);
             }
             let ready = self.ready(&waiting).await;
             for node in ready {
                 waiting.retain(|number| *number != node);
-                screen.tell(&Event::NodeReady { node });
+                screen.emit(&Event::NodeReady { node });
             }
             if waiting.is_empty() {
                 return Ok(());
             }
             *reason = self.why_not_ready(&waiting);
-            sleep(START_PAUSE).await;
+            sleep(STARTUP_POLL_INTERVAL).await;
         }
     }
 
     /// Which of the nodes say that they serve clients.
     async fn ready(&self, numbers: &[u32]) -> Vec<u32> {
         let nodes = self.plan.nodes.iter().filter(|node| numbers.contains(&node.number));
-        let asked: Vec<_> = nodes
-            .map(|node| (node.number, AdminClient::new(&[node.admin_url()], None, ANSWER_TIME_MAX)))
+        let clients: Vec<_> = nodes
+            .map(|node| (node.number, AdminClient::new(&[node.admin_url()], None, ADMIN_TIMEOUT)))
             .collect();
-        let ask =
-            move || asked.into_iter().filter(|(_, client)| client.is_ok("/readyz")).map(|(n, _)| n).collect();
-        spawn_blocking(ask).await.unwrap_or_default()
+        let probe = move || {
+            clients.into_iter().filter(|(_, client)| client.is_ok("/readyz")).map(|(n, _)| n).collect()
+        };
+        spawn_blocking(probe).await.unwrap_or_default()
     }
 
     fn why_not_ready(&self, waiting: &[u32]) -> String {
@@ -171,15 +178,15 @@ impl<'a> Nodes<'a> {
             let plan = self.plan.clone();
             match spawn_blocking(move || check::write_and_read(&plan)).await.context("the check panicked")? {
                 Ok(event) => {
-                    screen.tell(&event);
+                    screen.emit(&event);
                     return Ok(());
                 }
                 Err(error) => *reason = in_one_line(&error),
             }
-            while let Ok(happened) = self.happened.try_recv() {
-                self.tell(&happened, screen);
+            while let Ok(happened) = self.events.try_recv() {
+                self.report(&happened, screen);
             }
-            sleep(LOOK_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -196,21 +203,21 @@ impl<'a> Nodes<'a> {
     }
 
     /// Shows how the cluster is, and kills its leader as the rules say. Does not end by itself.
-    async fn watch(&mut self, rules: &Rules, screen: &mut Screen) -> Result<(), Failure> {
-        let mut look = interval(LOOK_PAUSE);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn watch(&mut self, options: &RunOptions, screen: &mut Screen) -> Result<(), Failure> {
+        let mut ticker = interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_kill = Instant::now();
         loop {
             tokio::select! {
-                Some(happened) = self.happened.recv() => self.tell(&happened, screen),
-                _ = look.tick() => {
-                    let summary = self.look().await;
-                    let due = rules.kill_leader_every.is_some_and(|every| last_kill.elapsed() >= every);
+                Some(happened) = self.events.recv() => self.report(&happened, screen),
+                _ = ticker.tick() => {
+                    let summary = self.poll_status().await;
+                    let due = options.kill_leader_every.is_some_and(|every| last_kill.elapsed() >= every);
                     // Only while all are ready: two nodes down at a time would take the quorum.
                     if let (true, Some(node)) = (due && summary.ready == summary.nodes, summary.leader) {
                         last_kill = Instant::now();
-                        self.order(node, Order::Kill);
-                        screen.tell(&Event::LeaderKilled { node });
+                        self.send(node, Control::Kill);
+                        screen.emit(&Event::LeaderKilled { node });
                     }
                     screen.show(summary);
                 }
@@ -218,47 +225,47 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    async fn look(&self) -> Summary {
+    async fn poll_status(&self) -> Summary {
         let client = self.client.clone();
         let status = spawn_blocking(move || client.status().ok()).await.ok().flatten();
         Summary::new(self.plan.nodes.len(), status.as_ref())
     }
 
-    fn tell(&self, happened: &Happened, screen: &mut Screen) {
-        match happened {
-            Happened::Started { node, pid } => {
+    fn report(&self, event: &ChildEvent, screen: &mut Screen) {
+        match event {
+            ChildEvent::Started { node, pid } => {
                 if let Some(plan) = self.plan.nodes.iter().find(|plan| plan.number == *node) {
-                    screen.tell(&Event::started(plan, *pid));
+                    screen.emit(&Event::started(plan, *pid));
                 }
             }
-            Happened::Died { node, reason, log_tail } => {
+            ChildEvent::Died { node, reason, log_tail } => {
                 let (reason, log_tail) = (reason.clone(), log_tail.clone());
-                screen.tell(&Event::NodeDied { node: *node, reason, log_tail });
+                screen.emit(&Event::NodeDied { node: *node, reason, log_tail });
             }
         }
     }
 
-    fn order(&self, node: u32, order: Order) {
-        if let Some(orders) = self.orders.get(&node) {
+    fn send(&self, node: u32, control: Control) {
+        if let Some(orders) = self.controls.get(&node) {
             // A full queue means that the node has been told the like several times already.
-            let _ = orders.try_send(order);
+            let _ = orders.try_send(control);
         }
     }
 
     /// Stops all nodes together; one more of `stops` makes it quick.
     async fn stop(mut self, screen: &mut Screen, mut stops: mpsc::Receiver<()>) {
-        screen.tell(&Event::Stopping);
-        self.orders.keys().for_each(|node| self.order(*node, Order::Stop));
+        screen.emit(&Event::Stopping);
+        self.controls.keys().for_each(|node| self.send(*node, Control::Stop));
         for mut task in std::mem::take(&mut self.tasks) {
             tokio::select! {
                 _ = &mut task => {}
                 Some(()) = stops.recv() => {
-                    self.orders.keys().for_each(|node| self.order(*node, Order::StopNow));
+                    self.controls.keys().for_each(|node| self.send(*node, Control::StopNow));
                     let _ = task.await;
                 }
             }
         }
-        screen.tell(&Event::Stopped);
+        screen.emit(&Event::Stopped);
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use quorate::admin::ClusterStatus;
 use serde::Serialize;
 
-use super::child::Death;
+use super::child::ExitReason;
 use super::plan::NodePlan;
 
 /// Between two status lines where there is no terminal and nothing changes.
-const QUIET_PAUSE: Duration = Duration::from_secs(30);
+const IDLE_STATUS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Something worth telling.
 #[derive(Debug, Serialize)]
@@ -35,7 +35,7 @@ pub(super) enum Event {
     },
     NodeDied {
         node: u32,
-        reason: Death,
+        reason: ExitReason,
         log_tail: Vec<String>,
     },
     Checked {
@@ -88,7 +88,7 @@ impl fmt::Display for Event {
             Self::NodeDied { node, reason, log_tail } => {
                 write!(f, "node {node}: {reason}; restarting in 1 s")?;
                 // What was killed is no riddle; anything else is.
-                let mut lines = log_tail.iter().filter(|_| !reason.is_by_hand());
+                let mut lines = log_tail.iter().filter(|_| !reason.is_sigkill());
                 lines.try_for_each(|line| write!(f, "\n  | {line}"))
             }
             Self::Checked { wrote, read, elapsed_ms } if read.is_empty() => {
@@ -156,7 +156,7 @@ impl Summary {
     }
 
     /// Whether something else than counters differs.
-    fn is_news(&self, before: Option<&Self>) -> bool {
+    fn has_changed(&self, before: Option<&Self>) -> bool {
         before.is_none_or(|b| {
             (b.ready, b.leader, b.quorum, b.term) != (self.ready, self.leader, self.quorum, self.term)
         })
@@ -203,7 +203,7 @@ impl Screen {
     }
 
     /// Shows an event, above the status line where there is one.
-    pub(super) fn tell(&mut self, event: &Event) {
+    pub(super) fn emit(&mut self, event: &Event) {
         let mut text = String::new();
         if self.json {
             text = serde_json::to_string(event).expect("events are always JSON");
@@ -217,10 +217,10 @@ impl Screen {
 
     /// Renews the status line; elsewhere than on a terminal only news are told, and now and then the rest.
     pub(super) fn show(&mut self, summary: Summary) {
-        let due = self.last_line.elapsed() >= QUIET_PAUSE;
+        let due = self.last_line.elapsed() >= IDLE_STATUS_INTERVAL;
         let text = match (self.json, self.terminal) {
             (false, true) => format!("\r\x1b[K{summary}"),
-            _ if !due && !summary.is_news(self.summary.as_ref()) => return,
+            _ if !due && !summary.has_changed(self.summary.as_ref()) => return,
             (true, _) => serde_json::to_string(&summary).expect("always JSON") + "\n",
             (false, false) => format!("{summary}\n"),
         };
@@ -232,7 +232,7 @@ impl Screen {
     /// The last word of a failed start; people get it on standard error from the program's end.
     pub(super) fn failed(&mut self, reason: &str) {
         if self.json {
-            self.tell(&Event::Failed { reason: reason.to_owned() });
+            self.emit(&Event::Failed { reason: reason.to_owned() });
         }
     }
 
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_objects_and_sentences() {
+    fn events_render_as_json_and_text() {
         let checked = Event::Checked { wrote: 1, read: vec![2, 3], elapsed_ms: 4 };
         let json = serde_json::to_value(&checked).expect("JSON");
         assert_eq!(
@@ -261,23 +261,23 @@ mod tests {
             serde_json::json!({"event": "stopping"})
         );
         let died = |reason| Event::NodeDied { node: 2, reason, log_tail: vec!["disk full".into()] };
-        assert!(died(Death::Status(1)).to_string().ends_with("\n  | disk full"));
-        assert!(!died(Death::Signal(9)).to_string().contains("disk full"));
+        assert!(died(ExitReason::Status(1)).to_string().ends_with("\n  | disk full"));
+        assert!(!died(ExitReason::Signal(9)).to_string().contains("disk full"));
         assert_eq!(
-            serde_json::to_value(died(Death::Status(1))).expect("JSON")["reason"],
+            serde_json::to_value(died(ExitReason::Status(1))).expect("JSON")["reason"],
             "exited with status 1"
         );
     }
 
     #[test]
-    fn counters_alone_are_no_news() {
+    fn counters_do_not_count_as_a_change() {
         let before = Summary::new(3, None);
         assert_eq!(
             before.to_string(),
             "0/3 ready, no leader, NO QUORUM, term 0, committed 0, 0 keys, 0 clients"
         );
-        assert!(before.is_news(None));
-        assert!(!Summary { committed: 9, keys: 9, ..before.clone() }.is_news(Some(&before)));
-        assert!(Summary { leader: Some(2), ..before.clone() }.is_news(Some(&before)));
+        assert!(before.has_changed(None));
+        assert!(!Summary { committed: 9, keys: 9, ..before.clone() }.has_changed(Some(&before)));
+        assert!(Summary { leader: Some(2), ..before.clone() }.has_changed(Some(&before)));
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
         screen.failed(&failure.to_string());
     }
     // With --json the reason has been told as an event.
-    result.map_err(|failure| Failure { said: args.json, ..failure })
+    result.map_err(|failure| Failure { reported: args.json, ..failure })
 }
 
 fn start(args: &DevArgs, screen: &mut Screen) -> Result<(), Failure> {
@@ -78,16 +78,17 @@ fn start(args: &DevArgs, screen: &mut Screen) -> Result<(), Failure> {
     plan.check_ports()?;
     plan.prepare_dir()?;
     // Without it the others have to be told with --url where this cluster is, and nothing else is lost.
-    let _told = local::tell(&plan.local()).ok();
+    let _registration = local::register(&plan.local()).ok();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let rules = cluster::Rules { kill_leader_every: args.kill_leader_every, start_max: args.start_max };
+    let options =
+        cluster::RunOptions { kill_leader_every: args.kill_leader_every, start_timeout: args.start_max };
     let result = runtime.block_on(async {
         let stops = cluster::signals().context("cannot listen for signals")?;
-        cluster::run(&plan, &rules, screen, stops).await
+        cluster::run(&plan, &options, screen, stops).await
     });
     // A status request to a node that has gone may still wait for its time-out; nothing depends on it.
     runtime.shutdown_background();

@@ -14,15 +14,15 @@ use anyhow::{Context, anyhow};
 use serde::{Deserialize, Serialize};
 
 use crate::exit::Failure;
-use crate::local::Local;
+use crate::local::LocalCluster;
 use crate::usage;
 
 const NODES: u16 = 3;
 const BASE_PORT: u16 = 7001;
 /// Above the RESP port of the same node.
-const ADMIN_ABOVE: u16 = 1000;
-const SENTINEL_ABOVE: u16 = 2000;
-const PEER_ABOVE: u16 = 3000;
+const ADMIN_OFFSET: u16 = 1000;
+const SENTINEL_OFFSET: u16 = 2000;
+const PEER_OFFSET: u16 = 3000;
 /// A log longer than this is set aside when its node starts, in bytes.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
@@ -68,12 +68,12 @@ impl Plan {
         serve_flags: &[OsString],
     ) -> Result<Self, Failure> {
         let record = read_record(dir)?;
-        let made = record.as_ref();
+        let recorded = record.as_ref();
         let wanted = Record {
-            nodes: nodes.or(made.map(|r| r.nodes)).unwrap_or(NODES),
-            base_port: base_port.or(made.map(|r| r.base_port)).unwrap_or(BASE_PORT),
+            nodes: nodes.or(recorded.map(|r| r.nodes)).unwrap_or(NODES),
+            base_port: base_port.or(recorded.map(|r| r.base_port)).unwrap_or(BASE_PORT),
         };
-        if let Some(made) = made.filter(|made| **made != wanted) {
+        if let Some(made) = recorded.filter(|made| **made != wanted) {
             return Err(usage(format!(
                 "{} contains a cluster of {} nodes with base port {}: use the same --nodes and \
                  --base-port, or choose another --dir",
@@ -83,10 +83,10 @@ impl Plan {
             )));
         }
         let Record { nodes, base_port } = wanted;
-        if base_port == 0 || base_port.checked_add(PEER_ABOVE).and_then(|p| p.checked_add(nodes)).is_none() {
+        if base_port == 0 || base_port.checked_add(PEER_OFFSET).and_then(|p| p.checked_add(nodes)).is_none() {
             return Err(usage(format!(
                 "invalid --base-port {base_port}: the ports of {nodes} nodes, including peer ports at \
-                 +{PEER_ABOVE}, must be from 1 to 65535"
+                 +{PEER_OFFSET}, must be from 1 to 65535"
             )));
         }
         let mut plan = Self {
@@ -96,8 +96,8 @@ impl Plan {
             program,
             serve_flags: serve_flags.to_vec(),
         };
-        let at = |i: u16, above: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, base_port + above + i));
-        let peers: Vec<String> = (0..nodes).map(|i| format!("{}={}", i + 1, at(i, PEER_ABOVE))).collect();
+        let at = |i: u16, offset: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, base_port + offset + i));
+        let peers: Vec<String> = (0..nodes).map(|i| format!("{}={}", i + 1, at(i, PEER_OFFSET))).collect();
         plan.nodes = (0..nodes)
             .map(|i| {
                 let number = u32::from(i) + 1;
@@ -105,9 +105,9 @@ impl Plan {
                 let mut node = NodePlan {
                     number,
                     resp: at(i, 0),
-                    admin: at(i, ADMIN_ABOVE),
-                    sentinel: at(i, SENTINEL_ABOVE),
-                    peer: at(i, PEER_ABOVE),
+                    admin: at(i, ADMIN_OFFSET),
+                    sentinel: at(i, SENTINEL_OFFSET),
+                    peer: at(i, PEER_OFFSET),
                     log: dir.join("log.txt"),
                     dir,
                     command: Vec::new(),
@@ -141,9 +141,9 @@ impl Plan {
     }
 
     /// What other commands find it by.
-    pub(super) fn local(&self) -> Local {
+    pub(super) fn local(&self) -> LocalCluster {
         let dir = std::path::absolute(&self.dir).unwrap_or_else(|_| self.dir.clone());
-        Local { urls: self.nodes.iter().map(NodePlan::admin_url).collect(), dir }
+        LocalCluster { urls: self.nodes.iter().map(NodePlan::admin_url).collect(), dir }
     }
 
     fn secret_file(&self) -> PathBuf {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_stays_the_cluster_that_it_is() {
+    fn directory_keeps_its_layout() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         plan(dir.path(), Some(5), Some(7101)).expect("a plan").prepare_dir().expect("prepared");
         let secret = fs::read_to_string(dir.path().join("secret")).expect("a secret");
@@ -284,20 +284,20 @@ mod tests {
     #[test]
     fn a_port_in_use_is_named() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut said = Vec::new();
+        let mut failures = Vec::new();
         // Another program may have one of the other ports.
         for _ in 0..20 {
             let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
             let port = taken.local_addr().expect("bound").port();
             // The admin port of the second node is the one that is taken.
-            let Ok(plan) = plan(dir.path(), None, port.checked_sub(ADMIN_ABOVE + 1)) else { continue };
+            let Ok(plan) = plan(dir.path(), None, port.checked_sub(ADMIN_OFFSET + 1)) else { continue };
             let failure = plan.check_ports().expect_err("in use").to_string();
             if failure.contains(&format!("port {port} of node 2 for the admin API is in use")) {
                 return;
             }
-            said.push(failure);
+            failures.push(failure);
         }
-        panic!("{said:?}");
+        panic!("{failures:?}");
     }
 
     #[test]

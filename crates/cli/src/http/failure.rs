@@ -1,6 +1,6 @@
 //! Why a request got no answer of an admin API, in words for the person who gave the URL.
 //!
-//! Invariant: what may have taken effect is [`CallError::NoAnswer`]; whatever else listens there has done nothing.
+//! Invariant: what may have taken effect is [`CallError::NoResponse`]; whatever else listens there has done nothing.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -14,14 +14,14 @@ use ureq::{Error, Timeout};
 use super::CallError;
 
 /// Where the right address is found.
-pub(super) const WHERE: &str = "the admin API listens on port 8379 by default (see admin-bind), or on the \
+pub(super) const PORT_HINT: &str = "the admin API listens on port 8379 by default (see admin-bind), or on the \
      Redis port plus 1000 with `quorate dev`";
 /// How long the other end has to show what it speaks.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a server speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Speaks {
+enum Protocol {
     Http,
     Redis,
     Tls,
@@ -30,7 +30,7 @@ enum Speaks {
 }
 
 /// The failure in words.
-pub(super) fn explained(url: &str, error: Error, time_max: Duration) -> CallError {
+pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError {
     let unreachable = |why: &str| CallError::Unreachable(anyhow!("cannot reach {url}: {why}"));
     match error {
         Error::HostNotFound => unreachable("unknown host"),
@@ -41,61 +41,63 @@ pub(super) fn explained(url: &str, error: Error, time_max: Duration) -> CallErro
             unreachable("the connection failed or timed out")
         }
         Error::Timeout(_) => {
-            CallError::NoAnswer(anyhow!("{url} did not respond within {} s", time_max.as_secs_f32()))
+            CallError::NoResponse(anyhow!("{url} did not respond within {} s", timeout.as_secs_f32()))
         }
-        Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            unreachable(&format!("connection refused; specify a running node with --url HOST:PORT ({WHERE})"))
-        }
+        Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => unreachable(&format!(
+            "connection refused; specify a running node with --url HOST:PORT ({PORT_HINT})"
+        )),
         Error::Io(error) if was_never_sent(&error) => unreachable(&error.to_string()),
-        Error::Io(error) if had_begun(&error) => unexpected(url, &error),
-        Error::Io(error) => match place(url).map(|place| place.to_socket_addrs()) {
+        Error::Io(error) if was_connected(&error) => broken_connection(url, &error),
+        Error::Io(error) => match host_and_port(url).map(|place| place.to_socket_addrs()) {
             Some(Err(unknown)) => unreachable(&unknown.to_string()),
-            _ => unexpected(url, &error),
+            _ => broken_connection(url, &error),
         },
-        Error::Rustls(error) => unexpected(url, &io::Error::other(error)),
-        Error::Protocol(_) => match looked_at(url) {
-            found @ (Speaks::Redis | Speaks::Tls) => wrong_port(url, found),
-            Speaks::Http => CallError::NoAnswer(anyhow!("{url} sent an incomplete response")),
-            Speaks::Other => CallError::NoAnswer(anyhow!("{url} is not a Quorate admin API: {WHERE}")),
+        Error::Rustls(error) => broken_connection(url, &io::Error::other(error)),
+        Error::Protocol(_) => match probe(url) {
+            found @ (Protocol::Redis | Protocol::Tls) => wrong_port(url, found),
+            Protocol::Http => CallError::NoResponse(anyhow!("{url} sent an incomplete response")),
+            Protocol::Other => {
+                CallError::NoResponse(anyhow!("{url} is not a Quorate admin API: {PORT_HINT}"))
+            }
         },
-        other => CallError::NoAnswer(anyhow!(other).context(format!("request to {url} failed"))),
+        other => CallError::NoResponse(anyhow!(other).context(format!("request to {url} failed"))),
     }
 }
 
 /// Of a connection that broke, or one on which TLS did not come to stand.
-fn unexpected(url: &str, error: &io::Error) -> CallError {
+fn broken_connection(url: &str, error: &io::Error) -> CallError {
     let why = quorate_tls::explain(error);
     if url.starts_with("https://") {
-        return match looked_at(url) {
-            Speaks::Http => CallError::Unreachable(anyhow!(
+        return match probe(url) {
+            Protocol::Http => CallError::Unreachable(anyhow!(
                 "{url} does not use TLS: use http:// instead of https://, and omit --tls"
             )),
-            Speaks::Redis => wrong_port(url, Speaks::Redis),
-            _ if quorate_tls::is_refusal(error) => CallError::Unreachable(anyhow!(
+            Protocol::Redis => wrong_port(url, Protocol::Redis),
+            _ if quorate_tls::is_rejection(error) => CallError::Unreachable(anyhow!(
                 "cannot reach {url}: {why}; use --cacert FILE for the CA to trust, and --cert and --key \
                  for a client certificate"
             )),
-            _ => CallError::NoAnswer(anyhow!("no response from {url}: {why}; {WHERE}")),
+            _ => CallError::NoResponse(anyhow!("no response from {url}: {why}; {PORT_HINT}")),
         };
     }
-    match looked_at(url) {
-        found @ (Speaks::Redis | Speaks::Tls) => wrong_port(url, found),
-        _ => CallError::NoAnswer(anyhow!("{url} closed the connection without a response; {WHERE}")),
+    match probe(url) {
+        found @ (Protocol::Redis | Protocol::Tls) => wrong_port(url, found),
+        _ => CallError::NoResponse(anyhow!("{url} closed the connection without a response; {PORT_HINT}")),
     }
 }
 
 /// What to add when `url` does not find what is asked for: a path in it is right only behind a proxy.
-pub(super) fn of_path(url: &str) -> Option<String> {
+pub(super) fn path_hint(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let bare = url.strip_suffix(uri.path()).filter(|_| uri.path() != "/")?;
     Some(format!("{url} includes a path; to reach a node directly, use --url {bare}"))
 }
 
 /// Nobody there has understood a word.
-fn wrong_port(url: &str, found: Speaks) -> CallError {
+fn wrong_port(url: &str, found: Protocol) -> CallError {
     CallError::Unreachable(match found {
-        Speaks::Tls => anyhow!("{url} requires TLS: use https:// instead of http://, or add --tls"),
-        _ => anyhow!("{url} is a Redis client port, not the admin API: {WHERE}"),
+        Protocol::Tls => anyhow!("{url} requires TLS: use https:// instead of http://, or add --tls"),
+        _ => anyhow!("{url} is a Redis client port, not the admin API: {PORT_HINT}"),
     })
 }
 
@@ -109,7 +111,7 @@ fn was_never_sent(error: &io::Error) -> bool {
 
 /// Whether the error is one of a connection that stood, so that something may have happened. The error of a name that is
 /// not known has no kind that could be asked for.
-fn had_begun(error: &io::Error) -> bool {
+fn was_connected(error: &io::Error) -> bool {
     use io::ErrorKind as Kind;
     matches!(
         error.kind(),
@@ -124,31 +126,31 @@ fn had_begun(error: &io::Error) -> bool {
 }
 
 /// Host and port of a URL.
-fn place(url: &str) -> Option<(String, u16)> {
+fn host_and_port(url: &str) -> Option<(String, u16)> {
     let uri: Uri = url.parse().ok()?;
     let port = uri.port_u16().unwrap_or(if url.starts_with("https") { 443 } else { 80 });
     Some((uri.host()?.trim_matches(['[', ']']).to_owned(), port))
 }
 
 /// What is spoken at a URL: a greeting that changes nothing shows it.
-fn looked_at(url: &str) -> Speaks {
-    let looked = || {
-        let mut addresses = place(url)?.to_socket_addrs().ok()?;
+fn probe(url: &str) -> Protocol {
+    let detect = || {
+        let mut addresses = host_and_port(url)?.to_socket_addrs().ok()?;
         let mut stream =
-            addresses.find_map(|address| TcpStream::connect_timeout(&address, LOOK_TIME_MAX).ok())?;
-        stream.set_read_timeout(Some(LOOK_TIME_MAX)).ok()?;
+            addresses.find_map(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).ok())?;
+        stream.set_read_timeout(Some(PROBE_TIMEOUT)).ok()?;
         stream.write_all(b"PING\r\n\r\n").ok()?;
         let mut answer = Vec::new();
         // A server that waits for more has said enough.
         let _waits = stream.take(TLS_ONLY.len() as u64).read_to_end(&mut answer);
         Some(match answer.first()? {
-            _ if answer == TLS_ONLY => Speaks::Tls,
-            b'H' => Speaks::Http,
-            b'+' | b'-' => Speaks::Redis,
+            _ if answer == TLS_ONLY => Protocol::Tls,
+            b'H' => Protocol::Http,
+            b'+' | b'-' => Protocol::Redis,
             // An alert of TLS, which takes the greeting for a broken handshake.
-            0x15 => Speaks::Tls,
-            _ => Speaks::Other,
+            0x15 => Protocol::Tls,
+            _ => Protocol::Other,
         })
     };
-    looked().unwrap_or(Speaks::Other)
+    detect().unwrap_or(Protocol::Other)
 }

@@ -24,7 +24,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     screen.listen()?;
     let report = import_live(&options, screen).map_err(failure)?;
     let cut = &report.cut_over;
-    let what = json!({
+    let event = json!({
         "event": "cut-over",
         "keys": report.loaded.keys_total(),
         "functions": report.loaded.functions,
@@ -47,7 +47,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         cut.pause.as_millis(),
         cut.caught_up.as_millis(),
     );
-    text += &super::left_out(&report.loaded.unsupported);
+    text += &super::skipped_line(&report.loaded.unsupported);
     if let Some(found) = &cut.comparison {
         text += &format!(
             "\nverified {} keys: {} identical, {} expired, {} different",
@@ -67,7 +67,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         }
         (false, false, false) => "\nthe source accepts writes again; they are not copied to the cluster",
     };
-    screen.done(&text, &what);
+    screen.done(&text, &event);
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use serde_json::json;
 
 pub(crate) use self::screen::Screen;
 use crate::exit::{Code, Failure};
-use crate::password::{PasswordArgs, first_line};
+use crate::password::{PasswordArgs, read_password_file};
 use crate::tls::TlsArgs;
 use crate::usage;
 
@@ -146,7 +146,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
         let addresses = targets(args)?;
         let target = match (!addresses.is_empty()).then(|| open(&addresses)).transpose() {
             // The files can be checked before the cluster exists.
-            Err(error) if error.is_passing() => {
+            Err(error) if error.is_transient() => {
                 screen.event(Event::Warning(format!("{error}; checking the files without the target")));
                 None
             }
@@ -160,7 +160,7 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     };
     let report = report.map_err(failure)?;
     let (loaded, took) = (&report.loaded, screen.elapsed());
-    let what = json!({
+    let event = json!({
         "event": if args.dry_run { "read" } else { "imported" },
         "keys": loaded.keys_total(),
         "databases": loaded.keys,
@@ -190,14 +190,14 @@ fn import(args: &ImportArgs, screen: &mut Screen) -> Result<(), Failure> {
     if report.skipped > 0 {
         text += &format!("; skipped {} that already existed", report.skipped);
     }
-    text += &left_out(&loaded.unsupported);
+    text += &skipped_line(&loaded.unsupported);
     if let Some(found) = &report.comparison {
         text += &format!(
             "\nverified {} keys: {} identical, {} expired, {} different",
             found.keys, found.same, found.expired, found.different
         );
     }
-    screen.done(&text, &what);
+    screen.done(&text, &event);
     Ok(())
 }
 
@@ -209,7 +209,7 @@ fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Scree
 }
 
 /// How many keys of which kinds were left out, as a line of its own.
-fn left_out(unsupported: &Unsupported) -> String {
+fn skipped_line(unsupported: &Unsupported) -> String {
     let counts = unsupported.counts.iter().map(|(what, count)| format!("{what} ({count})"));
     match unsupported.total() {
         0 => String::new(),
@@ -236,7 +236,7 @@ fn source(args: &ImportArgs) -> Result<Address, Failure> {
         None => with_flags(source, &PasswordArgs::default(), &args.tls)?,
     };
     source.password = match &args.source_password_file {
-        Some(file) => Some(first_line("source-password-file", file)?),
+        Some(file) => Some(read_password_file("source-password-file", file)?),
         None => source.password.take().or_else(|| args.source_password.clone()),
     };
     Ok(source)
@@ -275,8 +275,8 @@ pub(crate) fn with_flags(
 pub(crate) fn failure(error: Error) -> Failure {
     let code = match &error {
         Error::Usage(_) => Code::Usage,
-        error if error.is_passing() => Code::Unavailable,
-        Error::Refused { .. } | Error::NoReplicas { .. } | Error::Conflict(_) | Error::NotEmpty(_) => {
+        error if error.is_transient() => Code::Unavailable,
+        Error::Rejected { .. } | Error::PsyncRejected { .. } | Error::Conflict(_) | Error::NotEmpty(_) => {
             Code::Refused
         }
         _ => Code::Failed,
@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn the_exit_status_tells_whether_to_try_again() {
         let refused =
-            |text: &str| Error::Refused { who: "a".into(), request: "SET".into(), text: text.into() };
+            |text: &str| Error::Rejected { who: "a".into(), request: "SET".into(), text: text.into() };
         let source = || io::Error::from(ErrorKind::UnexpectedEof);
         for (error, code) in [
             (refused("LOADING The node is starting"), Code::Unavailable),

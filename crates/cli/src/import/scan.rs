@@ -22,7 +22,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     };
     screen.listen()?;
     let report = import_by_scan(&options, screen).map_err(failure)?;
-    let what = json!({
+    let event = json!({
         "event": "cut-over",
         "keys": report.keys,
         "changed": report.changed,
@@ -37,7 +37,7 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
         "compared": report.comparison.as_ref().map(|found| json!({
             "keys": found.keys, "same": found.same, "expired": found.expired, "different": found.different,
         })),
-        "unseen": report.unseen,
+        "unseen": report.caveats,
     });
     let mut text = format!(
         "cutover complete: {} keys in the first pass, {} later changes, {} passes; the cutover took {} ms",
@@ -57,9 +57,9 @@ pub(super) fn run(args: &ImportArgs, databases: Databases, screen: &mut Screen) 
     } else if report.paused_on.is_some() {
         text += "\nthe source cannot be fenced, so its writes stay paused for 24 hours: stop its clients before then";
     }
-    for unseen in &report.unseen {
+    for unseen in &report.caveats {
         text += &format!("\nwarning: {unseen}");
     }
-    screen.done(&text, &what);
+    screen.done(&text, &event);
     Ok(())
 }

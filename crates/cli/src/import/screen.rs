@@ -17,10 +17,10 @@ use crate::output;
 use crate::serve::stop_on_signals;
 
 /// Between two pictures on a terminal, and between two lines elsewhere.
-const TERMINAL_PAUSE: Duration = Duration::from_millis(100);
-const LINE_PAUSE: Duration = Duration::from_secs(2);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
+const LINE_INTERVAL: Duration = Duration::from_secs(2);
 /// The width of the bar.
-const BAR: usize = 24;
+const BAR_WIDTH: usize = 24;
 
 /// Shows how an import goes.
 pub(crate) struct Screen {
@@ -33,9 +33,9 @@ pub(crate) struct Screen {
     /// Whether the line at the bottom is one that is drawn over.
     is_open: bool,
     /// Whether somebody has ended a line on standard input.
-    was_told: Arc<AtomicBool>,
+    cutover_requested: Arc<AtomicBool>,
     /// Whether it is to end.
-    ended: CancellationToken,
+    interrupted: CancellationToken,
     /// Where signals are waited for.
     signals: Option<Runtime>,
 }
@@ -44,7 +44,7 @@ impl Screen {
     pub(crate) fn new(json: bool) -> Screen {
         let now = Instant::now();
         let terminal = !json && io::stderr().is_terminal();
-        let was_told = Arc::default();
+        let cutover_requested = Arc::default();
         Screen {
             json,
             terminal,
@@ -52,8 +52,8 @@ impl Screen {
             shown: now,
             before: Progress::default(),
             is_open: false,
-            was_told,
-            ended: CancellationToken::new(),
+            cutover_requested,
+            interrupted: CancellationToken::new(),
             signals: None,
         }
     }
@@ -62,7 +62,7 @@ impl Screen {
     pub(crate) fn handle_signals(&mut self) -> anyhow::Result<()> {
         const FAILED: &str = "cannot install signal handlers";
         let signals = Builder::new_multi_thread().worker_threads(1).enable_all().build().context(FAILED)?;
-        signals.block_on(async { stop_on_signals(self.ended.clone()) }).context(FAILED)?;
+        signals.block_on(async { stop_on_signals(self.interrupted.clone()) }).context(FAILED)?;
         self.signals = Some(signals);
         Ok(())
     }
@@ -70,7 +70,7 @@ impl Screen {
     /// Handles signals, and takes a newline on standard input as the request to cut over.
     pub(crate) fn listen(&mut self) -> anyhow::Result<()> {
         self.handle_signals()?;
-        let told = Arc::clone(&self.was_told);
+        let requested = Arc::clone(&self.cutover_requested);
         if self.terminal {
             output::note(
                 "Press Enter to cut over, or Ctrl-C to stop. Run the same command again to resume.\n",
@@ -80,7 +80,7 @@ impl Screen {
             let mut line = String::new();
             // The end of the input is no wish.
             if io::stdin().lock().read_line(&mut line).is_ok_and(|count| count > 0) {
-                told.store(true, Ordering::Relaxed);
+                requested.store(true, Ordering::Relaxed);
             }
         });
         Ok(())
@@ -114,7 +114,7 @@ impl Screen {
             if self.json {
                 self.failed(&failure.to_string());
             }
-            Failure { said: self.json, ..failure }
+            Failure { reported: self.json, ..failure }
         })
     }
 
@@ -138,8 +138,9 @@ impl Screen {
             progress.bytes_total.filter(|total| *total > 0 && progress.stage != Stage::Follow)
         {
             let done = (progress.bytes as f64 / total as f64).min(1.0);
-            let full = (done * BAR as f64) as usize;
-            line += &format!("[{}{}] {:3.0} % ", "#".repeat(full), "-".repeat(BAR - full), done * 100.0);
+            let full = (done * BAR_WIDTH as f64) as usize;
+            line +=
+                &format!("[{}{}] {:3.0} % ", "#".repeat(full), "-".repeat(BAR_WIDTH - full), done * 100.0);
         }
         line += &match progress.stage {
             Stage::Load => format!(
@@ -155,7 +156,7 @@ impl Screen {
                 progress.commands,
                 progress.lag_bytes.map_or(String::new(), |lag| format!(", lag {}", bytes_text(lag)))
             ),
-            Stage::Look => format!("checking: {} keys ({keys} keys/s)", progress.keys),
+            Stage::Check => format!("checking: {} keys ({keys} keys/s)", progress.keys),
             Stage::Restore => format!("restoring expiries: {} keys ({keys} keys/s)", progress.keys),
             Stage::Compare => format!("verifying: {} keys ({keys} keys/s)", progress.keys),
         };
@@ -181,15 +182,15 @@ fn bytes_text(bytes: u64) -> String {
 
 impl Observer for Screen {
     fn progress(&mut self, progress: &Progress) -> Result<(), Error> {
-        if self.ended.is_cancelled() {
-            return Err(Error::Ended);
+        if self.interrupted.is_cancelled() {
+            return Err(Error::Interrupted);
         }
         let since = self.shown.elapsed();
         if progress.stage != self.before.stage {
             // A new stage begins to count anew.
             self.before = Progress { stage: progress.stage, ..Progress::default() };
         }
-        if since >= if self.terminal { TERMINAL_PAUSE } else { LINE_PAUSE } {
+        if since >= if self.terminal { REDRAW_INTERVAL } else { LINE_INTERVAL } {
             self.draw(progress, since);
             self.shown = Instant::now();
             self.before = *progress;
@@ -198,7 +199,7 @@ impl Observer for Screen {
     }
 
     fn wants_cut_over(&mut self) -> bool {
-        self.was_told.load(Ordering::Relaxed)
+        self.cutover_requested.load(Ordering::Relaxed)
     }
 
     fn event(&mut self, event: Event) {

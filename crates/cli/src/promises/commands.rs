@@ -5,14 +5,14 @@ use quorate_commands::{Argument, ArgumentKind, Command, Flag, commands};
 use quorate_testkit::promises::keep_all;
 
 /// Flags that forbid something: a command may lose them, and not get them.
-const LIMITS: [(Flag, &str); 3] = [
+const RESTRICTIONS: [(Flag, &str); 3] = [
     (Flag::NoScript, "needs to be called outside scripts"),
     (Flag::NoMulti, "needs to be called outside transactions"),
     (Flag::DenyOom, "needs room below the memory limit"),
 ];
 
 #[test]
-fn released_commands_are_there() {
+fn released_commands_still_exist() {
     let mut lines = Vec::new();
     for command in commands().flat_map(|command| std::iter::once(command).chain(command.subcommands)) {
         if command.is_supported() {
@@ -28,7 +28,7 @@ fn describe(command: &Command, lines: &mut Vec<String>) {
     let words_max = if command.arity < 0 { "any".to_owned() } else { words.to_string() };
     let mut facts = vec![format!("at least {words} words"), format!("at most {words_max} words")];
     for flag in command.flags.iter() {
-        let limit = LIMITS.iter().find(|(limit, _)| *limit == flag);
+        let limit = RESTRICTIONS.iter().find(|(limit, _)| *limit == flag);
         facts.push(limit.map_or_else(|| format!("flag {}", flag.name()), |(_, what)| (*what).to_owned()));
     }
     let categories: Vec<_> = command.acl_categories().iter().map(|category| category.name()).collect();
@@ -42,10 +42,10 @@ fn describe(command: &Command, lines: &mut Vec<String>) {
 }
 
 fn describe_arguments(of: &str, arguments: &[Argument], lines: &mut Vec<String>) {
-    let by_place: Vec<_> =
+    let positional: Vec<_> =
         arguments.iter().filter(|argument| argument.token.is_none()).map(|argument| argument.name).collect();
-    if by_place.len() > 1 {
-        lines.push(format!("{of}: in order {}", by_place.join(", ")));
+    if positional.len() > 1 {
+        lines.push(format!("{of}: in order {}", positional.join(", ")));
     }
     let needed = arguments.iter().filter(|argument| !argument.optional);
     lines.extend(needed.map(|argument| format!("{of}: needs {}", argument.name)));
@@ -88,7 +88,7 @@ fn describe_argument(of: &str, argument: &Argument, lines: &mut Vec<String>) {
 }
 
 #[test]
-fn released_settings_of_the_cluster_are_there() {
+fn released_cluster_settings_still_exist() {
     let mut lines = Vec::new();
     for setting in settings() {
         for name in [Some(setting.name), setting.alias].into_iter().flatten() {

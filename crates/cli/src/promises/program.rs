@@ -3,13 +3,13 @@
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser};
 use quorate_testkit::promises::{keep_all, lines};
 
-use crate::Program;
+use crate::Cli;
 use crate::exit::Code;
 use crate::settings::{Field, SETTINGS, ServeSettings};
 
 #[test]
-fn released_subcommands_and_flags_are_there() {
-    let mut program = Program::command();
+fn released_subcommands_and_flags_still_exist() {
+    let mut program = Cli::command();
     program.build();
     let mut lines = Vec::new();
     describe(program.get_name(), &program, &mut lines);
@@ -112,7 +112,7 @@ const VALUES: [&str; 18] = [
 ];
 
 #[test]
-fn released_settings_of_a_node_are_there() {
+fn released_node_settings_still_exist() {
     let mut lines = Vec::new();
     for setting in SETTINGS {
         let name = setting.name;
@@ -173,8 +173,8 @@ const COMMAND_LINES: &[&str] = &[
 ];
 
 #[test]
-fn released_command_lines_are_read() {
-    let read = |line: &String| Program::try_parse_from(line.split_whitespace()).is_ok();
+fn released_command_lines_still_parse() {
+    let read = |line: &String| Cli::try_parse_from(line.split_whitespace()).is_ok();
     let now = COMMAND_LINES.iter().map(|line| format!("quorate {line}"));
     let now: std::collections::BTreeSet<_> = now.chain(lines("command-lines.txt")).filter(read).collect();
     keep_all("command-lines.txt", "a script", &now.into_iter().collect::<Vec<_>>());

@@ -6,7 +6,7 @@ use super::SETTINGS;
 
 /// The page as it must be.
 pub(super) fn page() -> String {
-    let mut page = String::from(HEAD);
+    let mut page = String::from(INTRODUCTION);
     let mut group = "";
     for setting in SETTINGS {
         if setting.group != group {
@@ -23,7 +23,7 @@ pub(super) fn page() -> String {
     page
 }
 
-const HEAD: &str = "\
+const INTRODUCTION: &str = "\
 # Node configuration
 
 Configure a node with a TOML file (`quorate serve --config FILE`), environment variables or flags.

@@ -8,14 +8,14 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use quorate_server::{Binds, HostPort};
-use quorate_settings::{Allowed, Choice, Number, Setting};
+use quorate_settings::{Bounds, Choice, Number, Setting};
 
 /// A kind of value: its place-holder in help, and its text.
 pub(crate) trait Kind {
     type Value;
     fn placeholder(&self) -> &'static str;
     /// Which numbers it may be, if it is one.
-    fn allowed(&self) -> Option<Allowed> {
+    fn allowed(&self) -> Option<Bounds> {
         None
     }
     fn parse_trimmed(&self, text: &str) -> Result<Self::Value, String>;
@@ -34,14 +34,14 @@ impl Kind for Number {
     fn placeholder(&self) -> &'static str {
         self.allowed.unit.placeholder()
     }
-    fn allowed(&self) -> Option<Allowed> {
+    fn allowed(&self) -> Option<Bounds> {
         Some(self.allowed)
     }
     fn parse_trimmed(&self, text: &str) -> Result<u64, String> {
         self.allowed.unit.parse(text)
     }
     fn show(&self, value: &u64) -> Option<String> {
-        Some(self.allowed.unit.show(*value))
+        Some(self.allowed.unit.format(*value))
     }
 }
 
@@ -51,7 +51,7 @@ impl<C: Choice> Kind for Setting<C> {
         C::NAMES
     }
     fn parse_trimmed(&self, text: &str) -> Result<C, String> {
-        C::named(text)
+        C::from_name(text)
             .ok_or_else(|| format!("invalid value {text:?}: expected one of {}", C::NAMES.replace('|', ", ")))
     }
     fn show(&self, value: &C) -> Option<String> {

@@ -37,19 +37,19 @@ pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<L
     };
     let from_env = env.get("QUORATE_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
     if let Some(path) = args.config.clone().or(from_env) {
-        loaded.lay_file(&path)?;
+        loaded.apply_file(&path)?;
     }
     for setting in SETTINGS {
         if let Some(text) = env.get(&setting.env()) {
-            loaded.lay(setting, text, &setting.env())?;
+            loaded.apply(setting, text, &setting.env())?;
         }
         if let Some(text) = args.given.get(setting.name) {
-            loaded.lay(setting, text, &format!("--{}", setting.name))?;
+            loaded.apply(setting, text, &format!("--{}", setting.name))?;
         }
     }
     if !loaded.origins.contains_key("roles") {
         let options = &mut loaded.settings.options;
-        options.roles = options.roles_by_ports();
+        options.roles = options.default_roles();
     }
     Ok(loaded)
 }
@@ -60,25 +60,25 @@ fn unknown_env(env: &BTreeMap<String, String>) -> Vec<String> {
 }
 
 impl Loaded {
-    fn lay(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), String> {
+    fn apply(&mut self, setting: &'static Field, text: &str, origin: &str) -> Result<(), String> {
         (setting.set)(&mut self.settings, text).map_err(|why| format!("{origin}: {why}"))?;
         self.origins.insert(setting.name, origin.to_owned());
         Ok(())
     }
 
-    fn lay_file(&mut self, path: &Path) -> Result<(), String> {
+    fn apply_file(&mut self, path: &Path) -> Result<(), String> {
         let at = path.display();
         let bytes = quorate_tls::read_text(path, FILE_BYTES_MAX).map_err(|e| format!("{at}: {e}"))?;
         let file = String::from_utf8(bytes).map_err(|_| format!("{at}: the file is not valid UTF-8"))?;
-        self.lay_text(&at.to_string(), &file)
+        self.apply_text(&at.to_string(), &file)
     }
 
-    fn lay_text(&mut self, at: &str, file: &str) -> Result<(), String> {
+    fn apply_text(&mut self, at: &str, file: &str) -> Result<(), String> {
         let table: toml::Table = file.parse().map_err(|e| {
             if redis::is_redis_conf(file) {
                 format!("{at}: {REDIS_CONF}")
             } else {
-                format!("{at}: {}", in_line(file, &e))
+                format!("{at}: {}", syntax_error(file, &e))
             }
         })?;
         for (name, value) in table {
@@ -94,7 +94,7 @@ impl Loaded {
                     value.type_str()
                 )
             })?;
-            self.lay(setting, &text, &origin)?;
+            self.apply(setting, &text, &origin)?;
         }
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Loaded {
 }
 
 /// What is wrong with a file that is no TOML, and in which line.
-fn in_line(text: &str, error: &toml::de::Error) -> String {
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start));
     let line = before.map_or(1, |before| before.matches('\n').count() + 1);
     format!("line {line}: {}", error.message().replace('\n', ", "))
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Program {
+    struct Cli {
         #[command(flatten)]
         serve: ServeArgs,
     }
@@ -202,7 +202,7 @@ mod tests {
             line.extend(["--config".to_owned(), path.display().to_string()]);
         }
         line.extend(flags.iter().map(|f| (*f).to_owned()));
-        let args = Program::try_parse_from(line).map_err(|e| e.to_string())?.serve;
+        let args = Cli::try_parse_from(line).map_err(|e| e.to_string())?.serve;
         load(&args, &env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
     }
 
@@ -259,23 +259,23 @@ mod tests {
     }
 
     #[test]
-    fn a_number_out_of_bounds_is_refused_with_its_name_and_what_is_allowed() {
+    fn out_of_range_error_names_the_setting_and_its_range() {
         let loopback = ["--node", "1", "--peers", "1=127.0.0.1:1", "--peer-bind", "127.0.0.1:1"];
-        let refusal = |setting: &Field, text: &str| {
+        let range_error = |setting: &Field, text: &str| {
             let mut settings = check(None, &[], &loopback).expect("loads").settings;
             (setting.set)(&mut settings, text).expect(setting.name);
             settings.options.check().err().map(|error| error.to_string())
         };
         for setting in SETTINGS {
             let Some(allowed) = (setting.allowed)() else { continue };
-            let outside = [allowed.least.checked_sub(1), allowed.most.checked_add(1)];
-            for text in outside.into_iter().flatten().map(|number| allowed.unit.show(number)) {
+            let outside = [allowed.min.checked_sub(1), allowed.max.checked_add(1)];
+            for text in outside.into_iter().flatten().map(|number| allowed.unit.format(number)) {
                 let expected = format!("{}: {text} is out of range: must be {allowed}", setting.name);
-                assert_eq!(refusal(setting, &text), Some(expected));
+                assert_eq!(range_error(setting, &text), Some(expected));
             }
-            for number in [allowed.least, allowed.most] {
-                let said = refusal(setting, &allowed.unit.show(number)).unwrap_or_default();
-                assert!(!said.contains("out of range"), "{said}");
+            for number in [allowed.min, allowed.max] {
+                let error = range_error(setting, &allowed.unit.format(number)).unwrap_or_default();
+                assert!(!error.contains("out of range"), "{error}");
             }
         }
     }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_place_and_the_setting() {
+    fn error_names_the_source_and_the_setting() {
         type Case = (
             Option<&'static str>,
             &'static [(&'static str, &'static str)],
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_variable_unsets_what_may_be_unset() {
+    fn empty_variable_unsets_an_optional_setting() {
         let env = [
             ("QUORATE_JOIN", ""),
             ("QUORATE_NODE", ""),
@@ -393,7 +393,7 @@ mod tests {
     }
 
     /// The text of a file: what is taken is printed as a file that gives the same node.
-    fn takes(file: &[u8]) -> bool {
+    fn round_trips(file: &[u8]) -> bool {
         let blank = || Loaded {
             settings: ServeSettings::default(),
             origins: BTreeMap::new(),
@@ -401,10 +401,10 @@ mod tests {
         };
         let (mut loaded, mut again) = (blank(), blank());
         let text = std::str::from_utf8(file);
-        if !text.is_ok_and(|text| loaded.lay_text("any", text).is_ok()) {
+        if !text.is_ok_and(|text| loaded.apply_text("any", text).is_ok()) {
             return false;
         }
-        again.lay_text("printed", &loaded.to_toml()).expect("what is printed can be read");
+        again.apply_text("printed", &loaded.to_toml()).expect("what is printed can be read");
         assert_eq!(again.settings, loaded.settings);
         true
     }
@@ -432,7 +432,7 @@ mod tests {
             "port 6379\n",
             "{ a = 1 }",
         ];
-        quorate_fuzzing::Parser::new("cli-settings", takes, valid)
+        quorate_fuzzing::Parser::new("cli-settings", round_trips, valid)
             .words(words)
             .allocates(8 << 20, 2000)
             .fuzz(1500);
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_gives_the_same_settings() {
+    fn printed_config_round_trips() {
         let flags =
             ["--node", "1", "--peers", "1=a:1,2=b:1,3=c:1", "--hold-max", "90s", "--log-level", "debug"];
         let loaded =

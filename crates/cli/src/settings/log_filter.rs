@@ -36,7 +36,7 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     let directives = joined.split(separates).map(|directive| directive.trim_matches(is_padding));
     let directives = directives.filter(|directive| !directive.is_empty());
     let directives: Vec<String> = directives.map(with_our_level).collect();
-    let is_unknown_word = |word: &str| word.chars().all(char::is_alphanumeric) && !decides_the_rest(word);
+    let is_unknown_word = |word: &str| word.chars().all(char::is_alphanumeric) && !may_silence_others(word);
     let is_unknown_level = matches!(directives.as_slice(), [word] if is_unknown_word(word));
     if is_unknown_level || directives.iter().any(|directive| directive.parse::<Directive>().is_err()) {
         return Err(invalid());
@@ -58,7 +58,7 @@ pub(crate) fn effective(stored: &str) -> String {
         }
     };
     let filter = stored.split(',').map(with_level).collect::<Vec<_>>().join(",");
-    if stored.split(',').any(decides_the_rest) { filter } else { format!("info,{filter}") }
+    if stored.split(',').any(may_silence_others) { filter } else { format!("info,{filter}") }
 }
 
 fn with_our_level(directive: &str) -> String {
@@ -68,7 +68,7 @@ fn with_our_level(directive: &str) -> String {
 }
 
 /// Whether the directive is a level for all modules, or asks for the lines of a known one.
-fn decides_the_rest(directive: &str) -> bool {
+fn may_silence_others(directive: &str) -> bool {
     let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
     let is_known = target.split("::").next().is_some_and(|name| TARGETS.contains(&name));
     directive.parse::<LevelFilter>().is_ok()

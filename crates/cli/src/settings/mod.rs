@@ -17,7 +17,7 @@ mod redis;
 mod table;
 
 use quorate_server::ServeOptions;
-use quorate_settings::{Allowed, LogFormat, Unit};
+use quorate_settings::{Bounds, LogFormat, Unit};
 
 pub(crate) use self::flags::ServeArgs;
 pub(crate) use self::load::{Loaded, load};
@@ -52,7 +52,7 @@ pub(crate) struct Field {
     /// What stands for the value in help.
     pub(crate) placeholder: fn() -> &'static str,
     /// Which numbers it may be, if it is one.
-    pub(crate) allowed: fn() -> Option<Allowed>,
+    pub(crate) allowed: fn() -> Option<Bounds>,
     /// One or two sentences.
     pub(crate) doc: &'static str,
     /// Reads the value from text.

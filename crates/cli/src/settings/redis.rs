@@ -64,7 +64,7 @@ mod tests {
     use crate::settings::SETTINGS;
 
     #[test]
-    fn names_of_redis_lead_to_ours() {
+    fn redis_directives_get_hints() {
         for (name, expected) in [
             ("port", "resp-bind"),
             ("LogLevel", "log-level"),
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redis_conf_is_known_by_its_lines() {
+    fn redis_conf_is_recognized() {
         for text in ["# comment\nport 6379\n", "maxmemory   2gb", "\r\nsave 3600 1\r\n"] {
             assert!(is_redis_conf(text), "{text}");
         }

@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpListener};
 
 use quorate_testkit::{Authority, Valid};
 
-use crate::{Fake, ran, serve_with, with_token};
+use crate::{Fake, run_quorate, serve_with, with_token};
 
 /// A server that answers whatever it hears with the same bytes, until the tests end.
-fn answers(bytes: &'static [u8]) -> SocketAddr {
+fn fixed_server(bytes: &'static [u8]) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");
     std::thread::spawn(move || {
@@ -22,32 +22,32 @@ fn answers(bytes: &'static [u8]) -> SocketAddr {
 }
 
 /// The one line that a failure is told with.
-fn told(line: &str, code: i32) -> String {
-    let ran = ran(line);
+fn error_line(line: &str, code: i32) -> String {
+    let ran = run_quorate(line);
     assert_eq!((ran.code, ran.out.as_str()), (code, ""), "{line}: {}", ran.err);
     let mut own = ran.err.lines().filter(|line| line.starts_with("quorate: "));
-    let told = own.next().unwrap_or_else(|| panic!("{line}: {}", ran.err)).to_owned();
-    assert!(own.next().is_none() && ran.err.ends_with(&format!("{told}\n")), "{line}: {}", ran.err);
-    told
+    let error = own.next().unwrap_or_else(|| panic!("{line}: {}", ran.err)).to_owned();
+    assert!(own.next().is_none() && ran.err.ends_with(&format!("{error}\n")), "{line}: {}", ran.err);
+    error
 }
 
 /// No part of a message stands in it again: neither a cause nor what it is about.
-fn check_once(line: &str, told: &str) {
-    let parts: Vec<_> = told.split(": ").skip(1).collect();
+fn check_once(line: &str, error: &str) {
+    let parts: Vec<_> = error.split(": ").skip(1).collect();
     for (i, part) in parts.iter().enumerate() {
         let again = parts[i + 1..].iter().any(|later| later.contains(part));
         // Names of settings are short, and may stand again in what to do.
-        assert!(!again || part.len() < 12, "{line}: {part:?} is said twice: {told}");
+        assert!(!again || part.len() < 12, "{line}: {part:?} is said twice: {error}");
     }
 }
 
 fn check(cases: &[(String, i32, &[&str])]) {
     for (line, code, expected) in cases {
-        let told = told(line, *code);
+        let error = error_line(line, *code);
         for part in *expected {
-            assert!(told.contains(part), "{line}: {part:?} is missing: {told}");
+            assert!(error.contains(part), "{line}: {part:?} is missing: {error}");
         }
-        check_once(line, &told);
+        check_once(line, &error);
     }
 }
 
@@ -57,10 +57,10 @@ fn a_wrong_port_or_scheme_is_named() {
     let at = |name: &str| dir.path().join(name).display().to_string();
     let ca = Authority::new("ours").write(dir.path(), "ca").display().to_string();
     std::fs::write(at("dump.rdb"), b"REDIS0003\xff").expect("writes");
-    let redis = answers(b"-NOAUTH Authentication required.\r\n");
-    let tls = answers(b"\x15\x03\x03\x00\x02\x02\x32");
-    let web = answers(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-    let silent = answers(b"");
+    let redis = fixed_server(b"-NOAUTH Authentication required.\r\n");
+    let tls = fixed_server(b"\x15\x03\x03\x00\x02\x02\x32");
+    let web = fixed_server(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+    let silent = fixed_server(b"");
     let closed = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound");
     let mut cases = Vec::new();
     for command in ["cluster status", "cluster drain 1", "health", &format!("backup {}", at("backup"))] {
@@ -105,16 +105,16 @@ fn a_wrong_port_or_scheme_is_named() {
 }
 
 #[test]
-fn a_url_with_a_path_is_told_without_it() {
+fn url_with_a_path_gets_a_hint() {
     let served = serve_with(Fake::default(), None);
     let (_dir, cluster) = with_token(&served);
     let url = format!("--url http://{}", served.address);
-    let told = told(&format!("{} status", cluster.replace(&url, &format!("{url}/v1/cluster"))), 3);
-    assert!(told.ends_with(&url), "{told}");
+    let error = error_line(&format!("{} status", cluster.replace(&url, &format!("{url}/v1/cluster"))), 3);
+    assert!(error.ends_with(&url), "{error}");
 }
 
 #[test]
-fn a_certificate_that_is_not_trusted_is_told_with_the_way_out() {
+fn untrusted_certificate_gets_a_hint() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (ours, foreign) = (Authority::new("ours"), Authority::new("foreign"));
     let ca = foreign.write(dir.path(), "foreign").display().to_string();
@@ -211,7 +211,11 @@ fn a_node_without_a_cluster_says_how_it_gets_one() {
 }
 
 #[test]
-fn the_commands_that_were_meant_are_advised() {
-    let said = ran("status");
-    assert!(said.code == 2 && said.err.contains("tip: use 'quorate cluster status'"), "{}", said.err);
+fn misplaced_subcommand_gets_a_hint() {
+    let outcome = run_quorate("status");
+    assert!(
+        outcome.code == 2 && outcome.err.contains("tip: use 'quorate cluster status'"),
+        "{}",
+        outcome.err
+    );
 }

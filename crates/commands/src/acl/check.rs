@@ -17,7 +17,7 @@ impl State {
 
 /// What a user may not do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Denial {
+pub enum DenialReason {
     /// Run the command.
     Command,
     /// Access a key.
@@ -30,44 +30,44 @@ pub enum Denial {
 
 /// What of a request a user may not do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Denied {
+pub struct AclDenied {
     /// What.
-    pub denial: Denial,
+    pub reason: DenialReason,
     /// The argument that it is about: a key or channel; the command's name else.
-    pub at: usize,
+    pub arg_index: usize,
 }
 
-impl Denial {
+impl DenialReason {
     /// As `ACL LOG` names it.
     pub fn name(self) -> &'static str {
         match self {
-            Denial::Command => "command",
-            Denial::Key => "key",
-            Denial::Auth => "auth",
-            Denial::Channel => "channel",
+            DenialReason::Command => "command",
+            DenialReason::Key => "key",
+            DenialReason::Auth => "auth",
+            DenialReason::Channel => "channel",
         }
     }
 }
 
-impl Denied {
-    /// What is said of it, in Redis' words; `names_it`: with the key or channel.
-    pub fn text(&self, user: &User, command: &Command, args: Args<'_>, names_it: bool) -> String {
+impl AclDenied {
+    /// What is said of it, in Redis' words; `verbose`: with the key or channel.
+    pub fn message(&self, user: &User, command: &Command, args: Args<'_>, verbose: bool) -> String {
         let user = String::from_utf8_lossy(user.name());
         let of = |what: &str, article: &str| {
-            if names_it {
-                let name = String::from_utf8_lossy(args.at(self.at));
+            if verbose {
+                let name = String::from_utf8_lossy(args.at(self.arg_index));
                 format!("User {user} has no permissions to access the '{name}' {what}")
             } else {
                 format!("No permissions to access {article} {what}")
             }
         };
-        match self.denial {
-            Denial::Command => {
+        match self.reason {
+            DenialReason::Command => {
                 format!("User {user} has no permissions to run the '{}' command", command.full_name())
             }
-            Denial::Key => of("key", "a"),
-            Denial::Channel => of("channel", "a"),
-            Denial::Auth => "WRONGPASS invalid username-password pair or user is disabled.".to_owned(),
+            DenialReason::Key => of("key", "a"),
+            DenialReason::Channel => of("channel", "a"),
+            DenialReason::Auth => "WRONGPASS invalid username-password pair or user is disabled.".to_owned(),
         }
     }
 }
@@ -77,7 +77,7 @@ impl User {
     ///
     /// # Errors
     /// Why not.
-    pub fn check(&self, command: &Command, args: Args<'_>) -> Result<(), Denied> {
+    pub fn check(&self, command: &Command, args: Args<'_>) -> Result<(), AclDenied> {
         self.check_at(State::PARSED_KEYS, command, args)
     }
 
@@ -85,7 +85,7 @@ impl User {
     ///
     /// # Errors
     /// The reason for the denial.
-    pub fn check_at(&self, level: u32, command: &Command, args: Args<'_>) -> Result<(), Denied> {
+    pub fn check_at(&self, level: u32, command: &Command, args: Args<'_>) -> Result<(), AclDenied> {
         if self.is_unrestricted() {
             return Ok(());
         }
@@ -127,15 +127,17 @@ impl User {
         level: u32,
         command: &Command,
         args: Args<'_>,
-        fits: impl Fn(&Selector) -> bool,
-    ) -> Result<(), Denied> {
+        accept: impl Fn(&Selector) -> bool,
+    ) -> Result<(), AclDenied> {
         let mut keys = None;
-        let mut worst = Denied { denial: Denial::Command, at: 0 };
+        let mut worst = AclDenied { reason: DenialReason::Command, arg_index: 0 };
         for selector in &self.selectors {
             match selector.check(level, command, args, &mut keys) {
-                Ok(()) if fits(selector) => return Ok(()),
+                Ok(()) if accept(selector) => return Ok(()),
                 Ok(()) => {}
-                Err(denied) if (denied.denial, denied.at) > (worst.denial, worst.at) => worst = denied,
+                Err(denied) if (denied.reason, denied.arg_index) > (worst.reason, worst.arg_index) => {
+                    worst = denied
+                }
                 Err(_) => {}
             }
         }
@@ -151,25 +153,25 @@ impl Selector {
         command: &Command,
         args: Args<'_>,
         keys: &mut Option<KeyPositions>,
-    ) -> Result<(), Denied> {
+    ) -> Result<(), AclDenied> {
         let needs_permit = !self.all_commands && !command.flags.has(Flag::NoAuth);
         let first_arg = args.get(if command.parent.is_some() { 2 } else { 1 });
         if needs_permit && !self.permits(command, first_arg) {
-            return Err(Denied { denial: Denial::Command, at: 0 });
+            return Err(AclDenied { reason: DenialReason::Command, arg_index: 0 });
         }
         if !self.all_keys && has_keys(command) {
             let keys = keys.get_or_insert_with(|| keys_to_check(level, command, args));
             for key in keys.iter() {
-                if !self.permits_key(args.at(key.index), needed(key.flags)) {
-                    return Err(Denied { denial: Denial::Key, at: key.index });
+                if !self.permits_key(args.at(key.index), required_access(key.flags)) {
+                    return Err(AclDenied { reason: DenialReason::Key, arg_index: key.index });
                 }
             }
         }
         if !self.all_channels {
-            let (first, last, is_pattern) = channels(command, args);
+            let (first, last, is_pattern) = channel_args(command, args);
             for at in first..last {
                 if !self.permits_channel(args.at(at), is_pattern) {
-                    return Err(Denied { denial: Denial::Channel, at });
+                    return Err(AclDenied { reason: DenialReason::Channel, arg_index: at });
                 }
             }
         }
@@ -201,13 +203,13 @@ fn has_keys(command: &Command) -> bool {
 }
 
 /// What it takes to do with a key what a key specification says.
-fn needed(flags: KeyFlags) -> Access {
+fn required_access(flags: KeyFlags) -> Access {
     let changes = [KeyFlag::Insert, KeyFlag::Delete, KeyFlag::Update];
     Access { read: flags.has(KeyFlag::Access), write: changes.into_iter().any(|flag| flags.has(flag)) }
 }
 
 /// The arguments, from one up to another, that are channels to send or listen to, and whether they are patterns.
-fn channels(command: &Command, args: Args<'_>) -> (usize, usize, bool) {
+fn channel_args(command: &Command, args: Args<'_>) -> (usize, usize, bool) {
     match command.route {
         Route::Session(SessionCommand::Subscribe(kind)) => (1, args.len(), kind == SubscriptionKind::Pattern),
         // What is replicated of messages is their sending.

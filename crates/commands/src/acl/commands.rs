@@ -7,7 +7,7 @@ use quorate_resp::Reply;
 
 use super::selector::Selector;
 use super::users::DEFAULT_USER;
-use crate::context::known_everywhere;
+use crate::context::check_feature_level;
 use crate::settings::SettingId;
 use crate::{Args, Error, Read, Write, table};
 
@@ -18,7 +18,7 @@ const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL f
 
 /// `ACL SETUSER name [rule …]`
 pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    known_everywhere_by_name(write, args.from(3))?;
+    check_rules_feature_level(write, args.from(3))?;
     let all_channels = write.state.settings.choice(ACL_PUBSUB_DEFAULT) == "allchannels";
     write.state.users.set(&args[2], args.from(3), write.version.0, all_channels)?;
     reply.ok();
@@ -27,13 +27,13 @@ pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 
 /// Refuses rules that name a command which an older node of the cluster does not know: it would refuse them, and have other
 /// users from then on.
-fn known_everywhere_by_name(write: &Write<'_>, rules: &[&[u8]]) -> Result<(), Error> {
+fn check_rules_feature_level(write: &Write<'_>, rules: &[&[u8]]) -> Result<(), Error> {
     // Between parentheses there are several.
     for rule in rules.iter().flat_map(|rule| rule.split(|byte| b"( )".contains(byte))) {
         let Some((b'+' | b'-', name)) = rule.split_first() else { continue };
         let name = name.split(|byte| *byte == b'|').next().unwrap_or_default();
         if let Some(command) = table::lookup(name) {
-            known_everywhere(write.state, command)?;
+            check_feature_level(write.state, command)?;
         }
     }
     Ok(())
@@ -104,7 +104,7 @@ pub(crate) fn dryrun(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     }
     match user.check(command, request) {
         Ok(()) => reply.ok(),
-        Err(denied) => reply.bulk(denied.text(user, command, request, true).as_bytes()),
+        Err(denied) => reply.bulk(denied.message(user, command, request, true).as_bytes()),
     }
     Ok(())
 }

@@ -10,16 +10,16 @@
 //! limits.
 
 mod check;
+mod command_set;
 pub(crate) mod commands;
 mod hashing;
 mod password;
-mod permitted;
 mod rule;
 mod selector;
 mod user;
 mod users;
 
-pub use self::check::{Denial, Denied};
+pub use self::check::{AclDenied, DenialReason};
 pub use self::password::PasswordHash;
 pub use self::user::User;
 pub use self::users::{DEFAULT_USER, Users};

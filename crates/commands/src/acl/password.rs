@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_goes_through_its_digits_and_back() {
+    fn hex_round_trip() {
         let hash = PasswordHash::of(b"passwd4");
         let digits = "34344e4d60c2b6d639b7bd22e18f2b0b91bc34bf0ac5f9952744435093cfb4e6";
         assert_eq!(hash.to_hex(), digits);

@@ -36,7 +36,7 @@ pub(super) fn has_spaces(text: &[u8]) -> bool {
 ///
 /// # Errors
 /// One is never closed: the argument that opens it.
-pub(super) fn merge<'a>(args: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
+pub(super) fn merge_selector_args<'a>(args: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut rules = Vec::with_capacity(args.len());
     let mut open: Option<(Vec<u8>, &'a [u8])> = None;
     for arg in args {

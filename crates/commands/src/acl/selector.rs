@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::permitted::{self, CommandSet, rows};
+use super::command_set::{self, CommandSet, all_commands};
 use super::rule::{RuleError, has_spaces};
 use crate::table::lookup;
 use crate::{Category, Command};
@@ -42,7 +42,7 @@ pub(super) struct Selector {
     pub(super) all_keys: bool,
     pub(super) all_channels: bool,
     /// It began with all commands, so that later versions of the program add theirs.
-    from_all: bool,
+    allows_future_commands: bool,
     commands: CommandSet,
     /// First arguments that are permitted of commands that are not, in lower case, by the command's place.
     first_args: BTreeMap<usize, Vec<String>>,
@@ -59,7 +59,7 @@ impl Selector {
             all_commands: false,
             all_keys: false,
             all_channels,
-            from_all: false,
+            allows_future_commands: false,
             commands: CommandSet::NONE,
             first_args: BTreeMap::new(),
             rules: Vec::new(),
@@ -94,7 +94,7 @@ impl Selector {
             [b'-', command @ ..] => {
                 let command = find(command).ok_or(RuleError::Unknown)?;
                 self.set_command(command, false);
-                self.note(&command.full_name(), false);
+                self.record_rule(&command.full_name(), false);
             }
             _ => return Err(RuleError::Syntax),
         }
@@ -103,13 +103,13 @@ impl Selector {
 
     /// Whether a command is permitted, given its arguments.
     pub(super) fn permits(&self, command: &Command, first_arg: Option<&[u8]>) -> bool {
-        let Some(place) = permitted::place(command) else { return false };
-        if self.commands.has(place) {
+        let Some(id) = command_set::command_id(command) else { return false };
+        if self.commands.has(id) {
             return true;
         }
         let is_first =
             |known: &String| first_arg.is_some_and(|arg| arg.eq_ignore_ascii_case(known.as_bytes()));
-        self.first_args.get(&place).is_some_and(|known| known.iter().any(is_first))
+        self.first_args.get(&id).is_some_and(|known| known.iter().any(is_first))
     }
 
     /// Everything, as rules.
@@ -132,7 +132,7 @@ impl Selector {
 
     /// The rules of commands.
     pub(super) fn command_rules(&self) -> String {
-        let first = if self.from_all { "+@all" } else { "-@all" };
+        let first = if self.allows_future_commands { "+@all" } else { "-@all" };
         std::iter::once(first).chain(self.rules.iter().map(String::as_str)).collect::<Vec<_>>().join(" ")
     }
 
@@ -173,7 +173,7 @@ impl Selector {
 
     fn set_all_commands(&mut self, all: bool) {
         self.all_commands = all;
-        self.from_all = all;
+        self.allows_future_commands = all;
         self.commands = if all { CommandSet::ALL } else { CommandSet::NONE };
         self.first_args.clear();
         self.rules.clear();
@@ -185,7 +185,7 @@ impl Selector {
         }
         let (access, pattern) = match rule {
             [b'~', pattern @ ..] => (Access::ALL, pattern),
-            _ => read_access(&rule[1..]).ok_or(RuleError::Syntax)?,
+            _ => parse_key_permissions(&rule[1..]).ok_or(RuleError::Syntax)?,
         };
         if has_spaces(pattern) {
             return Err(RuleError::Syntax);
@@ -222,7 +222,7 @@ impl Selector {
         let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
             let command = find(name).ok_or(RuleError::Unknown)?;
             self.set_command(command, true);
-            self.note(&command.full_name(), true);
+            self.record_rule(&command.full_name(), true);
             return Ok(());
         };
         let (name_of_command, argument) = (&name[..bar], &name[bar + 1..]);
@@ -236,13 +236,13 @@ impl Selector {
         if !command.subcommands.is_empty() {
             let sub = command.subcommand(argument).ok_or(RuleError::Unknown)?;
             self.set_command(sub, true);
-            self.note(&sub.full_name(), true);
+            self.record_rule(&sub.full_name(), true);
             return Ok(());
         }
         let argument = std::str::from_utf8(argument).map_err(|_| RuleError::Syntax)?.to_ascii_lowercase();
-        self.note(&format!("{}|{argument}", command.name), true);
-        let place = permitted::place(command).expect("the command is in the command table");
-        let known = self.first_args.entry(place).or_default();
+        self.record_rule(&format!("{}|{argument}", command.name), true);
+        let id = command_set::command_id(command).expect("the command is in the command table");
+        let known = self.first_args.entry(id).or_default();
         if !known.contains(&argument) {
             known.push(argument);
         }
@@ -253,21 +253,22 @@ impl Selector {
         let mut all = Category::ALL.iter();
         let category = all.find(|category| name.eq_ignore_ascii_case(category.name().as_bytes()));
         let category = *category.ok_or(RuleError::Unknown)?;
-        for command in rows().filter(|command| command.acl_categories().has(category)) {
+        for command in all_commands().filter(|command| command.acl_categories().has(category)) {
             self.set_command(command, permitted);
         }
-        self.note(&format!("@{}", category.name()), permitted);
+        self.record_rule(&format!("@{}", category.name()), permitted);
         Ok(())
     }
 
     fn set_command(&mut self, command: &'static Command, permitted: bool) {
         self.commands.set(command, permitted);
         self.all_commands &= permitted;
-        self.first_args.remove(&permitted::place(command).expect("the command is in the command table"));
+        self.first_args
+            .remove(&command_set::command_id(command).expect("the command is in the command table"));
     }
 
     /// Notes a rule, and forgets those that it makes void: of the same name, and of its subcommands.
-    fn note(&mut self, name: &str, permitted: bool) {
+    fn record_rule(&mut self, name: &str, permitted: bool) {
         self.rules.retain(|known| {
             let rest = known[1..].strip_prefix(name);
             !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
@@ -285,7 +286,7 @@ fn find(name: &[u8]) -> Option<&'static Command> {
 }
 
 /// What stands between `%` and `~`, and the pattern behind.
-fn read_access(rule: &[u8]) -> Option<(Access, &[u8])> {
+fn parse_key_permissions(rule: &[u8]) -> Option<(Access, &[u8])> {
     let mut access = Access::default();
     for (at, letter) in rule.iter().enumerate() {
         let kind = match letter {

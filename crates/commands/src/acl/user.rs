@@ -14,7 +14,7 @@ use super::selector::Selector;
 pub struct User {
     name: Bytes,
     /// Where in the log it was made: a user who comes after one of the same name is another.
-    born: u64,
+    created_at: u64,
     pub(super) enabled: bool,
     pub(super) nopass: bool,
     pub(super) skips_sanitizing: bool,
@@ -25,10 +25,10 @@ pub struct User {
 
 impl User {
     /// A user that may do nothing, as `ACL SETUSER` begins with.
-    pub(super) fn new(name: Bytes, born: u64, all_channels: bool) -> User {
+    pub(super) fn new(name: Bytes, created_at: u64, all_channels: bool) -> User {
         User {
             name,
-            born,
+            created_at,
             enabled: false,
             nopass: false,
             skips_sanitizing: false,
@@ -46,10 +46,10 @@ impl User {
     /// The user that [`User::rules`] of one describe.
     pub(super) fn restore<'a>(
         name: &[u8],
-        born: u64,
+        created_at: u64,
         rules: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<User, RuleError> {
-        let mut user = User::new(Bytes::copy_from_slice(name), born, false);
+        let mut user = User::new(Bytes::copy_from_slice(name), created_at, false);
         for rule in rules {
             user.apply(rule, false)?;
         }
@@ -72,7 +72,7 @@ impl User {
 
     /// Where in the log it was made.
     pub fn born(&self) -> u64 {
-        self.born
+        self.created_at
     }
 
     /// Whether it may authenticate.
@@ -123,12 +123,12 @@ impl User {
             _ if is("clearselectors") => self.selectors.truncate(1),
             _ if is("reset") => {
                 let name = self.name.clone();
-                *self = User::new(name, self.born, all_channels);
+                *self = User::new(name, self.created_at, all_channels);
             }
             _ => self.selectors[0].apply(rule)?,
         }
-        let own = &self.selectors[0];
-        self.unrestricted = own.all_commands && own.all_keys && own.all_channels;
+        let root = &self.selectors[0];
+        self.unrestricted = root.all_commands && root.all_keys && root.all_channels;
         Ok(())
     }
 
@@ -141,8 +141,8 @@ impl User {
     pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|password| format!("#{}", password.to_hex()).into_bytes()));
-        let own = self.selectors[0].describe();
-        rules.extend(own.split(|byte| *byte == b' ').map(<[u8]>::to_vec));
+        let root = self.selectors[0].describe();
+        rules.extend(root.split(|byte| *byte == b' ').map(<[u8]>::to_vec));
         let others = &self.selectors[1..];
         rules.extend(others.iter().map(|selector| [b"(", &selector.describe()[..], b")"].concat()));
         rules

@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
-use super::rule::{has_spaces, merge};
+use super::rule::{has_spaces, merge_selector_args};
 use super::user::User;
 use crate::Error;
 
@@ -79,13 +79,13 @@ impl Users {
         &mut self,
         name: &[u8],
         rules: &[&[u8]],
-        now: u64,
+        log_position: u64,
         all_channels: bool,
     ) -> Result<(), Error> {
         if has_spaces(name) {
             return Err(Error::text("ERR Usernames can't contain spaces or null characters"));
         }
-        let rules = merge(rules).map_err(|first| {
+        let rules = merge_selector_args(rules).map_err(|first| {
             let first = String::from_utf8_lossy(first);
             Error::text(format!("ERR Unmatched parenthesis in acl selector starting at '{first}'."))
         })?;
@@ -98,7 +98,7 @@ impl Users {
         }
         let mut user = match known {
             Some(user) => User::clone(user),
-            None => User::new(Bytes::copy_from_slice(name), now, all_channels),
+            None => User::new(Bytes::copy_from_slice(name), log_position, all_channels),
         };
         for rule in rules {
             user.apply(&rule, all_channels).map_err(|error| {
@@ -145,10 +145,10 @@ impl Users {
     pub(crate) fn restore<'a>(
         &mut self,
         name: &[u8],
-        born: u64,
+        created_at: u64,
         rules: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<(), Error> {
-        let user = User::restore(name, born, rules).map_err(|error| {
+        let user = User::restore(name, created_at, rules).map_err(|error| {
             // A rule may hold what tells of a password.
             Error::text(format!("ERR Error in the rules of user '{}': {error}", name.escape_ascii()))
         })?;
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_describe_what_they_have_made() {
+    fn describe_returns_canonical_rules() {
         let hash = "34344e4d60c2b6d639b7bd22e18f2b0b91bc34bf0ac5f9952744435093cfb4e6";
         for (rules, expected) in [
             ("", "off sanitize-payload resetchannels -@all".to_owned()),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_rules_change_nothing() {
+    fn invalid_rules_change_nothing() {
         for (rules, reason) in [
             ("what", "'what': Syntax error"),
             ("+nothing", "'+nothing': Unknown command or category name in ACL"),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_admit_those_who_have_one() {
+    fn authentication_needs_an_enabled_user_and_a_valid_password() {
         let mut users = Users::default();
         assert!(users.authenticate(b"default", b"anything").is_some());
         users.set_default_password(b"secret");
@@ -352,7 +352,7 @@ mod tests {
     proptest! {
         /// Each change is one of several rules; those that are refused change nothing and do not matter.
         #[test]
-        fn a_snapshot_brings_back_the_very_same_users(
+        fn users_survive_a_snapshot_round_trip(
             changes in prop::collection::vec((prop::collection::vec(rule(), 1..4), any::<bool>()), 1..12),
             all_channels: bool,
         ) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_keyspace::{StringValue, Value};
 use quorate_resp::Reply;
 
-use crate::context::newer_option;
+use crate::context::check_option_level;
 use crate::{Args, Error, EventClass, Write};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Operation {
     ];
 
     /// Whether the first string is something else than the others.
-    fn has_first(self) -> bool {
+    fn is_asymmetric(self) -> bool {
         matches!(self, Operation::Diff | Operation::Diff1 | Operation::AndOr)
     }
 }
@@ -49,26 +49,26 @@ impl Operation {
 pub(crate) fn bitop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let named = Operation::ALL.into_iter().find(|(name, _)| args.is(1, name));
     let (name, operation) = named.ok_or(Error::Syntax)?;
-    if operation.has_first() || operation == Operation::One {
-        newer_option(write.state, "bitop", name)?;
+    if operation.is_asymmetric() || operation == Operation::One {
+        check_option_level(write.state, "bitop", name)?;
     }
     let (destination, keys) = (&args[2], args.from(3));
     if operation == Operation::Not && keys.len() != 1 {
         return Err(Error::text("ERR BITOP NOT must be called with a single source key."));
     }
-    if operation.has_first() && keys.len() < 2 {
+    if operation.is_asymmetric() && keys.len() < 2 {
         return Err(Error::text(format!("ERR BITOP {name} must be called with at least two source keys.")));
     }
     let mut sources = Vec::with_capacity(keys.len());
     for key in keys {
         sources.push(write.string(key)?);
     }
-    let buffers = if operation == Operation::One || operation.has_first() { 2 } else { 1 };
+    let buffers = if operation == Operation::One || operation.is_asymmetric() { 2 } else { 1 };
     write.state.check_growth(buffers * len_max(&sources))?;
     distinct(sources.iter().copied().flatten()).for_each(|(string, _)| args.charge_bytes(string.len()));
     let result = match operation {
         Operation::Diff | Operation::Diff1 | Operation::AndOr => combine_with_first(operation, &sources),
-        Operation::One => combine_to_one(&sources),
+        Operation::One => combine_exactly_one(&sources),
         _ => combine(operation, &sources),
     };
     let len = result.len();
@@ -93,11 +93,15 @@ fn distinct<'a>(
 }
 
 /// The strings that make a difference, in their order: to one that comes again, AND and OR are blind, and XOR takes it back.
-fn effective<'a>(operation: Operation, sources: &[Option<&'a StringValue>]) -> Vec<Option<&'a StringValue>> {
-    let place = |source: &Option<&StringValue>| source.map_or(0, |string| std::ptr::from_ref(string).addr());
+fn deduplicate_sources<'a>(
+    operation: Operation,
+    sources: &[Option<&'a StringValue>],
+) -> Vec<Option<&'a StringValue>> {
+    let address =
+        |source: &Option<&StringValue>| source.map_or(0, |string| std::ptr::from_ref(string).addr());
     let mut times: BTreeMap<usize, usize> = BTreeMap::new();
-    sources.iter().for_each(|source| *times.entry(place(source)).or_default() += 1);
-    let counts = |source: &Option<&StringValue>| match times.remove(&place(source)) {
+    sources.iter().for_each(|source| *times.entry(address(source)).or_default() += 1);
+    let counts = |source: &Option<&StringValue>| match times.remove(&address(source)) {
         Some(times) => operation != Operation::Xor || times % 2 == 1,
         None => false,
     };
@@ -126,7 +130,7 @@ fn combine_with_first(operation: Operation, sources: &[Option<&StringValue>]) ->
 }
 
 /// The bits that one of the strings has, and no other.
-fn combine_to_one(sources: &[Option<&StringValue>]) -> Vec<u8> {
+fn combine_exactly_one(sources: &[Option<&StringValue>]) -> Vec<u8> {
     let mut result = vec![0; len_max(sources)];
     let mut more = result.clone();
     for (string, times) in distinct(sources.iter().copied().flatten()) {
@@ -143,7 +147,7 @@ fn combine_to_one(sources: &[Option<&StringValue>]) -> Vec<u8> {
 
 fn combine(operation: Operation, sources: &[Option<&StringValue>]) -> Vec<u8> {
     let mut result = vec![0; len_max(sources)];
-    for (i, source) in effective(operation, sources).into_iter().enumerate() {
+    for (i, source) in deduplicate_sources(operation, sources).into_iter().enumerate() {
         let mut merge = |bytes: &[u8]| {
             let (covered, rest) = result.split_at_mut(bytes.len());
             match operation {

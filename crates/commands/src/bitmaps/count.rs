@@ -3,7 +3,7 @@
 use quorate_keyspace::StringValue;
 use quorate_resp::Reply;
 
-use crate::context::newer_option;
+use crate::context::check_option_level;
 use crate::{Args, Error, Read};
 
 /// What positions count.
@@ -47,7 +47,7 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
     let (start, end, unit) = match args.len() {
         2 => (0, -1, Unit::Bytes),
         3 => {
-            newer_option(read.state, "bitcount", "start")?;
+            check_option_level(read.state, "bitcount", "start")?;
             (args.integer(2)?, -1, Unit::Bytes)
         }
         4 | 5 => (args.integer(2)?, args.integer(3)?, Unit::parse(args, 4)?),
@@ -59,7 +59,7 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
             let Some(range) = range(start, end, unit.count(bytes.len())) else { return 0 };
             let (first, last) = unit.bits(range);
             args.charge_bytes(((last - first) / 8) as usize);
-            ones(bytes, (first, last))
+            count_ones(bytes, (first, last))
         }),
         _ => 0,
     };
@@ -68,23 +68,23 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
 }
 
 /// How many bits are set from `first` to `last`, both included and both in range.
-fn ones(bytes: &[u8], (first, last): (u64, u64)) -> u64 {
+fn count_ones(bytes: &[u8], (first, last): (u64, u64)) -> u64 {
     let (low, high) = ((first / 8) as usize, (last / 8) as usize);
     let (words, rest) = bytes[low..=high].as_chunks();
     let all: u64 = words.iter().map(|word| u64::from(u64::from_ne_bytes(*word).count_ones())).sum::<u64>()
         + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>();
-    let before = (bytes[low] & !before_mask(first)).count_ones();
-    let after = (bytes[high] & !after_mask(last)).count_ones();
+    let before = (bytes[low] & !mask_from(first)).count_ones();
+    let after = (bytes[high] & !mask_through(last)).count_ones();
     all - u64::from(before) - u64::from(after)
 }
 
 /// The bits of its byte that come at or after this one.
-fn before_mask(bit: u64) -> u8 {
+fn mask_from(bit: u64) -> u8 {
     0xff >> (bit % 8)
 }
 
 /// The bits of its byte that come at or before this one.
-fn after_mask(bit: u64) -> u8 {
+fn mask_through(bit: u64) -> u8 {
     0xff << (7 - bit % 8)
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn bitpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
         Some(string) => string.with_bytes(|bytes| {
             let range = range(start, end, unit.count(bytes.len()))?;
             let (low, high) = unit.bits(range);
-            let found = first(bytes, wanted, (low, high));
+            let found = find_bit(bytes, wanted, (low, high));
             args.charge_bytes(((found.unwrap_or(high) - low) / 8) as usize);
             // Without an end, zeros follow the string.
             let after = (!wanted && !end_given).then_some(8 * bytes.len() as u64);
@@ -126,7 +126,7 @@ pub(crate) fn bitpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 }
 
 /// The first bit of this kind from `first` to `last`, both included and both in range.
-fn first(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64> {
+fn find_bit(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64> {
     let (low, high) = ((first / 8) as usize, (last / 8) as usize);
     let of = |byte: u8| if wanted { byte } else { !byte };
     let skipped: u8 = if wanted { 0 } else { 0xff };
@@ -134,10 +134,10 @@ fn first(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64> {
     while at <= high {
         let mut byte = of(bytes[at]);
         if at == low {
-            byte &= before_mask(first);
+            byte &= mask_from(first);
         }
         if at == high {
-            byte &= after_mask(last);
+            byte &= mask_through(last);
         }
         if byte != 0 {
             return Some(8 * at as u64 + u64::from(byte.leading_zeros()));
@@ -160,7 +160,7 @@ mod tests {
 
     /// Both against one bit at a time.
     #[test]
-    fn words_and_masks_lose_no_bit() {
+    fn count_and_find_match_a_naive_scan() {
         let mut rng = quorate_keyspace::Rng::from_u64(3);
         for case in 0..2_000 {
             let sparse = rng.below(3);
@@ -178,9 +178,9 @@ mod tests {
                 let bytes = &bytes;
                 (range.0..=range.1).filter(move |at| wanted == super::super::bit_at(bytes, *at))
             };
-            assert_eq!(ones(&bytes, range), bits(true).count() as u64, "case {case}");
+            assert_eq!(count_ones(&bytes, range), bits(true).count() as u64, "case {case}");
             for wanted in [false, true] {
-                assert_eq!(first(&bytes, wanted, range), bits(wanted).next(), "case {case}");
+                assert_eq!(find_bit(&bytes, wanted, range), bits(wanted).next(), "case {case}");
             }
         }
     }

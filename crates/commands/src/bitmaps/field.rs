@@ -21,7 +21,7 @@ enum Overflow {
 
 /// An integer's type.
 #[derive(Debug, Clone, Copy)]
-struct Kind {
+struct FieldType {
     signed: bool,
     width: u32,
 }
@@ -34,16 +34,16 @@ enum Action {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Step {
+struct FieldOp {
     action: Action,
-    kind: Kind,
+    kind: FieldType,
     offset: u64,
     overflow: Overflow,
 }
 
 /// `BITFIELD key [GET type offset | [OVERFLOW WRAP|SAT|FAIL] SET|INCRBY type offset value ...]`
 pub(crate) fn bitfield(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let steps = steps(write.state, args)?;
+    let steps = parse_ops(write.state, args)?;
     let key = &args[1];
     let string = write.string(key)?;
     if let Some(end) = written_end(&steps) {
@@ -73,7 +73,7 @@ pub(crate) fn bitfield(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `BITFIELD_RO key [GET type offset ...]`
 pub(crate) fn bitfield_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let steps = steps(read.state, args)?;
+    let steps = parse_ops(read.state, args)?;
     if steps.iter().any(|step| !matches!(step.action, Action::Get)) {
         return Err(Error::text("ERR BITFIELD_RO only supports the GET subcommand"));
     }
@@ -100,7 +100,7 @@ fn with_bytes<T>(string: Option<&StringValue>, f: impl FnOnce(&[u8]) -> T) -> T 
     }
 }
 
-fn steps(state: &State, args: Args<'_>) -> Result<Vec<Step>, Error> {
+fn parse_ops(state: &State, args: Args<'_>) -> Result<Vec<FieldOp>, Error> {
     let mut steps = Vec::new();
     let mut overflow = Overflow::Wrap;
     let mut i = 2;
@@ -124,14 +124,14 @@ fn steps(state: &State, args: Args<'_>) -> Result<Vec<Step>, Error> {
         if left < needed {
             return Err(Error::Syntax);
         }
-        let kind = Kind::parse(&args[i + 1])?;
+        let kind = FieldType::parse(&args[i + 1])?;
         let offset = field_offset(state, &args[i + 2], kind.width)?;
         let action = match () {
             () if needed == 2 => Action::Get,
             () if args.is(i, "SET") => Action::Set(args.integer(i + 3)?),
             () => Action::Increment(args.integer(i + 3)?),
         };
-        steps.push(Step { action, kind, offset, overflow });
+        steps.push(FieldOp { action, kind, offset, overflow });
         i += 1 + needed;
     }
     Ok(steps)
@@ -148,15 +148,15 @@ struct Outcome {
 }
 
 /// The length that the steps which write need; `None` if all only read.
-fn written_end(steps: &[Step]) -> Option<usize> {
+fn written_end(steps: &[FieldOp]) -> Option<usize> {
     let writes = steps.iter().filter(|step| !matches!(step.action, Action::Get));
     writes.map(|step| (step.offset + u64::from(step.kind.width)).div_ceil(8) as usize).max()
 }
 
-fn run(steps: &[Step], bytes: &[u8], reply: &mut Reply) -> Outcome {
+fn run(steps: &[FieldOp], bytes: &[u8], reply: &mut Reply) -> Outcome {
     // Redis makes room for every write of the request before the first of them.
     let len = written_end(steps).unwrap_or(0).max(bytes.len());
-    let mut overlay = Overlay { below: bytes, above: BTreeMap::new() };
+    let mut overlay = Overlay { base: bytes, changes: BTreeMap::new() };
     let mut changed = false;
     reply.array(steps.len());
     for step in steps {
@@ -166,7 +166,7 @@ fn run(steps: &[Step], bytes: &[u8], reply: &mut Reply) -> Outcome {
                 reply.integer(step.kind.value(old));
                 continue;
             }
-            Action::Set(value) => step.kind.fit(step.kind.whole(value), step.overflow),
+            Action::Set(value) => step.kind.fit(step.kind.widen(value), step.overflow),
             Action::Increment(by) => {
                 let old = i128::from(step.kind.value(old));
                 step.kind.fit(old + i128::from(by), step.overflow)
@@ -181,28 +181,28 @@ fn run(steps: &[Step], bytes: &[u8], reply: &mut Reply) -> Outcome {
         overlay.set(step.kind, step.offset, new);
         changed |= new != old || len > bytes.len();
     }
-    Outcome { len, bytes: overlay.above, changed }
+    Outcome { len, bytes: overlay.changes, changed }
 }
 
 /// Bytes with changes that are not yet made.
 struct Overlay<'a> {
-    below: &'a [u8],
-    above: BTreeMap<usize, u8>,
+    base: &'a [u8],
+    changes: BTreeMap<usize, u8>,
 }
 
 impl Overlay<'_> {
     fn byte(&self, at: usize) -> u8 {
-        self.above.get(&at).or(self.below.get(at)).copied().unwrap_or(0)
+        self.changes.get(&at).or(self.base.get(at)).copied().unwrap_or(0)
     }
 
     /// The bits of a field, in the low bits.
-    fn get(&self, kind: Kind, offset: u64) -> u64 {
+    fn get(&self, kind: FieldType, offset: u64) -> u64 {
         let at = (offset / 8) as usize;
         let window = (0..9).fold(0u128, |window, i| window << 8 | u128::from(self.byte(at + i)));
         (window >> kind.shift(offset)) as u64 & kind.mask()
     }
 
-    fn set(&mut self, kind: Kind, offset: u64, bits: u64) {
+    fn set(&mut self, kind: FieldType, offset: u64, bits: u64) {
         let at = (offset / 8) as usize;
         let (field, mask) =
             (u128::from(bits) << kind.shift(offset), u128::from(kind.mask()) << kind.shift(offset));
@@ -211,25 +211,25 @@ impl Overlay<'_> {
             let (field, mask) = ((field >> down) as u8, (mask >> down) as u8);
             if mask != 0 {
                 let byte = self.byte(at + i) & !mask | field;
-                self.above.insert(at + i, byte);
+                self.changes.insert(at + i, byte);
             }
         }
     }
 }
 
-impl Kind {
-    fn parse(text: &[u8]) -> Result<Kind, Error> {
-        let refused = Error::text(
+impl FieldType {
+    fn parse(text: &[u8]) -> Result<FieldType, Error> {
+        let invalid = Error::text(
             "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
         );
         let (signed, digits) = match text {
             [b'i', digits @ ..] => (true, digits),
             [b'u', digits @ ..] => (false, digits),
-            _ => return Err(refused),
+            _ => return Err(invalid),
         };
         match parse_integer(digits) {
-            Some(width @ 1..=64) if signed || width < 64 => Ok(Kind { signed, width: width as u32 }),
-            _ => Err(refused),
+            Some(width @ 1..=64) if signed || width < 64 => Ok(FieldType { signed, width: width as u32 }),
+            _ => Err(invalid),
         }
     }
 
@@ -249,7 +249,7 @@ impl Kind {
     }
 
     /// A request's number as it is compared with the bounds: negative ones count as huge where there is no sign.
-    fn whole(self, value: i64) -> i128 {
+    fn widen(self, value: i64) -> i128 {
         if self.signed { i128::from(value) } else { i128::from(value as u64) }
     }
 
@@ -275,13 +275,13 @@ mod tests {
 
     /// Fields of all widths at all places, against one bit at a time.
     #[test]
-    fn fields_are_where_they_should_be() {
+    fn fields_match_a_naive_reference() {
         let bytes: Vec<u8> = (0..40u8).map(|i| i.wrapping_mul(151) ^ 0x5a).collect();
         let bit = |bytes: &[u8], at| super::super::bit_at(bytes, at);
         for width in 1..=64 {
             for offset in 0..80 {
-                let kind = Kind { signed: false, width };
-                let mut overlay = Overlay { below: &bytes, above: BTreeMap::new() };
+                let kind = FieldType { signed: false, width };
+                let mut overlay = Overlay { base: &bytes, changes: BTreeMap::new() };
                 let field = overlay.get(kind, offset);
                 let bits = (0..u64::from(width))
                     .fold(0u64, |bits, i| bits << 1 | u64::from(bit(&bytes, offset + i)));

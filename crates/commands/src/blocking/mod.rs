@@ -19,19 +19,19 @@
 //!
 //! Called by: the apply task.
 
-pub(crate) mod hand_overs;
-mod service;
-mod taken;
+mod block;
+pub(crate) mod deliveries;
+mod popped;
+mod unblock;
 pub(crate) mod waiters;
-mod waits;
 
 use quorate_keyspace::{Millis, Version};
 
-pub use self::hand_overs::{HandOver, HandOvers};
-pub use self::service::{Delivery, Ending, Service, UNBLOCKED, Unblock};
-pub(crate) use self::taken::{Entries, Taken};
+pub(crate) use self::block::parse_timeout;
+pub use self::deliveries::{PendingDeliveries, PendingDelivery};
+pub(crate) use self::popped::{DeliveredEntries, Popped};
+pub use self::unblock::{UNBLOCKED, Unblock, UnblockOutcome, UnblockSink, Unblocker};
 pub use self::waiters::{Waiter, Waiters};
-pub(crate) use self::waits::seconds;
 
 /// A waiter's place in the order: the version of the request that waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,7 +39,7 @@ pub struct Ticket(pub u64);
 
 /// That a request may wait, and for whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MayWait {
+pub struct BlockContext {
     /// The node that has the connection.
     pub node: u64,
     /// Which of its starts it was.
@@ -50,20 +50,20 @@ pub struct MayWait {
 
 /// Whether a command may wait.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Waiting {
+pub(crate) enum BlockState {
     /// It is part of a transaction or a script.
-    Never,
+    Forbidden,
     /// It may.
-    May(MayWait),
+    Allowed(BlockContext),
     /// It did, and is run again.
-    Again(Ticket),
+    Retrying(Ticket),
     /// It does.
-    Does(Ticket),
+    Blocked(Ticket),
 }
 
 /// What a waiter waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Kind {
+pub(crate) enum BlockType {
     /// A list.
     List = 1,
     /// A sorted set.
@@ -72,8 +72,8 @@ pub(crate) enum Kind {
     Group = 3,
 }
 
-impl Kind {
-    const ALL: [Kind; 3] = [Kind::List, Kind::SortedSet, Kind::Group];
+impl BlockType {
+    const ALL: [BlockType; 3] = [BlockType::List, BlockType::SortedSet, BlockType::Group];
 }
 
 impl Ticket {

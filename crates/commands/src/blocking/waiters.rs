@@ -19,9 +19,9 @@ use std::sync::Arc;
 use quorate_keyspace::{CowTree, DbIndex, Keyspace, Millis, TreeItem};
 use quorate_resp::Request;
 
-use super::{Kind, Ticket};
+use super::{BlockType, Ticket};
 use crate::Args;
-use crate::streams::read::claimed_after;
+use crate::streams::read::claim_min_idle;
 
 /// A request that waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,94 +34,94 @@ pub struct Waiter {
     pub db: DbIndex,
     /// Until when it waits, in agreed time; nothing: forever.
     pub deadline: Option<Millis>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: BlockType,
     /// Which arguments are keys.
     pub(crate) keys: Range<usize>,
     pub(crate) request: Request,
 }
 
 /// Time that passes at least before a waiter is run again for nothing but that.
-const LOOK_MILLIS_MIN: i64 = 100;
+const RETRY_INTERVAL_MILLIS_MIN: i64 = 100;
 
 impl Waiter {
     /// After how many milliseconds there may be something for it although no key has changed.
-    fn look_millis(&self) -> Option<i64> {
+    fn retry_interval_millis(&self) -> Option<i64> {
         let args: Vec<&[u8]> = self.request.args().collect();
-        let idle = (self.kind == Kind::Group).then(|| claimed_after(Args::new(&args))).flatten()?;
-        Some(idle.max(LOOK_MILLIS_MIN))
+        let idle = (self.kind == BlockType::Group).then(|| claim_min_idle(Args::new(&args))).flatten()?;
+        Some(idle.max(RETRY_INTERVAL_MILLIS_MIN))
     }
 }
 
 /// A waiter in its place.
 #[derive(Debug, Clone)]
-pub(crate) struct Standing {
+pub(crate) struct QueuedWaiter {
     pub(crate) ticket: Ticket,
     pub(crate) waiter: Arc<Waiter>,
 }
 
-impl TreeItem for Standing {}
+impl TreeItem for QueuedWaiter {}
 
 /// All who wait.
 #[derive(Debug, Default)]
 pub struct Waiters {
-    standing: CowTree<Standing>,
+    queue: CowTree<QueuedWaiter>,
     /// Derived from `standing`, as the next.
-    by_key: BTreeSet<(DbIndex, Arc<[u8]>, Kind, Ticket)>,
+    by_key: BTreeSet<(DbIndex, Arc<[u8]>, BlockType, Ticket)>,
     by_deadline: BTreeSet<(Millis, Ticket)>,
     /// When those who wait for time to pass are run again, and after how many milliseconds each time.
-    by_look: BTreeSet<(Millis, Ticket)>,
-    looks: BTreeMap<Ticket, (Millis, i64)>,
+    by_retry: BTreeSet<(Millis, Ticket)>,
+    retries: BTreeMap<Ticket, (Millis, i64)>,
 }
 
 impl Waiters {
     /// How many wait.
     pub fn len(&self) -> usize {
-        self.standing.len()
+        self.queue.len()
     }
 
     /// Whether nobody waits.
     pub fn is_empty(&self) -> bool {
-        self.standing.is_empty()
+        self.queue.is_empty()
     }
 
     /// The waiter of this ticket.
     pub fn get(&self, ticket: Ticket) -> Option<&Arc<Waiter>> {
-        let place = self.place(ticket);
-        self.standing.get(place).filter(|standing| standing.ticket == ticket).map(|standing| &standing.waiter)
+        let index = self.position(ticket);
+        self.queue.get(index).filter(|queued| queued.ticket == ticket).map(|standing| &standing.waiter)
     }
 
     /// All in their order.
     pub fn iter(&self) -> impl Iterator<Item = (Ticket, &Waiter)> {
-        self.standing.iter().map(|standing| (standing.ticket, &*standing.waiter))
+        self.queue.iter().map(|queued| (queued.ticket, &*queued.waiter))
     }
 
     /// When the first of them gives up, or is to be run again.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let first = [&self.by_deadline, &self.by_look].map(|times| times.first().map(|(time, _)| *time));
+        let first = [&self.by_deadline, &self.by_retry].map(|times| times.first().map(|(time, _)| *time));
         first.into_iter().flatten().min()
     }
 
     /// Those who are to be run again by now. Each is so once for a call.
-    pub(super) fn take_looks(&mut self, now: Millis) -> Vec<Ticket> {
-        let due = self.by_look.iter().take_while(|(time, _)| *time <= now).map(|(_, ticket)| *ticket);
+    pub(super) fn take_due_retries(&mut self, now: Millis) -> Vec<Ticket> {
+        let due = self.by_retry.iter().take_while(|(time, _)| *time <= now).map(|(_, ticket)| *ticket);
         let due: Vec<Ticket> = due.collect();
         for ticket in &due {
-            let (_, millis) = self.forget_look(*ticket).expect("every blocked client has a timeout entry");
-            self.note_look(*ticket, millis, now);
+            let (_, millis) = self.cancel_retry(*ticket).expect("every blocked client has a timeout entry");
+            self.schedule_retry(*ticket, millis, now);
         }
         due
     }
 
-    fn note_look(&mut self, ticket: Ticket, millis: i64, now: Millis) {
+    fn schedule_retry(&mut self, ticket: Ticket, millis: i64, now: Millis) {
         let next = Millis((now.0 - now.0.rem_euclid(millis)).saturating_add(millis));
-        self.by_look.insert((next, ticket));
-        self.looks.insert(ticket, (next, millis));
+        self.by_retry.insert((next, ticket));
+        self.retries.insert(ticket, (next, millis));
     }
 
-    fn forget_look(&mut self, ticket: Ticket) -> Option<(Millis, i64)> {
-        let look = self.looks.remove(&ticket)?;
-        self.by_look.remove(&(look.0, ticket));
-        Some(look)
+    fn cancel_retry(&mut self, ticket: Ticket) -> Option<(Millis, i64)> {
+        let retry = self.retries.remove(&ticket)?;
+        self.by_retry.remove(&(retry.0, ticket));
+        Some(retry)
     }
 
     pub(super) fn overdue(&self, now: Millis) -> Option<Ticket> {
@@ -142,19 +142,19 @@ impl Waiters {
         if let Some(deadline) = waiter.deadline {
             is_new &= self.by_deadline.insert((deadline, ticket));
         }
-        if let Some(millis) = waiter.look_millis() {
-            self.note_look(ticket, millis, now);
+        if let Some(millis) = waiter.retry_interval_millis() {
+            self.schedule_retry(ticket, millis, now);
         }
-        let place = self.place(ticket);
-        is_new &= self.standing.get(place).is_none_or(|standing| standing.ticket != ticket);
+        let index = self.position(ticket);
+        is_new &= self.queue.get(index).is_none_or(|queued| queued.ticket != ticket);
         assert!(is_new, "a ticket is issued only once");
-        self.standing.insert(place, Standing { ticket, waiter: Arc::new(waiter) });
+        self.queue.insert(index, QueuedWaiter { ticket, waiter: Arc::new(waiter) });
     }
 
     pub(super) fn remove(&mut self, keyspace: &mut Keyspace, ticket: Ticket) -> Option<Arc<Waiter>> {
-        let place = self.place(ticket);
-        self.standing.get(place).filter(|standing| standing.ticket == ticket)?;
-        let waiter = self.standing.remove(place)?.waiter;
+        let index = self.position(ticket);
+        self.queue.get(index).filter(|queued| queued.ticket == ticket)?;
+        let waiter = self.queue.remove(index)?.waiter;
         for i in waiter.keys.clone() {
             let key: Arc<[u8]> = waiter.request.arg(i).into();
             if self.by_key.remove(&(waiter.db, Arc::clone(&key), waiter.kind, ticket)) {
@@ -164,22 +164,28 @@ impl Waiters {
         if let Some(deadline) = waiter.deadline {
             self.by_deadline.remove(&(deadline, ticket));
         }
-        self.forget_look(ticket);
+        self.cancel_retry(ticket);
         Some(waiter)
     }
 
     /// The first who waits for such a thing at a key, of those behind `after`.
-    pub(super) fn next(&self, db: DbIndex, key: &Arc<[u8]>, kind: Kind, after: Ticket) -> Option<Ticket> {
+    pub(super) fn next(
+        &self,
+        db: DbIndex,
+        key: &Arc<[u8]>,
+        kind: BlockType,
+        after: Ticket,
+    ) -> Option<Ticket> {
         if after == Ticket::LAST {
             return None;
         }
-        let place = |ticket| (db, Arc::clone(key), kind, ticket);
-        let mut behind = self.by_key.range(place(Ticket(after.0 + 1))..=place(Ticket::LAST));
+        let bound = |ticket| (db, Arc::clone(key), kind, ticket);
+        let mut behind = self.by_key.range(bound(Ticket(after.0 + 1))..=bound(Ticket::LAST));
         behind.next().map(|(.., ticket)| *ticket)
     }
 
-    fn place(&self, ticket: Ticket) -> usize {
-        self.standing.partition_point(|standing| standing.ticket < ticket)
+    fn position(&self, ticket: Ticket) -> usize {
+        self.queue.partition_point(|queued| queued.ticket < ticket)
     }
 
     #[cfg(test)]
@@ -190,7 +196,7 @@ impl Waiters {
         args: &[&[u8]],
         keys: Range<usize>,
     ) {
-        let kind = if keys.start == 1 { Kind::List } else { Kind::Group };
+        let kind = if keys.start == 1 { BlockType::List } else { BlockType::Group };
         let deadline = keys.start.is_multiple_of(7).then_some(Millis(1_700_000_060_000));
         let (node, incarnation, db) = (3, 2, DbIndex::ZERO);
         let waiter =
@@ -199,15 +205,15 @@ impl Waiters {
     }
 
     /// All of them as they are now, in constant time.
-    pub(crate) fn capture(&self) -> CowTree<Standing> {
-        self.standing.clone()
+    pub(crate) fn capture(&self) -> CowTree<QueuedWaiter> {
+        self.queue.clone()
     }
 }
 
 /// The bytes of captured waiters.
-pub(crate) fn encode(standing: &CowTree<Standing>) -> Vec<u8> {
+pub(crate) fn encode(queue: &CowTree<QueuedWaiter>) -> Vec<u8> {
     let mut out = Vec::new();
-    for Standing { ticket, waiter } in standing.iter() {
+    for QueuedWaiter { ticket, waiter } in queue.iter() {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
         let deadline = waiter.deadline.map_or(i64::MIN, |deadline| deadline.0);
@@ -260,7 +266,7 @@ fn decode_one(mut record: &[u8]) -> Option<(Ticket, Waiter)> {
     let (&[db, kind, 0, 0], rest) = record.split_first_chunk::<4>()? else { return None };
     record = rest;
     let db = DbIndex::new(i64::from(db))?;
-    let kind = Kind::ALL.into_iter().find(|known| *known as u8 == kind)?;
+    let kind = BlockType::ALL.into_iter().find(|known| *known as u8 == kind)?;
     let (first, keys, count) = (take_u32(&mut record)?, take_u32(&mut record)?, take_u32(&mut record)?);
     let mut args = Vec::new();
     for _ in 0..count {

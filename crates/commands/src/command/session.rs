@@ -12,7 +12,7 @@ use crate::{Args, Error};
 /// alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of that name; its row documents it")]
-pub enum InPlace {
+pub enum ImmediateCommand {
     AclWhoami,
     ClientCaching,
     ClientGetname,
@@ -45,34 +45,34 @@ pub enum InMulti {
     /// Runs the queue.
     Executes,
     /// Is dropped by it, which takes no memory.
-    Ends,
+    Discards,
 }
 
 /// Whether a command waits until there is something to answer.
 #[derive(Debug, Clone, Copy)]
-pub enum Waits {
+pub enum BlockMode {
     /// It does not.
     Never,
     /// It does, for as long as it was given.
     Always,
     /// Only if its arguments say so by this function.
-    IfAsked(fn(Args<'_>) -> bool),
+    IfRequested(fn(Args<'_>) -> bool),
 }
 
-impl Waits {
+impl BlockMode {
     /// Whether any request of the command may wait.
     #[inline]
     pub fn is_possible(self) -> bool {
-        !matches!(self, Waits::Never)
+        !matches!(self, BlockMode::Never)
     }
 
     /// Whether this very request may wait.
     #[inline]
-    pub fn may(self, args: Args<'_>) -> bool {
+    pub fn applies_to(self, args: Args<'_>) -> bool {
         match self {
-            Waits::Never => false,
-            Waits::Always => true,
-            Waits::IfAsked(asks) => asks(args),
+            BlockMode::Never => false,
+            BlockMode::Always => true,
+            BlockMode::IfRequested(asks) => asks(args),
         }
     }
 }

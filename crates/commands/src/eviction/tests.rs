@@ -4,7 +4,9 @@ use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 use super::Evicted;
-use crate::{Args, EventClass, EventClasses, Events, Notice, Route, State, WriteContext, resolve, write};
+use crate::{
+    Args, EventClass, EventClasses, Events, PubsubEvent, Route, State, WriteContext, resolve, write,
+};
 
 const START: i64 = 1_700_000_000_000;
 
@@ -101,13 +103,13 @@ fn the_limit_holds_after_every_entry() {
         assert_eq!(gone as usize + node.state.keyspace.db(DbIndex::ZERO).len(), 1000, "{policy}");
         let events = node.events.take();
         assert_eq!(events.len() as u64, gone, "{policy}");
-        let is_evicted = |notice: &Notice| matches!(notice, Notice::Event(event) if (event.class, event.name) == (EventClass::Evicted, "evicted"));
+        let is_evicted = |notice: &PubsubEvent| matches!(notice, PubsubEvent::Event(event) if (event.class, event.name) == (EventClass::Evicted, "evicted"));
         assert!(events.iter().all(is_evicted));
     }
 }
 
 #[test]
-fn volatile_policies_give_up_nothing_that_stays_for_ever() {
+fn volatile_policies_never_evict_persistent_keys() {
     for policy in ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"] {
         let mut node = node(policy);
         for n in 0..50 {
@@ -137,7 +139,7 @@ fn nothing_is_evicted_without_a_policy_or_a_limit() {
 }
 
 #[test]
-fn what_is_used_stays() {
+fn hot_keys_survive() {
     for policy in ["allkeys-lru", "allkeys-lfu"] {
         let mut node = node(policy);
         let hot: Vec<String> = (0..20).map(|n| format!("hot:{n}")).collect();
@@ -157,7 +159,7 @@ fn what_is_used_stays() {
 }
 
 #[test]
-fn what_expires_soonest_goes_first() {
+fn volatile_ttl_evicts_the_nearest_expiry_first() {
     let mut node = node("volatile-ttl");
     for n in 0..1000 {
         node.run(&format!("SETEX key:{n} {} x", 100_000 - n * 10));

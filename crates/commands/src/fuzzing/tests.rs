@@ -10,12 +10,12 @@ static ALLOCATOR: Allocator = Allocator;
 
 /// The requests of the golden scripts of these groups, as they are typed; some of each script at a time.
 fn golden(groups: &[&str]) -> Vec<Vec<u8>> {
-    const TOGETHER: usize = 12;
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
+    const REQUESTS_PER_INPUT: usize = 12;
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let mut inputs = Vec::new();
     for group in groups {
         let scripts =
-            fs::read_dir(folder.join(group)).expect("a group").map(|entry| entry.expect("a script").path());
+            fs::read_dir(dir.join(group)).expect("a group").map(|entry| entry.expect("a script").path());
         let mut scripts: Vec<_> = scripts.collect();
         scripts.sort();
         for script in scripts {
@@ -24,7 +24,7 @@ fn golden(groups: &[&str]) -> Vec<Vec<u8>> {
             let requests: Vec<_> =
                 requests.map(|line| line.trim_start_matches(['~', '!', '?', '+']).trim_start()).collect();
             let typed = |requests: &[&str]| format!("{}\n", requests.join("\n")).into_bytes();
-            inputs.extend(requests.chunks(TOGETHER).map(typed));
+            inputs.extend(requests.chunks(REQUESTS_PER_INPUT).map(typed));
         }
     }
     inputs
@@ -124,7 +124,10 @@ fn any_requests_for_the_server() {
 fn any_state() {
     let valid = ["fixtures/v1/state.snapshot", "fixtures/v2/state.snapshot"]
         .map(|file| fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("a fixture"));
-    Parser::new("commands-state", state, valid.into()).refuses_cuts().allocates(64 << 20, 20_000).fuzz(300);
+    Parser::new("commands-state", state, valid.into())
+        .rejects_truncated()
+        .allocates(64 << 20, 20_000)
+        .fuzz(300);
 }
 
 #[test]
@@ -146,7 +149,8 @@ fn any_pattern() {
 #[test]
 fn any_setting() {
     let defaults = Settings::default().get(&Settings::default(), &[b"*"]);
-    let of_cluster = defaults.into_iter().filter(|(name, _)| !crate::settings::is_of_node(name.as_bytes()));
+    let of_cluster =
+        defaults.into_iter().filter(|(name, _)| !crate::settings::is_node_local(name.as_bytes()));
     let valid = of_cluster.map(|(name, value)| format!("{name} {value}").into_bytes());
     let valid: Vec<_> = valid.filter(|typed| setting(typed)).collect();
     assert!(valid.len() > settings().len() / 3, "most settings take their default");

@@ -49,20 +49,20 @@ impl Area {
     }
 
     /// How far a place within the area is from its center, in meters; nothing for one that is outside.
-    pub(super) fn distance_inside(&self, place: Point) -> Option<f64> {
+    pub(super) fn distance_inside(&self, point: Point) -> Option<f64> {
         match &self.shape {
             Shape::Circle { radius } => {
-                let distance = distance_meters(self.center, place);
+                let distance = distance_meters(self.center, point);
                 (distance <= *radius).then_some(distance)
             }
             Shape::Box { width, height } => {
-                let beside = Point { longitude: self.center.longitude, latitude: place.latitude };
-                let inside = latitude_meters(place.latitude, self.center.latitude) <= height / 2.0
-                    && distance_meters(place, beside) <= width / 2.0;
-                inside.then(|| distance_meters(self.center, place))
+                let beside = Point { longitude: self.center.longitude, latitude: point.latitude };
+                let inside = latitude_meters(point.latitude, self.center.latitude) <= height / 2.0
+                    && distance_meters(point, beside) <= width / 2.0;
+                inside.then(|| distance_meters(self.center, point))
             }
             Shape::Polygon { vertices } => {
-                is_between(vertices, place).then(|| distance_meters(self.center, place))
+                polygon_contains(vertices, point).then(|| distance_meters(self.center, point))
             }
         }
     }
@@ -73,7 +73,7 @@ impl Area {
         let bounds = self.bounds();
         let mut steps = self.estimated_steps();
         let mut cell = WORLD.cell(self.center, steps);
-        if steps > 1 && !reaches(cell, &bounds) {
+        if steps > 1 && !neighbours_cover(cell, &bounds) {
             steps -= 1;
             cell = WORLD.cell(self.center, steps);
         }
@@ -100,7 +100,7 @@ impl Area {
     }
 
     /// How far it goes from its center to the east and west at most, and to the north and south.
-    fn reach(&self) -> (f64, f64) {
+    fn half_extent(&self) -> (f64, f64) {
         match &self.shape {
             Shape::Circle { radius } => (*radius, *radius),
             Shape::Box { width, height } => (width / 2.0, height / 2.0),
@@ -117,7 +117,7 @@ impl Area {
 
     /// The least and greatest longitude and latitude.
     fn bounds(&self) -> Bounds {
-        let (half_width, half_height) = self.reach();
+        let (half_width, half_height) = self.half_extent();
         let Point { longitude, latitude } = self.center;
         let north = degrees(half_height / EARTH_RADIUS_METERS);
         // Meridians are closest at the edge that is nearer to a pole.
@@ -134,7 +134,7 @@ impl Area {
         let mut reach = match self.shape {
             Shape::Circle { radius } => radius,
             Shape::Box { .. } | Shape::Polygon { .. } => {
-                let (half_width, half_height) = self.reach();
+                let (half_width, half_height) = self.half_extent();
                 (half_width * half_width + half_height * half_height).sqrt()
             }
         };
@@ -160,18 +160,18 @@ impl Area {
 }
 
 /// Whether a place lies between others: a line from it to the east crosses their border an odd number of times.
-fn is_between(vertices: &[Point], place: Point) -> bool {
+fn polygon_contains(vertices: &[Point], point: Point) -> bool {
     let next = vertices.iter().cycle().skip(1);
     let crossed = vertices.iter().zip(next).filter(|(a, b)| {
-        let spans = (a.latitude > place.latitude) != (b.latitude > place.latitude);
+        let spans = (a.latitude > point.latitude) != (b.latitude > point.latitude);
         let slope = (b.longitude - a.longitude) / (b.latitude - a.latitude);
-        spans && place.longitude < slope * (place.latitude - a.latitude) + a.longitude
+        spans && point.longitude < slope * (point.latitude - a.latitude) + a.longitude
     });
     crossed.count() % 2 == 1
 }
 
 /// Whether a cell and its neighbours reach as far as the bounds in every direction.
-fn reaches(cell: Cell, bounds: &Bounds) -> bool {
+fn neighbours_cover(cell: Cell, bounds: &Bounds) -> bool {
     cell.neighbour(0, 1).bounds().max.latitude >= bounds.max.latitude
         && cell.neighbour(0, -1).bounds().min.latitude <= bounds.min.latitude
         && cell.neighbour(1, 0).bounds().max.longitude >= bounds.max.longitude

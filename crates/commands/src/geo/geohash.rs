@@ -42,7 +42,7 @@ const LONGITUDE_BITS: u64 = 0xaaaa_aaaa_aaaa_aaaa;
 const LATITUDE_BITS: u64 = 0x5555_5555_5555_5555;
 
 impl Bounds {
-    pub(super) fn contain(&self, point: Point) -> bool {
+    pub(super) fn contains(&self, point: Point) -> bool {
         (self.min.longitude..=self.max.longitude).contains(&point.longitude)
             && (self.min.latitude..=self.max.latitude).contains(&point.latitude)
     }
@@ -60,7 +60,7 @@ impl Bounds {
 impl Cell {
     /// The cell that a score stands for. Scores that no place has give places at the edge.
     pub(super) fn of_score(score: f64) -> Cell {
-        Cell { bits: whole(score), steps: STEPS_MAX }
+        Cell { bits: score_bits(score), steps: STEPS_MAX }
     }
 
     /// The bits as a score, with zeros for the steps that are missing.
@@ -100,22 +100,22 @@ impl Cell {
     /// The cell so many cells to the east and to the north, each -1, 0 or 1. The map has no edge here: behind the
     /// last cell comes the first.
     pub(super) fn neighbour(self, east: i8, north: i8) -> Cell {
-        let longitude = moved(self.bits & LONGITUDE_BITS, LONGITUDE_BITS, self.steps, east);
-        let latitude = moved(self.bits & LATITUDE_BITS, LATITUDE_BITS, self.steps, north);
+        let longitude = step_interleaved(self.bits & LONGITUDE_BITS, LONGITUDE_BITS, self.steps, east);
+        let latitude = step_interleaved(self.bits & LATITUDE_BITS, LATITUDE_BITS, self.steps, north);
         Cell { bits: longitude | latitude, steps: self.steps }
     }
 }
 
 /// Adds to a number whose digits are every other bit: ones between them carry over.
-fn moved(digits: u64, places: u64, steps: u32, by: i8) -> u64 {
+fn step_interleaved(digits: u64, mask: u64, steps: u32, by: i8) -> u64 {
     let unused = 64 - 2 * steps;
-    let between = !places >> unused;
+    let between = !mask >> unused;
     let sum = match by {
         0 => return digits,
         1.. => digits.wrapping_add(between.wrapping_add(1)),
         _ => (digits | between).wrapping_sub(between.wrapping_add(1)),
     };
-    sum & places >> unused
+    sum & mask >> unused
 }
 
 /// Puts a zero in front of each bit.
@@ -162,7 +162,7 @@ pub(super) fn text(point: Point) -> [u8; 11] {
 
 /// The bits that a score stands for. One that is no number of 52 bits comes from ZADD; C leaves open what becomes of it,
 /// and this is what a Redis on x86-64 makes of it.
-fn whole(score: f64) -> u64 {
+fn score_bits(score: f64) -> u64 {
     const HALF: f64 = (1u64 << 63) as f64;
     // The processor's conversion has one answer for all that it cannot represent.
     let convert = |number: f64| if (-HALF..HALF).contains(&number) { number as i64 } else { i64::MIN };
@@ -187,7 +187,10 @@ mod tests {
     fn a_cell_contains_its_points_and_touches_its_neighbours() {
         for steps in 1..=STEPS_MAX {
             let cell = WORLD.cell(PALERMO, steps);
-            assert!(cell.bounds().contain(PALERMO) && cell.bounds().contain(cell.center()), "{steps} steps");
+            assert!(
+                cell.bounds().contains(PALERMO) && cell.bounds().contains(cell.center()),
+                "{steps} steps"
+            );
             assert_eq!(cell.neighbour(1, -1).neighbour(-1, 1), cell, "{steps} steps");
             if steps > 3 {
                 let (east, north) = (cell.neighbour(1, 0), cell.neighbour(0, 1));

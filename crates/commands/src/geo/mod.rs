@@ -6,7 +6,7 @@
 
 mod area;
 mod geohash;
-pub(crate) mod places;
+pub(crate) mod points;
 mod query;
 pub(crate) mod search;
 mod units;

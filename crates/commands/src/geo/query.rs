@@ -5,7 +5,7 @@ use quorate_resp::parse_f64;
 
 use super::Point;
 use super::area::{Area, Shape};
-use super::places::place_of;
+use super::points::position_of;
 use super::units::{point, unit_meters};
 use crate::{Args, Error};
 
@@ -37,7 +37,7 @@ pub(super) struct Query<'a> {
     pub(super) unit: f64,
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
-    pub(super) with_place: bool,
+    pub(super) with_coord: bool,
     pub(super) order: Order,
     /// How many places at most; 0: all.
     pub(super) count: usize,
@@ -69,7 +69,7 @@ impl<'a> Query<'a> {
                 unit: 1.0,
                 with_distance: false,
                 with_hash: false,
-                with_place: false,
+                with_coord: false,
                 order: Order::None,
                 count: 0,
                 any: false,
@@ -77,7 +77,7 @@ impl<'a> Query<'a> {
                 store_distance: false,
             },
         };
-        let mut i = parser.head()?;
+        let mut i = parser.positional()?;
         while i < args.len() {
             i = parser.option(i)?;
         }
@@ -87,9 +87,9 @@ impl<'a> Query<'a> {
 
 /// How `GEOSEARCH` names its center.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum From {
+enum Origin {
     Member,
-    Place,
+    LonLat,
     /// It is in the middle of a polygon.
     Polygon,
 }
@@ -100,13 +100,13 @@ struct Parser<'a, 's> {
     set: Option<&'s SortedSetValue>,
     center: Option<Point>,
     shape: Option<Shape>,
-    from: Option<From>,
+    from: Option<Origin>,
     query: Query<'a>,
 }
 
 impl<'a> Parser<'a, '_> {
     /// Reads what stands in front of the options; where they begin.
-    fn head(&mut self) -> Result<usize, Error> {
+    fn positional(&mut self) -> Result<usize, Error> {
         match self.form {
             Form::Georadius { .. } => {
                 self.center = Some(point(self.args, 2)?);
@@ -116,7 +116,7 @@ impl<'a> Parser<'a, '_> {
             Form::GeoradiusByMember { .. } => {
                 // Redis does not look at the radius where there is nothing to search.
                 if let Some(set) = self.set {
-                    self.center = Some(member_place(set, &self.args[2])?);
+                    self.center = Some(member_position(set, &self.args[2])?);
                     self.radius(3)?;
                 }
                 Ok(5)
@@ -140,7 +140,7 @@ impl<'a> Parser<'a, '_> {
         match () {
             () if is("WITHDIST") => self.query.with_distance = true,
             () if is("WITHHASH") => self.query.with_hash = true,
-            () if is("WITHCOORD") => self.query.with_place = true,
+            () if is("WITHCOORD") => self.query.with_coord = true,
             () if is("ANY") => self.query.any = true,
             () if is("ASC") => self.query.order = Order::Nearest,
             () if is("DESC") => self.query.order = Order::Farthest,
@@ -168,14 +168,14 @@ impl<'a> Parser<'a, '_> {
     fn search_option(&mut self, i: usize, left: usize) -> Result<usize, Error> {
         let args = self.args;
         let is = |word: &str| args.is(i, word);
-        if is("FROMMEMBER") && left >= 1 && matches!(self.from, None | Some(From::Member)) {
-            self.center = self.set.map(|set| member_place(set, &args[i + 1])).transpose()?;
-            self.from = Some(From::Member);
+        if is("FROMMEMBER") && left >= 1 && matches!(self.from, None | Some(Origin::Member)) {
+            self.center = self.set.map(|set| member_position(set, &args[i + 1])).transpose()?;
+            self.from = Some(Origin::Member);
             return Ok(i + 2);
         }
-        if is("FROMLONLAT") && left >= 2 && matches!(self.from, None | Some(From::Place)) {
+        if is("FROMLONLAT") && left >= 2 && matches!(self.from, None | Some(Origin::LonLat)) {
             self.center = Some(point(args, i + 1)?);
-            self.from = Some(From::Place);
+            self.from = Some(Origin::LonLat);
             return Ok(i + 3);
         }
         if is("BYRADIUS") && left >= 2 && matches!(self.shape, None | Some(Shape::Circle { .. })) {
@@ -226,14 +226,14 @@ impl<'a> Parser<'a, '_> {
         let vertices: Result<Vec<Point>, Error> =
             (i + 1..end).step_by(2).map(|i| point(self.args, i)).collect();
         let Area { center, shape } = Area::polygon(vertices?);
-        (self.center, self.shape, self.from) = (Some(center), Some(shape), Some(From::Polygon));
+        (self.center, self.shape, self.from) = (Some(center), Some(shape), Some(Origin::Polygon));
         self.query.by_polygon = true;
         Ok(end)
     }
 
     fn finish(self) -> Result<Query<'a>, Error> {
         let Parser { args, form, set, center, shape, from, mut query } = self;
-        if query.store.is_some() && (query.with_distance || query.with_hash || query.with_place) {
+        if query.store.is_some() && (query.with_distance || query.with_hash || query.with_coord) {
             let what =
                 if form == Form::Geosearchstore { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
             return Err(Error::text(format!(
@@ -265,6 +265,6 @@ impl<'a> Parser<'a, '_> {
     }
 }
 
-fn member_place(set: &SortedSetValue, member: &[u8]) -> Result<Point, Error> {
-    place_of(set, member).ok_or(Error::text("ERR could not decode requested zset member"))
+fn member_position(set: &SortedSetValue, member: &[u8]) -> Result<Point, Error> {
+    position_of(set, member).ok_or(Error::text("ERR could not decode requested zset member"))
 }

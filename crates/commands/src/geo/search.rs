@@ -8,7 +8,7 @@ use super::area::Area;
 use super::geohash::Cell;
 use super::query::{Form, Order, Query};
 use super::units::{write_distance, write_point};
-use crate::context::newer_option;
+use crate::context::check_option_level;
 use crate::sorted_sets::bounds::ScoreRange;
 use crate::{Args, Error, Read, State, Write};
 
@@ -51,7 +51,7 @@ pub(crate) fn geosearchstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut 
 struct Found<'a> {
     member: &'a [u8],
     score: f64,
-    place: Point,
+    point: Point,
     /// From the center of the search, in meters.
     distance: f64,
 }
@@ -60,7 +60,7 @@ fn search(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -> Res
     let set = read.sorted_set(&args[1])?;
     let query = Query::parse(args, form, set)?;
     if query.by_polygon {
-        newer_option(read.state, "geosearch", "BYPOLYGON")?;
+        check_option_level(read.state, "geosearch", "BYPOLYGON")?;
     }
     write_found(&find(read.state, args, set, &query)?, &query, reply);
     Ok(())
@@ -76,7 +76,7 @@ fn search_or_store(
     let set = write.sorted_set(source)?;
     let query = Query::parse(args, form, set)?;
     if query.by_polygon {
-        newer_option(write.state, "geosearchstore", "BYPOLYGON")?;
+        check_option_level(write.state, "geosearchstore", "BYPOLYGON")?;
     }
     let found = find(write.state, args, set, &query)?;
     let Some(target) = query.store else {
@@ -136,7 +136,7 @@ fn find_in_cell<'a>(
         tested += 1;
         let place = Cell::of_score(score).center();
         if let Some(distance) = area.distance_inside(place) {
-            found.push(Found { member, score, place, distance });
+            found.push(Found { member, score, point: place, distance });
             if found.len() >= enough {
                 break;
             }
@@ -146,7 +146,7 @@ fn find_in_cell<'a>(
 }
 
 fn write_found(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply) {
-    let details = [query.with_distance, query.with_hash, query.with_place];
+    let details = [query.with_distance, query.with_hash, query.with_coord];
     let details = details.into_iter().filter(|wanted| *wanted).count();
     reply.array(found.len());
     for found in found {
@@ -160,8 +160,8 @@ fn write_found(found: &[Found<'_>], query: &Query<'_>, reply: &mut Reply) {
         if query.with_hash {
             reply.integer(found.score as i64);
         }
-        if query.with_place {
-            write_point(found.place, reply);
+        if query.with_coord {
+            write_point(found.point, reply);
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn point(args: Args<'_>, i: usize) -> Result<Point, Error> {
     let longitude = parse_f64(&args[i]).ok_or(Error::NotFloat)?;
     let latitude = parse_f64(&args[i + 1]).ok_or(Error::NotFloat)?;
     let point = Point { longitude, latitude };
-    if WORLD.contain(point) {
+    if WORLD.contains(point) {
         return Ok(point);
     }
     Err(Error::text(format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}")))

@@ -4,7 +4,7 @@ use quorate_keyspace::Millis;
 use quorate_resp::Reply;
 
 use super::expiry::{absolute, fields};
-use super::hash_in;
+use super::hash_mut;
 use super::reading::write_field;
 use crate::args::parse_integer;
 use crate::expiry::Unit;
@@ -15,7 +15,7 @@ pub(crate) fn hgetdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let key = &args[1];
     write.hash(key)?;
     let fields = fields(args, 2)?;
-    take(write, key, fields, reply)
+    get_and_delete(write, key, fields, reply)
 }
 
 /// `HGETEX key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] FIELDS numfields
@@ -35,16 +35,16 @@ pub(crate) fn hgetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     }
     let fields = fields(args, next)?;
     if expires.is_some_and(|at| at <= write.now) {
-        return take(write, key, fields, reply);
+        return get_and_delete(write, key, fields, reply);
     }
     reply.array(fields.len());
     let hash = write.hash(key)?;
     fields.iter().for_each(|field| write_field(hash, field, reply));
     if let Some(expires) = expires {
-        let changed = write.change_fields(key, fields, |_| Some(Some(expires)));
-        write.announce_expiries(key, &changed, expires);
+        let changed = write.update_field_expiries(key, fields, |_| Some(Some(expires)));
+        write.notify_field_expiries(key, &changed, expires);
     } else if persists {
-        let changed = write.change_fields(key, fields, |expires| expires.is_some().then_some(None));
+        let changed = write.update_field_expiries(key, fields, |expires| expires.is_some().then_some(None));
         if changed.any {
             write.notify(EventClass::Hash, "hpersist", key);
         }
@@ -53,7 +53,12 @@ pub(crate) fn hgetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 }
 
 /// Replies fields and removes them, one after the other: one that is named again is not there any more.
-fn take(write: &mut Write<'_>, key: &[u8], fields: &[&[u8]], reply: &mut Reply) -> Result<(), Error> {
+fn get_and_delete(
+    write: &mut Write<'_>,
+    key: &[u8],
+    fields: &[&[u8]],
+    reply: &mut Reply,
+) -> Result<(), Error> {
     reply.array(fields.len());
     let hash = write.hash(key)?;
     if !hash.is_some_and(|hash| fields.iter().any(|field| hash.contains(field))) {
@@ -63,7 +68,7 @@ fn take(write: &mut Write<'_>, key: &[u8], fields: &[&[u8]], reply: &mut Reply) 
     let now = write.now;
     let is_emptied = {
         let mut entry = write.get_mut(key).expect("the hash was found");
-        let hash = hash_in(&mut entry);
+        let hash = hash_mut(&mut entry);
         for field in fields {
             let live = hash.at(now);
             let is_there = live.contains(field);
@@ -99,8 +104,8 @@ pub(crate) fn hsetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     write.notify(EventClass::Hash, "hset", key);
     if let Expiry::At(expires) = options.expiry {
         let fields: Vec<&[u8]> = pairs().map(|(field, _)| field).collect();
-        let changed = write.change_fields(key, &fields, |_| Some(Some(expires)));
-        write.announce_expiries(key, &changed, expires);
+        let changed = write.update_field_expiries(key, &fields, |_| Some(Some(expires)));
+        write.notify_field_expiries(key, &changed, expires);
     }
     reply.integer(1);
     Ok(())

@@ -6,18 +6,18 @@
 use quorate_keyspace::Millis;
 use quorate_resp::Reply;
 
-use super::hash_in;
+use super::hash_mut;
 use crate::args::parse_integer;
 use crate::expiry::{Condition, Unit};
 use crate::{Args, Error, EventClass, Read, Write};
 
 /// The latest time at which a field may expire.
-const LATEST: i64 = (1 << 46) - 1;
+const EXPIRY_MILLIS_MAX: i64 = (1 << 46) - 1;
 
 /// What is replied of a field that is not there.
 const NO_FIELD: i64 = -2;
 /// What is replied of a field that does not expire.
-const STAYS: i64 = -1;
+const NO_EXPIRY: i64 = -1;
 /// What is replied of a field whose expiry was not changed, because of a condition.
 const NOT_MET: i64 = 0;
 /// What is replied of a field that has another expiry now, or none.
@@ -50,12 +50,12 @@ pub(crate) fn hpersist(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
     let key = &args[1];
     write.hash(key)?;
     let fields = fields(args, 2)?;
-    let changed = write.change_fields(key, fields, |expires| expires.is_some().then_some(None));
+    let changed = write.update_field_expiries(key, fields, |expires| expires.is_some().then_some(None));
     reply.array(fields.len());
     for outcome in &changed.outcomes {
         reply.integer(match outcome {
             Outcome::Missing => NO_FIELD,
-            Outcome::Left => STAYS,
+            Outcome::Unchanged => NO_EXPIRY,
             Outcome::Changed | Outcome::Removed => CHANGED,
         });
     }
@@ -67,12 +67,12 @@ pub(crate) fn hpersist(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `HTTL key FIELDS numfields field [field ...]`
 pub(crate) fn httl(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    expiries(read, args, reply, |at| seconds(read.shown.left(at)))
+    expiries(read, args, reply, |at| seconds(read.reply_time.remaining(at)))
 }
 
 /// `HPTTL key FIELDS numfields field [field ...]`
 pub(crate) fn hpttl(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    expiries(read, args, reply, |at| read.shown.left(at))
+    expiries(read, args, reply, |at| read.reply_time.remaining(at))
 }
 
 /// `HEXPIRETIME key FIELDS numfields field [field ...]`
@@ -96,7 +96,7 @@ fn expiries(
     reply.array(fields.len());
     for field in fields {
         let expires = hash.and_then(|hash| hash.expires(field));
-        reply.integer(expires.map_or(NO_FIELD, |expires| expires.map_or(STAYS, &shown)));
+        reply.integer(expires.map_or(NO_FIELD, |expires| expires.map_or(NO_EXPIRY, &shown)));
     }
     Ok(())
 }
@@ -117,19 +117,19 @@ fn set_expiries(
     write.hash(key)?;
     let expires = absolute(&args[2], unit, write.now, name)?;
     let (condition, next) = condition(args)?;
-    let fields = listed(args, next, "ERR Parameter `numFields` should be greater than 0")?;
-    let changed =
-        write.change_fields(key, fields, |old| condition.is_met(old, expires).then_some(Some(expires)));
+    let fields = parse_fields(args, next, "ERR Parameter `numFields` should be greater than 0")?;
+    let changed = write
+        .update_field_expiries(key, fields, |old| condition.is_met(old, expires).then_some(Some(expires)));
     reply.array(fields.len());
     for outcome in &changed.outcomes {
         reply.integer(match outcome {
             Outcome::Missing => NO_FIELD,
-            Outcome::Left => NOT_MET,
+            Outcome::Unchanged => NOT_MET,
             Outcome::Changed => CHANGED,
             Outcome::Removed => REMOVED,
         });
     }
-    write.announce_expiries(key, &changed, expires);
+    write.notify_field_expiries(key, &changed, expires);
     Ok(())
 }
 
@@ -152,10 +152,10 @@ fn no_fields() -> Error {
 
 /// The fields behind `FIELDS numfields`, which begin at argument `i`.
 pub(super) fn fields(args: Args<'_>, i: usize) -> Result<&[&[u8]], Error> {
-    listed(args, i, "ERR Number of fields must be a positive integer")
+    parse_fields(args, i, "ERR Number of fields must be a positive integer")
 }
 
-fn listed<'a>(args: Args<'a>, i: usize, wrong_number: &'static str) -> Result<&'a [&'a [u8]], Error> {
+fn parse_fields<'a>(args: Args<'a>, i: usize, wrong_number: &'static str) -> Result<&'a [&'a [u8]], Error> {
     if !args.is(i, "FIELDS") {
         return Err(no_fields());
     }
@@ -176,7 +176,7 @@ pub(super) fn absolute(time: &[u8], unit: Unit, now: Millis, name: &'static str)
     }
     let millis = if unit.seconds { time.checked_mul(1000) } else { Some(time) };
     let at = millis.and_then(|millis| millis.checked_add(if unit.absolute { 0 } else { now.0 }));
-    at.filter(|at| *at <= LATEST).map(Millis).ok_or(Error::InvalidExpire(name))
+    at.filter(|at| *at <= EXPIRY_MILLIS_MAX).map(Millis).ok_or(Error::InvalidExpire(name))
 }
 
 /// What became of a field that was to get another expiry.
@@ -185,7 +185,7 @@ pub(super) enum Outcome {
     /// There is no such field.
     Missing,
     /// It stays as it is.
-    Left,
+    Unchanged,
     Changed,
     /// Its time is in the past.
     Removed,
@@ -193,7 +193,7 @@ pub(super) enum Outcome {
 
 /// What became of all of them.
 #[derive(Debug)]
-pub(super) struct Changed {
+pub(super) struct ExpiryChanges {
     pub(super) outcomes: Vec<Outcome>,
     /// Whether a field was changed or removed.
     pub(super) any: bool,
@@ -204,19 +204,19 @@ pub(super) struct Changed {
 impl Write<'_> {
     /// Gives fields of the hash at a key, one after the other, the expiry that `wanted` makes of their own, where it makes
     /// one. The key counts as changed only if one of them is.
-    pub(super) fn change_fields(
+    pub(super) fn update_field_expiries(
         &mut self,
         key: &[u8],
         fields: &[&[u8]],
         wanted: impl Fn(Option<Millis>) -> Option<Option<Millis>>,
-    ) -> Changed {
+    ) -> ExpiryChanges {
         let now = self.now;
         let mut changed =
-            Changed { outcomes: Vec::with_capacity(fields.len()), any: false, is_emptied: false };
+            ExpiryChanges { outcomes: Vec::with_capacity(fields.len()), any: false, is_emptied: false };
         let hash = self.hash(key).ok().flatten();
         let outcome = |field: &[u8]| match hash.and_then(|hash| hash.expires(field)) {
             None => Outcome::Missing,
-            Some(old) if wanted(old).is_none() => Outcome::Left,
+            Some(old) if wanted(old).is_none() => Outcome::Unchanged,
             Some(_) => Outcome::Changed,
         };
         changed.outcomes.extend(fields.iter().map(|field| outcome(field)));
@@ -225,13 +225,13 @@ impl Write<'_> {
             return changed;
         }
         let mut entry = self.get_mut(key).expect("the hash was found");
-        let hash = hash_in(&mut entry);
+        let hash = hash_mut(&mut entry);
         for (field, outcome) in fields.iter().zip(&mut changed.outcomes) {
             // A field may be named again, and is then what it was made before.
             let old = hash.at(now).expires(field);
             *outcome = match old.map(&wanted) {
                 None => Outcome::Missing,
-                Some(None) => Outcome::Left,
+                Some(None) => Outcome::Unchanged,
                 Some(Some(Some(at))) if at <= now => {
                     hash.remove(field);
                     Outcome::Removed
@@ -247,7 +247,7 @@ impl Write<'_> {
     }
 
     /// Says what became of fields that were given a time, and removes the key with the last of them.
-    pub(super) fn announce_expiries(&mut self, key: &[u8], changed: &Changed, expires: Millis) {
+    pub(super) fn notify_field_expiries(&mut self, key: &[u8], changed: &ExpiryChanges, expires: Millis) {
         if changed.any {
             let event = if expires <= self.now { "hdel" } else { "hexpire" };
             self.notify(EventClass::Hash, event, key);

@@ -11,49 +11,51 @@ pub(crate) mod combined;
 pub(crate) mod expiry;
 pub(crate) mod random;
 pub(crate) mod reading;
-pub(crate) mod walk;
+pub(crate) mod scan;
 pub(crate) mod writing;
 
-use quorate_keyspace::{Entry, HashAt, HashLimits, HashValue, Millis};
+use quorate_keyspace::{Entry, HashLimits, HashValue, LiveHash, Millis};
 
 use crate::{Error, EventClass, Read, Write};
 
 /// The hash of an entry at a time, or the wrong type.
-fn as_hash(entry: &Entry, now: Millis) -> Result<HashAt<'_>, Error> {
+fn as_hash(entry: &Entry, now: Millis) -> Result<LiveHash<'_>, Error> {
     entry.value().as_hash().map(|hash| hash.at(now)).ok_or(Error::WrongType)
 }
 
 /// The hash of an entry that was found to be one.
-fn hash_in(entry: &mut Entry) -> &mut HashValue {
+fn hash_mut(entry: &mut Entry) -> &mut HashValue {
     entry.value_mut().as_hash_mut().expect("the type was checked")
 }
 
 impl<'a> Read<'a> {
     /// The hash at a key, if there is one.
-    fn hash(&self, key: &[u8]) -> Result<Option<HashAt<'a>>, Error> {
+    fn hash(&self, key: &[u8]) -> Result<Option<LiveHash<'a>>, Error> {
         self.get(key).map(|entry| as_hash(entry, self.now)).transpose()
     }
 }
 
 impl Write<'_> {
     /// The hash at a key, if there is one.
-    fn hash(&self, key: &[u8]) -> Result<Option<HashAt<'_>>, Error> {
+    fn hash(&self, key: &[u8]) -> Result<Option<LiveHash<'_>>, Error> {
         self.get(key).map(|entry| as_hash(entry, self.now)).transpose()
     }
 
     /// Removes those of these fields that have expired and are still stored, with the event: a command that sets or removes
     /// fields is to find them as readers do.
-    fn bury_fields<'f>(&mut self, key: &[u8], fields: impl Iterator<Item = &'f [u8]>) {
+    fn expire_fields_if_needed<'f>(&mut self, key: &[u8], fields: impl Iterator<Item = &'f [u8]>) {
         let now = self.now;
         let Some(entry) = self.get(key).filter(|entry| entry.has_expiring_fields()) else { return };
-        let Some(hash) = entry.value().as_hash().filter(|hash| hash.at(now).has_gaps()) else { return };
+        let Some(hash) = entry.value().as_hash().filter(|hash| hash.at(now).has_expired_fields()) else {
+            return;
+        };
         let has_expired = |field: &&[u8]| hash.contains(field) && !hash.at(now).contains(field);
         let expired: Vec<&[u8]> = fields.filter(has_expired).collect();
         if expired.is_empty() {
             return;
         }
         let mut entry = self.get_mut(key).expect("the hash was found");
-        let hash = hash_in(&mut entry);
+        let hash = hash_mut(&mut entry);
         expired.into_iter().for_each(|field| {
             hash.remove(field);
         });

@@ -10,12 +10,12 @@ pub(crate) fn hrandfield(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let mut rng = read.rng();
     if args.len() == 2 {
         match read.hash(&args[1])? {
-            Some(hash) => reply.bulk(hash.draw(&mut rng).expect("a hash has fields").0),
+            Some(hash) => reply.bulk(hash.random(&mut rng).expect("a hash has fields").0),
             None => reply.null(),
         }
         return Ok(());
     }
-    let count = args.integer_but_least(2)?;
+    let count = args.negatable_integer(2)?;
     let with_values = args.len() > 3;
     if args.len() > 4 || with_values && !args.is(3, "WITHVALUES") {
         return Err(Error::Syntax);
@@ -31,7 +31,7 @@ pub(crate) fn hrandfield(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let ranks = hash.ranks();
     if count < 0 {
         let bounded = (reply, read.state.settings.proto_max_bulk_len());
-        return sampling::pick(
+        return sampling::with_replacement(
             hash.len(),
             count.unsigned_abs(),
             &mut rng,
@@ -42,7 +42,7 @@ pub(crate) fn hrandfield(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let count = usize::try_from(count).unwrap_or(usize::MAX).min(hash.len());
     output.begin(count, reply);
-    sampling::choose(
+    sampling::without_replacement(
         hash.len(),
         count,
         &mut rng,

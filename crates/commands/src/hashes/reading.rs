@@ -1,6 +1,6 @@
 //! Reading fields and values.
 
-use quorate_keyspace::HashAt;
+use quorate_keyspace::LiveHash;
 use quorate_resp::Reply;
 
 use crate::{Args, Error, Read};
@@ -32,7 +32,7 @@ pub(crate) fn hexists(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
 
 /// `HLEN key`
 pub(crate) fn hlen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let fields = read.hash(&args[1])?.map_or(0, HashAt::len);
+    let fields = read.hash(&args[1])?.map_or(0, LiveHash::len);
     reply.integer(fields as i64);
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(crate) fn hvals(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
 }
 
 /// Writes the value of a field, or null.
-pub(super) fn write_field(hash: Option<HashAt<'_>>, field: &[u8], reply: &mut Reply) {
+pub(super) fn write_field(hash: Option<LiveHash<'_>>, field: &[u8], reply: &mut Reply) {
     match hash.and_then(|hash| hash.get(field)) {
         Some(value) => reply.bulk(value),
         None => reply.null(),

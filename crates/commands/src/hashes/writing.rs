@@ -3,7 +3,7 @@
 use quorate_keyspace::{HashValue, Value};
 use quorate_resp::Reply;
 
-use super::hash_in;
+use super::hash_mut;
 use crate::{Args, Error, EventClass, Write};
 
 /// `HSET key field value [field value ...]`
@@ -41,10 +41,10 @@ pub(crate) fn hdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         reply.integer(0);
         return Ok(());
     }
-    write.bury_fields(key, fields.iter().copied());
+    write.expire_fields_if_needed(key, fields.iter().copied());
     let (removed, empty) = {
         let mut entry = write.get_mut_elements(key, fields.iter().copied()).expect("the hash was found");
-        let hash = hash_in(&mut entry);
+        let hash = hash_mut(&mut entry);
         let removed = fields.iter().filter(|field| hash.remove(field)).count();
         (removed, hash.is_empty())
     };
@@ -75,23 +75,23 @@ impl Write<'_> {
     pub(super) fn set_fields<'p>(
         &mut self,
         key: &[u8],
-        keeps: bool,
+        keep_ttl: bool,
         pairs: impl Iterator<Item = (&'p [u8], &'p [u8])> + Clone,
     ) -> Result<i64, Error> {
         self.hash(key)?;
-        self.bury_fields(key, pairs.clone().map(|(field, _)| field));
+        self.expire_fields_if_needed(key, pairs.clone().map(|(field, _)| field));
         let (limits, seed) = (self.hash_limits(), self.state.keyspace.seed());
         let fields = pairs.clone().map(|(field, _)| field);
         let set_in = |hash: &mut HashValue| {
             let mut added = 0;
             for (field, value) in pairs {
-                let set = if keeps { HashValue::update } else { HashValue::insert };
+                let set = if keep_ttl { HashValue::update } else { HashValue::insert };
                 added += i64::from(set(hash, field, value, limits, seed));
             }
             added
         };
         if let Some(mut entry) = self.get_mut_elements(key, fields) {
-            return Ok(set_in(hash_in(&mut entry)));
+            return Ok(set_in(hash_mut(&mut entry)));
         }
         let mut hash = HashValue::new();
         let added = set_in(&mut hash);

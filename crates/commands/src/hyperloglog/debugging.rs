@@ -81,8 +81,8 @@ pub(crate) fn pfselftest(read: &Read<'_>, _args: Args<'_>, reply: &mut Reply) ->
 
 /// Whether both encodings agree, and are near enough.
 fn check(elements: u64, small: &mut Sketch<Vec<u8>>, dense: &mut Sketch<Vec<u8>>) -> Result<(), Error> {
-    small.forget_count();
-    dense.forget_count();
+    small.invalidate_cache();
+    dense.invalidate_cache();
     let (count, other) = (dense.count()?, small.count()?);
     if count != other {
         return Err(Error::text("ERR TESTFAILED dense/sparse disagree"));

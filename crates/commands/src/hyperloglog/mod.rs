@@ -30,34 +30,34 @@ pub(crate) fn pfadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
             for element in args.from(2) {
                 sketch.add(element, sparse_bytes_max)?;
             }
-            sketch.forget_count();
+            sketch.invalidate_cache();
             write.put_sketch(key, sketch);
             true
         }
         Some(sketch) if sketch.encoding() == Encoding::Dense => {
             // These are large: they are changed in place, and only if an element is news.
-            let news = args.from(2).iter().any(|element| sketch.is_news(element));
-            if news {
+            let changed = args.from(2).iter().any(|element| sketch.would_change(element));
+            if changed {
                 write.edit_sketch(key, |sketch| {
                     for element in args.from(2) {
                         sketch.add(element, sparse_bytes_max).expect("a dense one has all registers");
                     }
-                    sketch.forget_count();
+                    sketch.invalidate_cache();
                 });
             }
-            news
+            changed
         }
         Some(sketch) => {
             let mut sketch = sketch.to_owned();
-            let mut news = false;
+            let mut changed = false;
             for element in args.from(2) {
-                news |= sketch.add(element, sparse_bytes_max)?;
+                changed |= sketch.add(element, sparse_bytes_max)?;
             }
-            if news {
-                sketch.forget_count();
+            if changed {
+                sketch.invalidate_cache();
                 write.edit_sketch(key, |old| *old = sketch);
             }
-            news
+            changed
         }
     };
     if added {
@@ -110,10 +110,10 @@ pub(crate) fn pfmerge(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     if dense {
         merged.make_dense()?;
     }
-    for (index, longest) in registers.set() {
+    for (index, longest) in registers.non_zero() {
         merged.raise(index, longest, sparse_bytes_max)?;
     }
-    merged.forget_count();
+    merged.invalidate_cache();
     write.put_sketch(target, merged);
     write.notify(EventClass::String, "pfadd", target);
     reply.ok();

@@ -74,7 +74,7 @@ impl<B: AsRef<[u8]>> Sketch<B> {
     }
 
     /// Whether an element would change a dense sketch.
-    pub(super) fn is_news(&self, element: &[u8]) -> bool {
+    pub(super) fn would_change(&self, element: &[u8]) -> bool {
         let (index, longest) = observe(element);
         dense::get(self.body(), index) < longest
     }
@@ -135,11 +135,11 @@ impl Sketch<Vec<u8>> {
             }
         }
         let body = &mut self.bytes[HEADER_BYTES..];
-        let news = dense::get(body, index) < longest;
-        if news {
+        let changed = dense::get(body, index) < longest;
+        if changed {
             dense::set(body, index, longest);
         }
-        Ok(news)
+        Ok(changed)
     }
 
     pub(super) fn make_dense(&mut self) -> Result<(), Error> {
@@ -161,7 +161,7 @@ impl Sketch<Vec<u8>> {
     }
 
     /// Notes that the count in the header is that of other registers.
-    pub(super) fn forget_count(&mut self) {
+    pub(super) fn invalidate_cache(&mut self) {
         self.bytes[COUNT_TOP_AT] |= COUNT_UNKNOWN;
     }
 }
@@ -193,7 +193,7 @@ impl Registers {
     }
 
     /// The registers that are not zero, with their places.
-    pub(super) fn set(&self) -> impl Iterator<Item = (usize, u8)> {
+    pub(super) fn non_zero(&self) -> impl Iterator<Item = (usize, u8)> {
         self.0.iter().copied().enumerate().filter(|(_, longest)| *longest > 0)
     }
 }

@@ -6,7 +6,7 @@ use super::int;
 use crate::{Args, Error, EventClass, Read, Write};
 
 /// Expired keys that SWAPDB removes first. Beyond them WATCH may take a missing key for one that has come or gone.
-const SWAPPED_DUE_MAX: usize = 512;
+const SWAPDB_EXPIRE_MAX: usize = 512;
 
 /// `DBSIZE`
 pub(crate) fn dbsize(read: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
@@ -40,10 +40,10 @@ pub(crate) fn swapdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let settings = &write.state.settings;
     let (first, second) = (settings.database(first.into())?, settings.database(second.into())?);
     if first != second {
-        for gone in write.state.keyspace.expire_slice(write.now, SWAPPED_DUE_MAX) {
+        for gone in write.state.keyspace.remove_expired_keys(write.now, SWAPDB_EXPIRE_MAX) {
             write.events.notify(EventClass::Expired, "expired", gone.db, &gone.key);
         }
-        for gone in write.state.keyspace.expire_fields(write.now, write.version, SWAPPED_DUE_MAX) {
+        for gone in write.state.keyspace.remove_expired_fields(write.now, write.version, SWAPDB_EXPIRE_MAX) {
             write.events.fields_expired(&gone);
         }
         write.state.keyspace.swap(first, second, write.now, write.version);

@@ -4,7 +4,7 @@ use quorate_keyspace::{AccessClock, Millis};
 use quorate_resp::Reply;
 
 use crate::eviction::access_clock;
-use crate::rdb::{self, Shape};
+use crate::rdb::{self, LoadOptions};
 use crate::scripting::value_steps;
 use crate::{Args, Error, EventClass, Read, Write};
 
@@ -77,7 +77,7 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         (at, true) => Some(Millis(at)),
         (millis, false) => Some(Millis(write.now.0.saturating_add(millis))),
     };
-    let shape = Shape { seed: write.state.keyspace.seed(), settings: &write.state.settings };
+    let shape = LoadOptions { seed: write.state.keyspace.seed(), settings: &write.state.settings };
     let version_max = rdb::version_max(write.state);
     // The value is built beside the strings that it is unpacked from.
     let bytes_max = write.state.growth_bytes_max().min(write.state.buffer_bytes_max());

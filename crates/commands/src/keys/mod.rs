@@ -8,10 +8,10 @@ pub(crate) mod database;
 pub(crate) mod dump;
 pub(crate) mod existence;
 pub(crate) mod expire;
-pub(crate) mod naming;
 pub(crate) mod object;
+pub(crate) mod rename;
+pub(crate) mod scan;
 pub(crate) mod ttl;
-pub(crate) mod walk;
 
 use quorate_keyspace::DbIndex;
 

@@ -3,7 +3,7 @@
 use quorate_keyspace::{Entry, StringValue, Value};
 use quorate_resp::Reply;
 
-use crate::eviction::{access_clock, evicts_by_use, goes_by_frequency};
+use crate::eviction::{access_clock, evicts_by_access, is_lfu_policy};
 use crate::{Args, Error, Read};
 
 /// `OBJECT ENCODING key`
@@ -32,13 +32,13 @@ pub(crate) fn object_idletime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
         reply.null();
         return Ok(());
     };
-    if goes_by_frequency(&read.state.settings) {
+    if is_lfu_policy(&read.state.settings) {
         return Err(Error::text(
             "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching \
              between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    let clock = access_clock(&read.state.settings, read.shown.time());
+    let clock = access_clock(&read.state.settings, read.reply_time.time());
     reply.integer(clock.idle_seconds(entry.accessed()).into());
     Ok(())
 }
@@ -49,13 +49,13 @@ pub(crate) fn object_freq(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
         reply.null();
         return Ok(());
     };
-    if !goes_by_frequency(&read.state.settings) {
+    if !is_lfu_policy(&read.state.settings) {
         return Err(Error::text(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when \
              switching between policies at runtime LRU and LFU data will take some time to adjust.",
         ));
     }
-    let clock = access_clock(&read.state.settings, read.shown.time());
+    let clock = access_clock(&read.state.settings, read.reply_time.time());
     reply.integer(clock.counter(entry.accessed()).into());
     Ok(())
 }
@@ -91,7 +91,7 @@ pub(crate) fn object_help(_: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Resul
 fn reference_count(read: &Read<'_>, entry: &Entry) -> i64 {
     const SHARED: std::ops::Range<i64> = 0..10_000;
     const SHARED_COUNT: i64 = i32::MAX as i64;
-    let by_access = evicts_by_use(&read.state.settings);
+    let by_access = evicts_by_access(&read.state.settings);
     match entry.value() {
         Value::String(StringValue::Int(number)) if SHARED.contains(number) && !by_access => SHARED_COUNT,
         _ => 1,

@@ -8,9 +8,9 @@ use quorate_keyspace::{End, Millis};
 use quorate_resp::Reply;
 
 use super::moving::move_element;
-use super::popping::Pops;
-use super::{end, list_in};
-use crate::blocking::{Kind, seconds};
+use super::popping::MultiPop;
+use super::{end, list_mut};
+use crate::blocking::{BlockType, parse_timeout};
 use crate::{Args, Error, EventClass, Write};
 
 /// `BLPOP key [key ...] timeout`
@@ -25,11 +25,11 @@ pub(crate) fn brpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 
 /// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`
 pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let Pops { keys, end, count } = Pops::parse(args, 2)?;
-    let timeout_millis = seconds(args, 1)?;
-    write.may_wait(timeout_millis);
+    let MultiPop { keys, end, count } = MultiPop::parse(args, 2)?;
+    let timeout_millis = parse_timeout(args, 1)?;
+    write.declare_blocking(timeout_millis);
     if !write.pop_first_list(&args.as_slice()[keys.clone()], end, count, reply)?
-        && !write.wait(Kind::List, args, keys, timeout_millis)
+        && !write.block_for_keys(BlockType::List, args, keys, timeout_millis)
     {
         reply.null_array();
     }
@@ -39,21 +39,21 @@ pub(crate) fn blmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 /// `BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout`
 pub(crate) fn blmove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (from, to) = (end(args, 3)?, end(args, 4)?);
-    let timeout_millis = seconds(args, 5)?;
-    move_or_wait(write, args, (from, to), timeout_millis, reply)
+    let timeout_millis = parse_timeout(args, 5)?;
+    move_or_block(write, args, (from, to), timeout_millis, reply)
 }
 
 /// `BRPOPLPUSH source destination timeout`
 pub(crate) fn brpoplpush(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let timeout_millis = seconds(args, 3)?;
-    move_or_wait(write, args, (End::Tail, End::Head), timeout_millis, reply)
+    let timeout_millis = parse_timeout(args, 3)?;
+    move_or_block(write, args, (End::Tail, End::Head), timeout_millis, reply)
 }
 
 fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Result<(), Error> {
     let timeout_at = args.len() - 1;
-    let timeout_millis = seconds(args, timeout_at)?;
+    let timeout_millis = parse_timeout(args, timeout_at)?;
     let keys: Range<usize> = 1..timeout_at;
-    write.may_wait(timeout_millis);
+    write.declare_blocking(timeout_millis);
     for key in &args.as_slice()[keys.clone()] {
         if write.list(key)?.is_some() {
             reply.array(2);
@@ -62,21 +62,21 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
-    if !write.wait(Kind::List, args, keys, timeout_millis) {
+    if !write.block_for_keys(BlockType::List, args, keys, timeout_millis) {
         reply.null_array();
     }
     Ok(())
 }
 
-fn move_or_wait(
+fn move_or_block(
     write: &mut Write<'_>,
     args: Args<'_>,
     (from, to): (End, End),
     timeout_millis: i64,
     reply: &mut Reply,
 ) -> Result<(), Error> {
-    write.may_wait(timeout_millis);
-    if write.list(&args[1])?.is_none() && write.wait(Kind::List, args, 1..2, timeout_millis) {
+    write.declare_blocking(timeout_millis);
+    if write.list(&args[1])?.is_none() && write.block_for_keys(BlockType::List, args, 1..2, timeout_millis) {
         return Ok(());
     }
     move_element(write, (&args[1], from), (&args[2], to), reply)
@@ -123,7 +123,7 @@ impl Write<'_> {
         let limit = self.list_limit();
         let empty = {
             let mut entry = self.get_mut(from).expect("the list was found");
-            let list = list_in(&mut entry);
+            let list = list_mut(&mut entry);
             list.remove_equal(element, from_end, 1, limit);
             list.is_empty()
         };

@@ -3,7 +3,7 @@
 use quorate_keyspace::{End, Item, ListValue, Value};
 use quorate_resp::Reply;
 
-use super::{index, items_from, list_in, range};
+use super::{index, items_from, list_mut, range};
 use crate::{Args, Error, EventClass, Write};
 
 /// `LSET key index element`
@@ -14,8 +14,8 @@ pub(crate) fn lset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let limit = write.list_limit();
     {
         let mut entry = write.get_mut(key).expect("the list was found");
-        let list = list_in(&mut entry);
-        list.expect(&[element], limit);
+        let list = list_mut(&mut entry);
+        list.convert_for(&[element], limit);
         list.replace(index, element, limit);
     }
     write.notify(EventClass::List, "lset", key);
@@ -25,7 +25,7 @@ pub(crate) fn lset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 
 /// `LREM key count element`
 pub(crate) fn lrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let count = args.integer_but_least(2)?;
+    let count = args.negatable_integer(2)?;
     let (key, element) = (&args[1], &args[3]);
     let limit = write.list_limit();
     let from = if count < 0 { End::Tail } else { End::Head };
@@ -39,7 +39,7 @@ pub(crate) fn lrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     }
     let (removed, empty) = {
         let mut entry = write.get_mut(key).expect("the list was found");
-        let list = list_in(&mut entry);
+        let list = list_mut(&mut entry);
         (list.remove_equal(element, from, max, limit), list.is_empty())
     };
     write.notify(EventClass::List, "lrem", key);
@@ -55,7 +55,7 @@ fn has_match(list: &ListValue, args: Args<'_>, from: End, max: usize) -> bool {
     let wanted = Item::new(&args[3]);
     let mut distances = items_from(list, from).zip(1..).filter(|(item, _)| *item == wanted).map(|(_, at)| at);
     let first = distances.next();
-    if args.are_of_script() {
+    if args.is_from_script() {
         let last = if first.is_some() && max < list.len() {
             first.into_iter().chain(distances).nth(max - 1)
         } else {
@@ -82,7 +82,7 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         args.charge_trim(len - (end - start));
         let mut entry = write.get_mut(key).expect("the list was found");
         for (start, end) in [(end, len), (0, start)] {
-            let removed = list_in(&mut entry).remove_range(start, end, limit);
+            let removed = list_mut(&mut entry).remove_range(start, end, limit);
             removed.into_iter().for_each(|removed| entry.discard(Value::list(removed)));
         }
     }

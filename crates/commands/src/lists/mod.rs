@@ -22,7 +22,7 @@ fn as_list(entry: &Entry) -> Result<&ListValue, Error> {
 }
 
 /// The list of an entry that was found to be one.
-fn list_in(entry: &mut Entry) -> &mut ListValue {
+fn list_mut(entry: &mut Entry) -> &mut ListValue {
     entry.value_mut().as_list_mut().expect("the type was checked")
 }
 

@@ -3,8 +3,8 @@
 use quorate_keyspace::End;
 use quorate_resp::Reply;
 
-use super::{end, list_in, pop_event};
-use crate::blocking::Taken;
+use super::{end, list_mut, pop_event};
+use crate::blocking::Popped;
 use crate::{Args, Error, EventClass, Write};
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`
@@ -32,7 +32,7 @@ pub(super) fn move_element(
     let expires = write.expiry_of(source);
     let element = {
         let mut entry = write.get_mut(source).expect("the list was found");
-        list_in(&mut entry).pop(from).expect("a list has elements")
+        list_mut(&mut entry).pop(from).expect("a list has elements")
     };
     // In Redis' order: the element is at its new place before its old list goes.
     write.push_elements(destination, &[&element], to)?;
@@ -40,16 +40,16 @@ pub(super) fn move_element(
     let limit = write.list_limit();
     let empty = {
         let mut entry = write.get_mut(source).expect("the list was found");
-        let list = list_in(&mut entry);
+        let list = list_mut(&mut entry);
         list.shrink(limit);
         list.is_empty()
     };
     if empty {
         write.remove_emptied(source);
     }
-    if write.hands_over() {
+    if write.tracks_delivery() {
         let (source, destination, element) = (source.into(), destination.into(), Box::from(&element[..]));
-        write.hand_over(Taken::Moved { source, from, destination, to, expires, element });
+        write.record_delivery(Popped::Moved { source, from, destination, to, expires, element });
     }
     reply.bulk(&element);
     Ok(())

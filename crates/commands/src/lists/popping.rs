@@ -5,8 +5,8 @@ use std::ops::Range;
 use quorate_keyspace::{Blob, End, ListValue, Value};
 use quorate_resp::Reply;
 
-use super::{end, list_in, pop_event};
-use crate::blocking::Taken;
+use super::{end, list_mut, pop_event};
+use crate::blocking::Popped;
 use crate::items::{item_bytes, write_item};
 use crate::{Args, Error, EventClass, Write};
 
@@ -22,7 +22,7 @@ pub(crate) fn rpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 
 /// `LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]`
 pub(crate) fn lmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = Pops::parse(args, 1)?;
+    let pops = MultiPop::parse(args, 1)?;
     if !write.pop_first_list(&args.as_slice()[pops.keys], pops.end, pops.count, reply)? {
         reply.null_array();
     }
@@ -30,16 +30,16 @@ pub(crate) fn lmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 }
 
 /// What `LMPOP` and `BLMPOP` are asked for.
-pub(super) struct Pops {
+pub(super) struct MultiPop {
     /// Which arguments are keys.
     pub(super) keys: Range<usize>,
     pub(super) end: End,
     pub(super) count: usize,
 }
 
-impl Pops {
+impl MultiPop {
     /// Reads the arguments from the number of keys on.
-    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<Pops, Error> {
+    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
         let positive = |i: usize, text: &'static str| {
             args.integer(i).ok().filter(|number| *number > 0).ok_or(Error::text(text))
         };
@@ -53,14 +53,14 @@ impl Pops {
         let count = match args.len() - options {
             0 => 1,
             2 if args.is(options, "COUNT") => positive(options + 1, "ERR count should be greater than 0")?,
-            _ => return Err(lmpop_options(args, options)),
+            _ => return Err(invalid_options(args, options)),
         };
-        Ok(Pops { keys: at + 1..at + 1 + keys, end, count: usize::try_from(count).unwrap_or(usize::MAX) })
+        Ok(MultiPop { keys: at + 1..at + 1 + keys, end, count: usize::try_from(count).unwrap_or(usize::MAX) })
     }
 }
 
 /// What is wrong with more options than one.
-fn lmpop_options(args: Args<'_>, i: usize) -> Error {
+fn invalid_options(args: Args<'_>, i: usize) -> Error {
     let count_is_bad =
         args.is(i, "COUNT") && args.len() > i + 1 && !args.integer(i + 1).is_ok_and(|count| count > 0);
     if count_is_bad { Error::text("ERR count should be greater than 0") } else { Error::Syntax }
@@ -121,14 +121,14 @@ impl Write<'_> {
         let expires = self.expiry_of(key);
         let (element, empty) = {
             let mut entry = self.get_mut(key).expect("the list was found");
-            let list = list_in(&mut entry);
+            let list = list_mut(&mut entry);
             let element = list.pop(end).expect("a list has elements");
             list.shrink(limit);
             (element, list.is_empty())
         };
-        if self.hands_over() {
+        if self.tracks_delivery() {
             let elements = vec![Box::from(&element[..])];
-            self.hand_over(Taken::Elements { key: key.into(), end, expires, elements });
+            self.record_delivery(Popped::Elements { key: key.into(), end, expires, elements });
         }
         self.notify(EventClass::List, pop_event(end), key);
         if empty {
@@ -143,7 +143,7 @@ impl Write<'_> {
         if count == 0 {
             return;
         }
-        if self.hands_over()
+        if self.tracks_delivery()
             && let Ok(Some(list)) = self.list(key)
         {
             let elements = match end {
@@ -151,12 +151,12 @@ impl Write<'_> {
                 End::Tail => list.iter_back_from(list.len()).take(count).map(item_bytes).collect(),
             };
             let expires = self.expiry_of(key);
-            self.hand_over(Taken::Elements { key: key.into(), end, expires, elements });
+            self.record_delivery(Popped::Elements { key: key.into(), end, expires, elements });
         }
         let limit = self.list_limit();
         let empty = {
             let mut entry = self.get_mut(key).expect("the list was found");
-            let list = list_in(&mut entry);
+            let list = list_mut(&mut entry);
             let len = list.len();
             match end {
                 End::Head => list.iter_from(0).take(count).for_each(|item| write_item(item, reply)),

@@ -3,7 +3,7 @@
 use quorate_keyspace::{End, ListValue, Value};
 use quorate_resp::Reply;
 
-use super::{list_in, push_event};
+use super::{list_mut, push_event};
 use crate::{Args, Error, EventClass, Write};
 
 /// `LPUSH key element [element ...]`
@@ -49,8 +49,8 @@ pub(crate) fn linsert(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let limit = write.list_limit();
     let len = {
         let mut entry = write.get_mut(key).expect("the list was found");
-        let list = list_in(&mut entry);
-        list.expect(&[element], limit);
+        let list = list_mut(&mut entry);
+        list.convert_for(&[element], limit);
         list.insert(pivot + behind, element, limit);
         list.len()
     };
@@ -79,12 +79,12 @@ impl Write<'_> {
     pub(super) fn push_elements(&mut self, key: &[u8], elements: &[&[u8]], end: End) -> Result<usize, Error> {
         let limit = self.list_limit();
         let push_to = |list: &mut ListValue| {
-            list.expect(elements, limit);
+            list.convert_for(elements, limit);
             elements.iter().for_each(|element| list.push(end, element, limit));
             list.len()
         };
         let len = match self.list(key)? {
-            Some(_) => push_to(list_in(&mut self.get_mut(key).expect("the list was found"))),
+            Some(_) => push_to(list_mut(&mut self.get_mut(key).expect("the list was found"))),
             None => {
                 let mut list = ListValue::new();
                 let len = push_to(&mut list);

@@ -94,7 +94,7 @@ impl<'a> Search<'a> {
                 return Err(Error::Syntax);
             }
             if args.is(i, "RANK") {
-                let rank = args.integer_but_least(i + 1)?;
+                let rank = args.negatable_integer(i + 1)?;
                 if rank == 0 {
                     return Err(Error::text(
                         "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \

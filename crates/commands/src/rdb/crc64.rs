@@ -21,11 +21,11 @@ static TABLE: [u64; 256] = {
 
 /// The checksum of these bytes.
 pub fn crc64(bytes: &[u8]) -> u64 {
-    crc64_after(0, bytes)
+    crc64_update(0, bytes)
 }
 
 /// The checksum of bytes that follow others, whose checksum is given.
-pub fn crc64_after(crc: u64, bytes: &[u8]) -> u64 {
+pub fn crc64_update(crc: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(crc, |crc, byte| crc >> 8 ^ TABLE[usize::from(crc as u8 ^ byte)])
 }
 

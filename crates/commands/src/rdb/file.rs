@@ -4,12 +4,12 @@
 //! file := head note* function* ( database key* )* end      see `quorate-migrate` for the bytes of each
 //! ```
 //!
-//! Everything is appended to a buffer; what empties it keeps the checksum of what has gone ([`super::crc64_after`]).
+//! Everything is appended to a buffer; what empties it keeps the checksum of what has gone ([`super::crc64_update`]).
 
 use quorate_keyspace::{DbIndex, Millis, Value};
 
 use super::save::{self, length, string};
-use super::{Expiries, VERSION, VERSION_EXPIRIES, crc64_after};
+use super::{FieldExpiries, VERSION, VERSION_EXPIRIES, crc64_update};
 
 const FUNCTION: u8 = 0xf5;
 const AUX: u8 = 0xfa;
@@ -19,17 +19,17 @@ const DATABASE: u8 = 0xfe;
 const END: u8 = 0xff;
 
 /// Begins a file of the version that Redis 7.0 reads.
-pub fn head(out: &mut Vec<u8>) {
+pub fn header(out: &mut Vec<u8>) {
     out.extend(format!("REDIS{VERSION:04}").as_bytes());
 }
 
 /// Begins a file of the version that Redis 7.4 reads, for hashes of which fields expire.
-pub fn head_with_expiries(out: &mut Vec<u8>) {
+pub fn header_with_expiries(out: &mut Vec<u8>) {
     out.extend(format!("REDIS{VERSION_EXPIRIES:04}").as_bytes());
 }
 
 /// A note about the file.
-pub fn note(name: &str, value: &str, out: &mut Vec<u8>) {
+pub fn aux(name: &str, value: &str, out: &mut Vec<u8>) {
     out.push(AUX);
     string(name.as_bytes(), out);
     string(value.as_bytes(), out);
@@ -53,11 +53,17 @@ pub fn database(db: DbIndex, keys: usize, out: &mut Vec<u8>) {
 
 /// A key, in a file of the version that Redis 7.0 reads: fields of a hash stay.
 pub fn key(key: &[u8], value: &Value, expires: Option<Millis>, out: &mut Vec<u8>) {
-    key_with(key, value, expires, Expiries::Dropped, out);
+    key_with(key, value, expires, FieldExpiries::Dropped, out);
 }
 
 /// A key, with the expiries of its fields or without.
-pub fn key_with(key: &[u8], value: &Value, expires: Option<Millis>, fields: Expiries, out: &mut Vec<u8>) {
+pub fn key_with(
+    key: &[u8],
+    value: &Value,
+    expires: Option<Millis>,
+    fields: FieldExpiries,
+    out: &mut Vec<u8>,
+) {
     if let Some(expires) = expires {
         out.push(EXPIRES_MILLIS);
         out.extend(expires.0.to_le_bytes());
@@ -70,6 +76,6 @@ pub fn key_with(key: &[u8], value: &Value, expires: Option<Millis>, fields: Expi
 /// Ends the file, of which what went before the buffer has this checksum.
 pub fn end(checksum: u64, out: &mut Vec<u8>) {
     out.push(END);
-    let checksum = crc64_after(checksum, out);
+    let checksum = crc64_update(checksum, out);
     out.extend(checksum.to_le_bytes());
 }

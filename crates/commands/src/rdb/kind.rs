@@ -43,9 +43,9 @@ pub const STREAM_3: u8 = 21;
 pub const SHARED_MAX: u8 = STREAM_3;
 
 /// A hash with expiries of a pre-release of Redis 7.4. Valkey 9 has its own hash with expiries under this number.
-pub const HASH_METADATA_BEFORE: u8 = 22;
+pub const HASH_METADATA_PRE_GA: u8 = 22;
 /// The same as a listpack in a string.
-pub const HASH_LISTPACK_EX_BEFORE: u8 = 23;
+pub const HASH_LISTPACK_EX_PRE_GA: u8 = 23;
 /// A hash with expiries.
 pub const HASH_METADATA: u8 = 24;
 /// A hash with expiries as a listpack in a string.

@@ -7,10 +7,10 @@ use quorate_keyspace::{
 
 use super::kind::*;
 use super::packed::{self, Visit};
-use super::{Error, Maker, Reader, Shape, Source, streams, templates, timed};
+use super::{Dialect, Error, LoadOptions, Reader, Source, field_expiry, streams, templates};
 
 /// Reads a value of this type.
-pub fn load(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
+pub fn load(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     match kind {
         STRING => Ok(Value::string(&reader.string()?)),
         LIST | LIST_ZIPLIST | LIST_QUICKLIST | LIST_QUICKLIST_2 => list(kind, reader, shape),
@@ -21,23 +21,25 @@ pub fn load(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value
         }
         STREAM | STREAM_2 | STREAM_3 => streams::load(kind, reader).map(Value::stream),
         // From here on a number means something else in each.
-        HASH_METADATA_BEFORE if reader.maker() != Maker::Both => hash(kind, reader, shape),
-        HASH_LISTPACK_EX_BEFORE..=HASH_LISTPACK_EX if reader.maker() == Maker::Redis => {
+        HASH_METADATA_PRE_GA if reader.dialect() != Dialect::Shared => hash(kind, reader, shape),
+        HASH_LISTPACK_EX_PRE_GA..=HASH_LISTPACK_EX if reader.dialect() == Dialect::Redis => {
             hash(kind, reader, shape)
         }
-        HASH_TEMPLATE | HASH_TEMPLATE_LISTPACK if reader.maker() == Maker::Redis => hash(kind, reader, shape),
-        STREAM_4 | STREAM_5 if reader.maker() == Maker::Redis => {
+        HASH_TEMPLATE | HASH_TEMPLATE_LISTPACK if reader.dialect() == Dialect::Redis => {
+            hash(kind, reader, shape)
+        }
+        STREAM_4 | STREAM_5 if reader.dialect() == Dialect::Redis => {
             streams::load(kind, reader).map(Value::stream)
         }
         kind => Err(Error::Type(kind)),
     }
 }
 
-fn list(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
+fn list(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limit = ListLimit::from_setting(shape.settings.list_max_listpack_size());
     let (mut list, budget) = (ListValue::new(), reader.budget());
     let mut push = |element: &[u8]| {
-        list.expect(&[element], limit);
+        list.convert_for(&[element], limit);
         list.push(End::Tail, element, limit);
         budget.check(list.heap_bytes())
     };
@@ -58,15 +60,15 @@ fn list(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
                 match reader.length()? {
                     NODE_PLAIN => push(&reader.string()?)?,
                     NODE_PACKED => packed::listpack(&reader.string()?, &mut push)?,
-                    _ => return Err(Error::Damaged("a list node")),
+                    _ => return Err(Error::Corrupt("a list node")),
                 }
             }
         }
     }
-    if list.is_empty() { Err(Error::Damaged("a list")) } else { Ok(Value::list(list)) }
+    if list.is_empty() { Err(Error::Corrupt("a list")) } else { Ok(Value::list(list)) }
 }
 
-fn set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
+fn set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limits = SetLimits {
         ints_max: shape.settings.set_max_intset_entries(),
         entries_max: shape.settings.set_max_listpack_entries(),
@@ -75,7 +77,7 @@ fn set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Err
     let (mut set, budget) = (SetValue::new(), reader.budget());
     let mut insert = |member: &[u8]| match set.insert(member, limits, shape.seed) {
         true => budget.check(set.heap_bytes()),
-        false => Err(Error::Damaged("a set with a duplicate member")),
+        false => Err(Error::Corrupt("a set with a duplicate member")),
     };
     match kind {
         SET => {
@@ -86,10 +88,10 @@ fn set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Err
         SET_INTSET => packed::intset(&reader.string()?, &mut insert)?,
         _ => packed::listpack(&reader.string()?, &mut insert)?,
     }
-    if set.is_empty() { Err(Error::Damaged("a set")) } else { Ok(Value::set(set)) }
+    if set.is_empty() { Err(Error::Corrupt("a set")) } else { Ok(Value::set(set)) }
 }
 
-fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
+fn hash(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limits = HashLimits {
         entries_max: shape.settings.hash_max_listpack_entries(),
         value_bytes_max: shape.settings.hash_max_listpack_value(),
@@ -98,14 +100,14 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
     let mut expiring: Vec<(Vec<u8>, Millis)> = Vec::new();
     let mut insert = |field: &[u8], value: &[u8]| match hash.insert(field, value, limits, shape.seed) {
         true => budget.check(hash.heap_bytes()),
-        false => Err(Error::Damaged("a hash with a duplicate field")),
+        false => Err(Error::Corrupt("a hash with a duplicate field")),
     };
     if kind == HASH {
         for _ in 0..reader.length()? {
             insert(&reader.string()?, &reader.string()?)?;
         }
-    } else if matches!(kind, HASH_METADATA_BEFORE..=HASH_LISTPACK_EX) {
-        timed::load(kind, reader, &mut |field, value, expires| {
+    } else if matches!(kind, HASH_METADATA_PRE_GA..=HASH_LISTPACK_EX) {
+        field_expiry::load(kind, reader, &mut |field, value, expires| {
             insert(field, value)?;
             expiring.extend(expires.map(|at| (field.to_vec(), at)));
             Ok(())
@@ -120,10 +122,10 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Er
         hash.set_expires(&field, Some(at));
         budget.check(hash.heap_bytes())?;
     }
-    if hash.is_empty() { Err(Error::Damaged("a hash")) } else { Ok(Value::hash(hash)) }
+    if hash.is_empty() { Err(Error::Corrupt("a hash")) } else { Ok(Value::hash(hash)) }
 }
 
-fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Value, Error> {
+fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Value, Error> {
     let limits = SortedSetLimits {
         entries_max: shape.settings.zset_max_listpack_entries(),
         value_bytes_max: shape.settings.zset_max_listpack_value(),
@@ -131,7 +133,7 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Val
     let (mut set, budget) = (SortedSetValue::new(), reader.budget());
     let mut insert = |member: &[u8], score: f64| {
         if score.is_nan() || set.insert(member, score, limits, shape.seed).is_some() {
-            return Err(Error::Damaged("a sorted set with a duplicate member or a missing score"));
+            return Err(Error::Corrupt("a sorted set with a duplicate member or a missing score"));
         }
         budget.check(set.heap_bytes())
     };
@@ -144,10 +146,10 @@ fn sorted_set(kind: u8, reader: &mut Reader<'_>, shape: Shape<'_>) -> Result<Val
     } else {
         pairs(kind, reader, |member, score| {
             let score = std::str::from_utf8(score).ok().and_then(|score| score.parse().ok());
-            insert(member, score.ok_or(Error::Damaged("a score"))?)
+            insert(member, score.ok_or(Error::Corrupt("a score"))?)
         })?;
     }
-    if set.is_empty() { Err(Error::Damaged("a sorted set")) } else { Ok(Value::sorted_set(set)) }
+    if set.is_empty() { Err(Error::Corrupt("a sorted set")) } else { Ok(Value::sorted_set(set)) }
 }
 
 /// Visits the pairs of a value that is kept in one string.
@@ -164,7 +166,7 @@ fn pairs(
         }
         Some(first) => visit(&first, element),
     })?;
-    if first.is_some() { Err(Error::Damaged("a list of pairs")) } else { Ok(()) }
+    if first.is_some() { Err(Error::Corrupt("a list of pairs")) } else { Ok(()) }
 }
 
 /// Visits what a run of bytes is made of: the string in which a value of this type is kept, or a node of a list.

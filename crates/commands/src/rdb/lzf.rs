@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_nothing() {
+    fn corrupt_input_is_rejected() {
         for damaged in [
             &b"\x02ab"[..],
             b"\x20\x00",

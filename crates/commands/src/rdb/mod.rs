@@ -19,7 +19,7 @@
 //! | 12, 17 | sorted set in a string: ziplist, listpack | 2.4, 7.0 |
 //! | 4 | hash: count, field and value in turn | 2.0 |
 //! | 9, 13, 16 | hash in a string: zipmap, ziplist, listpack | 2.2, 2.6, 7.0 |
-//! | 22 to 25 | hash of which fields expire, see `rdb/timed.rs` | 7.4 |
+//! | 22 to 25 | hash of which fields expire, see `rdb/field_expiry.rs` | 7.4 |
 //! | 29, 31 | hash: the names of its fields, then its values, see `rdb/templates.rs` | 8.10 |
 //! | 15, 19, 21, 26, 27 | stream, see `rdb/streams.rs` | 5.0, 7.0, 7.2, 8.6, 8.8 |
 //!
@@ -31,6 +31,7 @@
 //! that of Redis 7.4; where a stream knows its producers' messages, of version 13, that of Redis 8.6.
 
 mod crc64;
+mod field_expiry;
 pub mod file;
 pub mod kind;
 mod load;
@@ -41,17 +42,16 @@ mod save;
 mod source;
 mod streams;
 mod templates;
-mod timed;
 
 use quorate_keyspace::{Seed, Value};
 
-pub use self::crc64::{crc64, crc64_after};
+pub use self::crc64::{crc64, crc64_update};
+pub use self::field_expiry::{expiry, records};
 pub use self::load::{load, visit};
 pub use self::read::Reader;
-pub use self::save::{Expiries, length as write_length, string as write_string};
-pub use self::source::{Source, Wrong};
-pub use self::streams::RELEASED;
-pub use self::timed::{expiry, records};
+pub use self::save::{FieldExpiries, length as write_length, string as write_string};
+pub use self::source::{Malformed, Source};
+pub use self::streams::RELEASED_CONSUMER;
 use crate::{Settings, State};
 
 /// The newest version of values that Redis and Valkey share, that of Redis 7.2.
@@ -59,7 +59,7 @@ pub const VERSION_SHARED: u16 = 11;
 /// The first version of Valkey's own.
 const VERSION_VALKEY: u16 = 80;
 /// The version of values that Redis 5.0 to 6.2 read.
-const VERSION_BEFORE: u16 = 9;
+const VERSION_LEGACY: u16 = 9;
 /// The version that is written, that of Redis 7.0.
 const VERSION: u16 = 10;
 /// The version that is written where fields of a hash expire, that of Redis 7.4.
@@ -78,7 +78,7 @@ pub enum Error {
     Truncated,
     /// Something that Redis does not write.
     #[error("{0} is corrupt")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     /// A type that is not read: a module's, or one that does not exist.
     #[error("unsupported RDB value type {0}")]
     Type(u8),
@@ -89,29 +89,29 @@ pub enum Error {
 
 /// Whose types a payload or a file has, beyond those that Redis and Valkey share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Maker {
+pub enum Dialect {
     /// It has none.
-    Both,
+    Shared,
     /// Those of Redis 7.4 and later.
     Redis,
     /// Those of Valkey 9 and later.
     Valkey,
 }
 
-impl Maker {
+impl Dialect {
     /// The maker of a version. Valkey leaves those up to 79 to Redis.
-    pub fn of(version: u16) -> Maker {
+    pub fn of(version: u16) -> Dialect {
         match version {
-            0..=VERSION_SHARED => Maker::Both,
-            VERSION_VALKEY.. => Maker::Valkey,
-            _ => Maker::Redis,
+            0..=VERSION_SHARED => Dialect::Shared,
+            VERSION_VALKEY.. => Dialect::Valkey,
+            _ => Dialect::Redis,
         }
     }
 }
 
 /// What decides how a value is kept once it is read.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape<'a> {
+pub struct LoadOptions<'a> {
     /// The keyspace's seed.
     pub seed: Seed,
     /// The limits of compact forms.
@@ -124,29 +124,29 @@ pub fn dump(value: &Value) -> Vec<u8> {
         Value::Stream(stream) if stream.producers().is_some() => {
             seal_as(VERSION_PRODUCERS, streams::dump(stream, kind::STREAM_4))
         }
-        _ => dump_with(value, Expiries::Kept),
+        _ => dump_with(value, FieldExpiries::Kept),
     }
 }
 
 /// As [`dump`], with the expiries of fields or without; streams as Redis 7.0 knows them.
-pub fn dump_with(value: &Value, expiries: Expiries) -> Vec<u8> {
+pub fn dump_with(value: &Value, expiries: FieldExpiries) -> Vec<u8> {
     let mut payload = Vec::new();
     save::value(value, expiries, &mut payload);
-    let version = if expiries.timed(value).is_some() { VERSION_EXPIRIES } else { VERSION };
+    let version = if expiries.expiring_hash(value).is_some() { VERSION_EXPIRIES } else { VERSION };
     seal_as(version, payload)
 }
 
 /// As [`dump`], for a Redis 5.0 to 6.2. What those have no form for is written as for later ones.
-pub fn dump_for_older(value: &Value) -> Vec<u8> {
-    if Expiries::Kept.timed(value).is_some() {
+pub fn dump_legacy(value: &Value) -> Vec<u8> {
+    if FieldExpiries::Kept.expiring_hash(value).is_some() {
         return dump(value);
     }
     let mut payload = Vec::new();
     match value {
         Value::Stream(stream) => payload = streams::dump(stream, kind::STREAM),
-        _ => save::value(value, Expiries::Kept, &mut payload),
+        _ => save::value(value, FieldExpiries::Kept, &mut payload),
     }
-    seal_as(VERSION_BEFORE, payload)
+    seal_as(VERSION_LEGACY, payload)
 }
 
 /// A payload with version and checksum behind it.
@@ -162,7 +162,7 @@ fn seal_as(version: u16, mut payload: Vec<u8>) -> Vec<u8> {
 }
 
 /// The value of a payload, as `RESTORE` is given it.
-pub fn restore(payload: &[u8], shape: Shape<'_>) -> Result<Value, Error> {
+pub fn restore(payload: &[u8], shape: LoadOptions<'_>) -> Result<Value, Error> {
     restore_up_to(u16::MAX, usize::MAX, payload, shape)
 }
 
@@ -171,9 +171,9 @@ pub(crate) fn restore_up_to(
     version_max: u16,
     bytes_max: usize,
     payload: &[u8],
-    shape: Shape<'_>,
+    shape: LoadOptions<'_>,
 ) -> Result<Value, Error> {
-    let mut reader = checked(version_max, payload).ok_or(Error::Payload)?.within(bytes_max);
+    let mut reader = verify_payload(version_max, payload).ok_or(Error::Payload)?.within(bytes_max);
     let kind = reader.byte()?;
     load(kind, &mut reader, shape)
 }
@@ -185,7 +185,7 @@ pub(crate) fn version_max(state: &State) -> u16 {
 }
 
 /// What stands before version and checksum, if both are right.
-pub(crate) fn checked(version_max: u16, payload: &[u8]) -> Option<Reader<'_>> {
+pub(crate) fn verify_payload(version_max: u16, payload: &[u8]) -> Option<Reader<'_>> {
     let (rest, checksum) = payload.split_last_chunk::<8>()?;
     let (value, version) = rest.split_last_chunk::<2>()?;
     let version = u16::from_le_bytes(*version);

@@ -21,20 +21,20 @@ pub(super) type Visit<'v> = &'v mut dyn FnMut(&[u8]) -> Result<(), Error>;
 
 /// The elements of a listpack.
 pub(super) fn listpack(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
-    let damaged = Error::Damaged("a listpack");
-    let mut walk = redis_listpack::elements(bytes).ok_or(damaged)?;
+    let corrupt = Error::Corrupt("a listpack");
+    let mut walk = redis_listpack::elements(bytes).ok_or(corrupt)?;
     for element in walk.by_ref() {
         element.with_text(&mut *visit)?;
     }
-    if walk.is_done() { Ok(()) } else { Err(damaged) }
+    if walk.is_done() { Ok(()) } else { Err(corrupt) }
 }
 
 /// The elements of a ziplist.
 pub(super) fn ziplist(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
-    let mut rest = Rest { bytes, what: "a ziplist" };
+    let mut rest = Cursor { bytes, what: "a ziplist" };
     let (total, _tail, count) = (rest.u32()?, rest.u32()?, u16::from_le_bytes(rest.array()?));
     if total as usize != bytes.len() {
-        return rest.damaged();
+        return rest.corrupt();
     }
     let mut seen = 0u32;
     loop {
@@ -50,10 +50,10 @@ pub(super) fn ziplist(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
     }
     // A count of 65535 says that nobody counted.
     let counted = count == u16::MAX || u32::from(count) == seen;
-    if counted && rest.bytes.is_empty() { Ok(()) } else { rest.damaged() }
+    if counted && rest.bytes.is_empty() { Ok(()) } else { rest.corrupt() }
 }
 
-fn ziplist_text(rest: &mut Rest<'_>, visit: Visit<'_>) -> Result<(), Error> {
+fn ziplist_text(rest: &mut Cursor<'_>, visit: Visit<'_>) -> Result<(), Error> {
     let encoding = rest.byte()?;
     let low = u32::from(encoding & 0x3f);
     let number = match encoding {
@@ -75,14 +75,14 @@ fn ziplist_text(rest: &mut Rest<'_>, visit: Visit<'_>) -> Result<(), Error> {
         }
         0xfe => i8::from_le_bytes(rest.array()?).into(),
         0xf1..=0xfd => i64::from(encoding & 0x0f) - 1,
-        _ => return rest.damaged(),
+        _ => return rest.corrupt(),
     };
     visit(itoa::Buffer::new().format(number).as_bytes())
 }
 
 /// The fields and values of a zipmap, in turn.
 pub(super) fn zipmap(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
-    let mut rest = Rest { bytes, what: "a zipmap" };
+    let mut rest = Cursor { bytes, what: "a zipmap" };
     rest.byte()?;
     while rest.bytes.first() != Some(&0xff) {
         let len = zipmap_length(&mut rest)?;
@@ -92,12 +92,12 @@ pub(super) fn zipmap(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
         visit(rest.take(len)?)?;
         rest.take(free.into())?;
     }
-    if rest.bytes.len() == 1 { Ok(()) } else { rest.damaged() }
+    if rest.bytes.len() == 1 { Ok(()) } else { rest.corrupt() }
 }
 
-fn zipmap_length(rest: &mut Rest<'_>) -> Result<u32, Error> {
+fn zipmap_length(rest: &mut Cursor<'_>) -> Result<u32, Error> {
     match rest.byte()? {
-        0xff => rest.damaged(),
+        0xff => rest.corrupt(),
         0xfe => rest.u32(),
         len => Ok(len.into()),
     }
@@ -105,10 +105,10 @@ fn zipmap_length(rest: &mut Rest<'_>) -> Result<u32, Error> {
 
 /// The numbers of an intset, as text.
 pub(super) fn intset(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
-    let mut rest = Rest { bytes, what: "an intset" };
+    let mut rest = Cursor { bytes, what: "an intset" };
     let (width, count) = (rest.u32()?, rest.u32()?);
     if rest.bytes.len() as u64 != u64::from(width) * u64::from(count) {
-        return rest.damaged();
+        return rest.corrupt();
     }
     let mut last = None;
     for _ in 0..count {
@@ -116,10 +116,10 @@ pub(super) fn intset(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
             2 => i16::from_le_bytes(rest.array()?).into(),
             4 => i32::from_le_bytes(rest.array()?).into(),
             8 => i64::from_le_bytes(rest.array()?),
-            _ => return rest.damaged(),
+            _ => return rest.corrupt(),
         };
         if last.is_some_and(|last| last >= number) {
-            return rest.damaged();
+            return rest.corrupt();
         }
         last = Some(number);
         visit(itoa::Buffer::new().format(number).as_bytes())?;
@@ -128,18 +128,18 @@ pub(super) fn intset(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
 }
 
 /// What is left of a run, and its name for errors.
-struct Rest<'a> {
+struct Cursor<'a> {
     bytes: &'a [u8],
     what: &'static str,
 }
 
-impl<'a> Rest<'a> {
-    fn damaged<T>(&self) -> Result<T, Error> {
-        Err(Error::Damaged(self.what))
+impl<'a> Cursor<'a> {
+    fn corrupt<T>(&self) -> Result<T, Error> {
+        Err(Error::Corrupt(self.what))
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        let (array, rest) = self.bytes.split_first_chunk().ok_or(Error::Damaged(self.what))?;
+        let (array, rest) = self.bytes.split_first_chunk().ok_or(Error::Corrupt(self.what))?;
         self.bytes = rest;
         Ok(*array)
     }
@@ -153,7 +153,7 @@ impl<'a> Rest<'a> {
     }
 
     fn take(&mut self, len: u32) -> Result<&'a [u8], Error> {
-        let (bytes, rest) = self.bytes.split_at_checked(len as usize).ok_or(Error::Damaged(self.what))?;
+        let (bytes, rest) = self.bytes.split_at_checked(len as usize).ok_or(Error::Corrupt(self.what))?;
         self.bytes = rest;
         Ok(bytes)
     }

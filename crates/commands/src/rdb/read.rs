@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::source::{Source, Wrong};
-use super::{Error, Maker, VERSION_SHARED};
+use super::source::{Malformed, Source};
+use super::{Dialect, Error, VERSION_SHARED};
 
 /// Most bytes that the compressed strings of a payload become together: as many as an argument may have, and so a payload
 /// that is not compressed. A few bytes could ask for 88 times their number else, and for strings of 4 GiB, which no value
 /// holds.
-const UNPACKED_BYTES_MAX: u64 = 512 * 1024 * 1024;
+const DECOMPRESSED_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// What is left of a payload.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +16,7 @@ pub struct Reader<'a> {
     rest: &'a [u8],
     version: u16,
     /// How much more may come from compressed strings.
-    unpacked_bytes_left: u64,
+    decompressed_bytes_left: u64,
     budget: Budget,
     /// Whether a compressed string was rejected because of the budget.
     is_over_budget: bool,
@@ -40,8 +40,14 @@ impl<'a> Reader<'a> {
 
     /// A reader of bytes from a payload or a file of this version.
     pub fn of_version(bytes: &'a [u8], version: u16) -> Reader<'a> {
-        let (unpacked_bytes_left, budget) = (UNPACKED_BYTES_MAX, Budget(usize::MAX));
-        Reader { rest: bytes, version, unpacked_bytes_left, budget, is_over_budget: false }
+        let (unpacked_bytes_left, budget) = (DECOMPRESSED_BYTES_MAX, Budget(usize::MAX));
+        Reader {
+            rest: bytes,
+            version,
+            decompressed_bytes_left: unpacked_bytes_left,
+            budget,
+            is_over_budget: false,
+        }
     }
 
     /// The same reader, for a value of at most this many bytes.
@@ -54,8 +60,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Whose types they are.
-    pub fn maker(&self) -> Maker {
-        Maker::of(self.version)
+    pub fn dialect(&self) -> Dialect {
+        Dialect::of(self.version)
     }
 
     /// What was not yet read.
@@ -91,23 +97,23 @@ impl<'a> Source for Reader<'a> {
         Ok(Cow::Borrowed(bytes))
     }
 
-    fn unpacks(&mut self, len: u64) -> bool {
-        let left = self.unpacked_bytes_left.checked_sub(len);
-        self.unpacked_bytes_left = left.unwrap_or(self.unpacked_bytes_left);
-        let unpacked = (UNPACKED_BYTES_MAX - self.unpacked_bytes_left) as usize;
+    fn allow_decompression(&mut self, len: u64) -> bool {
+        let left = self.decompressed_bytes_left.checked_sub(len);
+        self.decompressed_bytes_left = left.unwrap_or(self.decompressed_bytes_left);
+        let unpacked = (DECOMPRESSED_BYTES_MAX - self.decompressed_bytes_left) as usize;
         self.is_over_budget = left.is_some() && self.budget.check(unpacked).is_err();
         left.is_some() && !self.is_over_budget
     }
 
-    fn wrong(&self, wrong: Wrong) -> Error {
+    fn malformed(&self, wrong: Malformed) -> Error {
         if self.is_over_budget {
             return Error::TooLarge;
         }
-        Error::Damaged(match wrong {
-            Wrong::Length | Wrong::NotALength => "a length",
-            Wrong::Encoding(_) => "a string",
-            Wrong::Compressed => "a compressed string",
-            Wrong::Number => "a number",
+        Error::Corrupt(match wrong {
+            Malformed::Length | Malformed::NotALength => "a length",
+            Malformed::Encoding(_) => "a string",
+            Malformed::Compressed => "a compressed string",
+            Malformed::Number => "a number",
         })
     }
 }
@@ -140,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn compressed_strings_do_not_become_more_than_an_argument_may_have() {
+    fn decompressed_size_is_bounded() {
         // One byte, and so many references to it, each of which stands for 264 more.
         let packed = |references: usize| {
             let packed = [&b"\x00x"[..], &b"\xe0\xff\x00".repeat(references)].concat();
@@ -151,11 +157,11 @@ mod tests {
         let small = packed(2);
         let mut reader = Reader::new(&small);
         assert_eq!(reader.string().as_deref(), Ok(&[b'x'; 529][..]));
-        assert_eq!(reader.unpacked_bytes_left, UNPACKED_BYTES_MAX - 529);
+        assert_eq!(reader.decompressed_bytes_left, DECOMPRESSED_BYTES_MAX - 529);
         // The bound is that of all together.
-        let mut reader = Reader { unpacked_bytes_left: 528, ..Reader::new(&small) };
-        assert_eq!(reader.string(), Err(Error::Damaged("a compressed string")));
-        let large = packed(1 + UNPACKED_BYTES_MAX as usize / 264);
-        assert_eq!(Reader::new(&large).string(), Err(Error::Damaged("a compressed string")));
+        let mut reader = Reader { decompressed_bytes_left: 528, ..Reader::new(&small) };
+        assert_eq!(reader.string(), Err(Error::Corrupt("a compressed string")));
+        let large = packed(1 + DECOMPRESSED_BYTES_MAX as usize / 264);
+        assert_eq!(Reader::new(&large).string(), Err(Error::Corrupt("a compressed string")));
     }
 }

@@ -3,34 +3,34 @@
 use quorate_keyspace::{HashValue, StringValue, Value};
 
 use super::kind::{HASH, HASH_METADATA, LIST, SET, SORTED_SET_2, STREAM_2, STRING};
-use super::{streams, timed};
+use super::{field_expiry, streams};
 
 /// Appends a value, its type before it.
-pub(super) fn value(value: &Value, expiries: Expiries, out: &mut Vec<u8>) {
+pub(super) fn value(value: &Value, expiries: FieldExpiries, out: &mut Vec<u8>) {
     out.push(kind(value, expiries));
     body(value, expiries, out);
 }
 
 /// Whether the expiries of a hash's fields are written with it. Redis reads such a hash since 7.4.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expiries {
+pub enum FieldExpiries {
     /// They are.
     Kept,
     /// They are left out, and told in another way or not at all.
     Dropped,
 }
 
-impl Expiries {
+impl FieldExpiries {
     /// The hash, if its expiries are written.
-    pub(super) fn timed(self, value: &Value) -> Option<&HashValue> {
-        value.as_hash().filter(|hash| self == Expiries::Kept && hash.first_expiry().is_some())
+    pub(super) fn expiring_hash(self, value: &Value) -> Option<&HashValue> {
+        value.as_hash().filter(|hash| self == FieldExpiries::Kept && hash.first_expiry().is_some())
     }
 }
 
 /// The type under which a value is written.
-pub(super) fn kind(value: &Value, expiries: Expiries) -> u8 {
+pub(super) fn kind(value: &Value, expiries: FieldExpiries) -> u8 {
     match value {
-        Value::Hash(_) if expiries.timed(value).is_some() => HASH_METADATA,
+        Value::Hash(_) if expiries.expiring_hash(value).is_some() => HASH_METADATA,
         Value::String(_) => STRING,
         Value::Hash(_) => HASH,
         Value::List(_) => LIST,
@@ -42,9 +42,9 @@ pub(super) fn kind(value: &Value, expiries: Expiries) -> u8 {
 }
 
 /// Appends a value without its type.
-pub(super) fn body(value: &Value, expiries: Expiries, out: &mut Vec<u8>) {
-    if let Some(hash) = expiries.timed(value) {
-        return timed::save(hash, out);
+pub(super) fn body(value: &Value, expiries: FieldExpiries, out: &mut Vec<u8>) {
+    if let Some(hash) = expiries.expiring_hash(value) {
+        return field_expiry::save(hash, out);
     }
     match value {
         Value::String(StringValue::Int(number)) => integer(*number, out),

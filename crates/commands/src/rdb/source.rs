@@ -27,7 +27,7 @@ const LZF: u8 = 3;
 
 /// What is wrong with the bytes, where they are not merely cut off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wrong {
+pub enum Malformed {
     /// No length begins with this byte.
     Length,
     /// A length is expected, and something begins that only a string can be.
@@ -60,10 +60,10 @@ pub trait Source {
     fn take(&mut self, len: u64) -> Result<Self::Bytes, Self::Error>;
 
     /// Whether it takes so many bytes from a compressed string, which may have said anything.
-    fn unpacks(&mut self, len: u64) -> bool;
+    fn allow_decompression(&mut self, len: u64) -> bool;
 
     /// What it says of bytes that are wrong.
-    fn wrong(&self, wrong: Wrong) -> Self::Error;
+    fn malformed(&self, wrong: Malformed) -> Self::Error;
 
     /// One byte.
     ///
@@ -80,7 +80,7 @@ pub trait Source {
     fn length(&mut self) -> Result<u64, Self::Error> {
         match any_length(self)? {
             Length::Of(length) => Ok(length),
-            Length::Encoded(_) => Err(self.wrong(Wrong::NotALength)),
+            Length::Encoded(_) => Err(self.malformed(Malformed::NotALength)),
         }
     }
 
@@ -97,11 +97,11 @@ pub trait Source {
             Length::Encoded(LZF) => {
                 let (packed, whole) = (self.length()?, self.length()?);
                 let packed = self.take(packed)?;
-                let whole = usize::try_from(whole).ok().filter(|_| self.unpacks(whole));
+                let whole = usize::try_from(whole).ok().filter(|_| self.allow_decompression(whole));
                 let unpacked = whole.and_then(|whole| decompress(&packed, whole));
-                return unpacked.map(Self::Bytes::from).ok_or_else(|| self.wrong(Wrong::Compressed));
+                return unpacked.map(Self::Bytes::from).ok_or_else(|| self.malformed(Malformed::Compressed));
             }
-            Length::Encoded(encoding) => return Err(self.wrong(Wrong::Encoding(encoding))),
+            Length::Encoded(encoding) => return Err(self.malformed(Malformed::Encoding(encoding))),
         };
         Ok(itoa::Buffer::new().format(number).as_bytes().to_vec().into())
     }
@@ -120,7 +120,7 @@ pub trait Source {
                 let (packed, _whole) = (self.length()?, self.length()?);
                 Ok(packed)
             }
-            Length::Encoded(encoding) => Err(self.wrong(Wrong::Encoding(encoding))),
+            Length::Encoded(encoding) => Err(self.malformed(Malformed::Encoding(encoding))),
         }
     }
 
@@ -136,7 +136,7 @@ pub trait Source {
             len => {
                 let text = self.take(len.into())?;
                 let number = std::str::from_utf8(&text).ok().and_then(|text| text.parse().ok());
-                number.ok_or_else(|| self.wrong(Wrong::Number))
+                number.ok_or_else(|| self.malformed(Malformed::Number))
             }
         }
     }
@@ -151,6 +151,6 @@ fn any_length<S: Source + ?Sized>(source: &mut S) -> Result<Length, S::Error> {
         2 if first == 0x80 => Ok(Length::Of(u32::from_be_bytes(source.array()?).into())),
         2 if first == 0x81 => Ok(Length::Of(u64::from_be_bytes(source.array()?))),
         3 => Ok(Length::Encoded(first & 0x3f)),
-        _ => Err(source.wrong(Wrong::Length)),
+        _ => Err(source.malformed(Malformed::Length)),
     }
 }

@@ -16,8 +16,8 @@
 use std::collections::BTreeMap;
 
 use quorate_keyspace::{
-    Blob, Consumer, Group, Millis, ProducerMemory, ProducerMessage, Producers, StreamBuilder, StreamEntries,
-    StreamId, StreamValue,
+    Blob, Consumer, Group, Millis, ProducerMessage, ProducerRetention, Producers, StreamBuilder,
+    StreamEntries, StreamId, StreamValue,
 };
 
 use super::kind::{STREAM, STREAM_3, STREAM_4, STREAM_5};
@@ -28,18 +28,18 @@ use super::{Error, Reader, Source};
 const UNKNOWN: u64 = u64::MAX;
 
 /// The consumer that is given what no consumer has: it stays pending, and `XCLAIM` and `XAUTOCLAIM` find it.
-pub const RELEASED: &[u8] = b"";
+pub const RELEASED_CONSUMER: &[u8] = b"";
 
-const DAMAGED: Error = Error::Damaged("a stream");
+const CORRUPT: Error = Error::Corrupt("a stream");
 
 /// Reads a stream of one of its types.
 pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Error> {
     let mut builder = StreamBuilder::new();
     for _ in 0..reader.length()? {
         let id = reader.string()?;
-        let id = <[u8; 16]>::try_from(&*id).map_err(|_| DAMAGED)?;
+        let id = <[u8; 16]>::try_from(&*id).map_err(|_| CORRUPT)?;
         let data = reader.string()?.into_owned();
-        builder.block(StreamId::from_bytes(id), data).ok_or(DAMAGED)?;
+        builder.block(StreamId::from_bytes(id), data).ok_or(CORRUPT)?;
     }
     let len = reader.length()?;
     let last_id = id(reader)?;
@@ -50,11 +50,11 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
         added = reader.length()?;
     }
     builder.ids(last_id, max_deleted_id, added);
-    let mut stream = builder.finish().filter(|stream| stream.entries().len() as u64 == len).ok_or(DAMAGED)?;
+    let mut stream = builder.finish().filter(|stream| stream.entries().len() as u64 == len).ok_or(CORRUPT)?;
     for _ in 0..reader.length()? {
         let group = group(kind, reader, stream.entries())?;
         if !stream.add_group(group) {
-            return Err(Error::Damaged("a stream with a duplicate consumer group"));
+            return Err(Error::Corrupt("a stream with a duplicate consumer group"));
         }
     }
     if kind >= STREAM_4 {
@@ -65,7 +65,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
 
 /// Reads what producers have sent. Redis writes it of every stream; where there is nothing, nothing is kept.
 fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Error> {
-    let memory = ProducerMemory { seconds: reader.length()?, messages_max: reader.length()? };
+    let memory = ProducerRetention { seconds: reader.length()?, messages_max: reader.length()? };
     let mut known = Vec::new();
     for _ in 0..reader.length()? {
         let producer: std::rc::Rc<[u8]> = reader.string()?.into();
@@ -76,12 +76,12 @@ fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Er
         }
     }
     let (added, duplicates) = (reader.length()?, reader.length()?);
-    if memory == ProducerMemory::default() && added == 0 && duplicates == 0 && known.is_empty() {
+    if memory == ProducerRetention::default() && added == 0 && duplicates == 0 && known.is_empty() {
         return Ok(());
     }
     let mut producers = Producers::new(memory, added, duplicates);
     for (producer, message) in known {
-        producers.restore(&producer, message).ok_or(Error::Damaged("a stream producer"))?;
+        producers.restore(&producer, message).ok_or(Error::Corrupt("a stream producer"))?;
     }
     *stream.producers_mut() = producers;
     Ok(())
@@ -104,7 +104,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
         let id = StreamId::from_bytes(reader.array()?);
         let pending = (Millis(reader.millis()?), reader.length()?);
         if unowned.insert(id, pending).is_some() {
-            return Err(DAMAGED);
+            return Err(CORRUPT);
         }
     }
     for _ in 0..reader.length()? {
@@ -114,11 +114,11 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
         let active = if kind >= STREAM_3 { reader.millis()? } else { seen.0 };
         let consumer = Consumer::new(&name, seen, (active != -1).then_some(Millis(active)));
         if !group.add_consumer(consumer) {
-            return Err(Error::Damaged("a stream with a duplicate consumer"));
+            return Err(Error::Corrupt("a stream with a duplicate consumer"));
         }
         for _ in 0..reader.length()? {
             let id = StreamId::from_bytes(reader.array()?);
-            let (delivered, deliveries) = unowned.remove(&id).ok_or(DAMAGED)?;
+            let (delivered, deliveries) = unowned.remove(&id).ok_or(CORRUPT)?;
             group.assign(id, &name, delivered, deliveries);
         }
     }
@@ -126,13 +126,13 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
     for i in 0..released {
         if i == 0 {
             // One of that name may be there.
-            group.add_consumer(Consumer::new(RELEASED, Millis(0), None));
+            group.add_consumer(Consumer::new(RELEASED_CONSUMER, Millis(0), None));
         }
         let id = StreamId::from_bytes(reader.array()?);
-        let (delivered, deliveries) = unowned.remove(&id).ok_or(DAMAGED)?;
-        group.assign(id, RELEASED, delivered, deliveries);
+        let (delivered, deliveries) = unowned.remove(&id).ok_or(CORRUPT)?;
+        group.assign(id, RELEASED_CONSUMER, delivered, deliveries);
     }
-    if unowned.is_empty() { Ok(group) } else { Err(DAMAGED) }
+    if unowned.is_empty() { Ok(group) } else { Err(CORRUPT) }
 }
 
 /// A stream as a payload begins with it, of one of the types 15, 19 and 26.
@@ -167,8 +167,8 @@ pub(super) fn save(stream: &StreamValue, kind: u8, out: &mut Vec<u8>) {
     if kind >= STREAM_4 {
         let none = Producers::default();
         let producers = stream.producers().unwrap_or(&none);
-        length(producers.memory().seconds, out);
-        length(producers.memory().messages_max, out);
+        length(producers.retention().seconds, out);
+        length(producers.retention().messages_max, out);
         length(producers.iter().len() as u64, out);
         for producer in producers.iter() {
             string(producer.name(), out);

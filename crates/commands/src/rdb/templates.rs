@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use super::kind::HASH_TEMPLATE_LISTPACK;
 use super::{Error, Reader, Source, packed};
 
-const DAMAGED: Error = Error::Damaged("a hash with a template");
+const CORRUPT: Error = Error::Corrupt("a hash with a template");
 
 /// Gives each field and its value to `insert`.
 pub(super) fn load(
@@ -32,9 +32,9 @@ pub(super) fn load(
         if !std::mem::replace(&mut is_value, true) {
             return Ok(());
         }
-        insert(left.next().ok_or(DAMAGED)?, value)
+        insert(left.next().ok_or(CORRUPT)?, value)
     })?;
-    if left.next().is_some() { Err(DAMAGED) } else { Ok(()) }
+    if left.next().is_some() { Err(CORRUPT) } else { Ok(()) }
 }
 
 fn fields<'a>(reader: &mut Reader<'a>) -> Result<Vec<Cow<'a, [u8]>>, Error> {
@@ -50,7 +50,7 @@ fn fields<'a>(reader: &mut Reader<'a>) -> Result<Vec<Cow<'a, [u8]>>, Error> {
                 budget.check(2 * size_of_val(&fields[..]))?;
             }
         }
-        _ => return Err(DAMAGED),
+        _ => return Err(CORRUPT),
     }
     Ok(fields)
 }

@@ -10,13 +10,13 @@ use super::*;
 
 const SEED: Seed = Seed([9; 16]);
 
-fn shape(settings: &Settings) -> Shape<'_> {
-    Shape { seed: SEED, settings }
+fn load_options(settings: &Settings) -> LoadOptions<'_> {
+    LoadOptions { seed: SEED, settings }
 }
 
 fn load_bytes(bytes: &[u8]) -> Result<Value, Error> {
     let (kind, rest) = bytes.split_first().expect("a type");
-    load(*kind, &mut Reader::new(rest), shape(&Settings::default()))
+    load(*kind, &mut Reader::new(rest), load_options(&Settings::default()))
 }
 
 fn samples(rng: &mut Rng) -> Vec<Value> {
@@ -28,7 +28,7 @@ fn samples(rng: &mut Rng) -> Vec<Value> {
     let mut list = ListValue::new();
     for n in 0..rng.index(60) + 1 {
         let (element, limit) = (vec![b'0' + (n % 10) as u8; rng.index(400)], ListLimit::from_setting(-2));
-        list.expect(&[&element], limit);
+        list.convert_for(&[&element], limit);
         list.push(End::Tail, &element, limit);
     }
     let (mut ints, mut words) = (SetValue::new(), SetValue::new());
@@ -94,22 +94,22 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_dumped_is_restored(seed in any::<u64>()) {
+    fn dump_and_restore_round_trip(seed in any::<u64>()) {
         let settings = Settings::default();
         for value in samples(&mut Rng::from_u64(seed)) {
             let payload = dump(&value);
-            let again = restore(&payload, shape(&settings)).expect("what was dumped is restored");
+            let again = restore(&payload, load_options(&settings)).expect("what was dumped is restored");
             prop_assert_eq!(again.encoding_name(), value.encoding_name());
             prop_assert_eq!(again.heap_bytes(), value.heap_bytes());
             prop_assert_eq!(dump(&again), payload);
             // What an older Redis is given has the same elements.
-            let older = restore(&dump_for_older(&value), shape(&settings)).expect("what was dumped is restored");
+            let older = restore(&dump_legacy(&value), load_options(&settings)).expect("what was dumped is restored");
             prop_assert_eq!((older.encoding_name(), older.heap_bytes()), (value.encoding_name(), value.heap_bytes()));
         }
     }
 
     #[test]
-    fn damage_with_the_right_checksum_is_an_error_or_another_value(
+    fn corruption_with_a_valid_checksum_never_panics(
         seed in any::<u64>(),
         mutations in prop::collection::vec((any::<u64>(), any::<u8>(), 0u8..4), 1..5),
     ) {
@@ -130,19 +130,19 @@ proptest! {
             }
             let checksum = crc64(&payload);
             payload.extend(checksum.to_le_bytes());
-            if let Ok(other) = restore(&payload, shape(&settings)) {
+            if let Ok(other) = restore(&payload, load_options(&settings)) {
                 dump(&other);
             }
         }
     }
 
     #[test]
-    fn any_bytes_are_refused_or_read(
+    fn arbitrary_bytes_never_panic(
         kind in 0u8..40,
         version in prop::sample::select(vec![VERSION_SHARED, 15, 80]),
         bytes in prop::collection::vec(any::<u8>(), 0..100),
     ) {
-        let _ = load(kind, &mut Reader::of_version(&bytes, version), shape(&Settings::default()));
+        let _ = load(kind, &mut Reader::of_version(&bytes, version), load_options(&Settings::default()));
     }
 }
 
@@ -228,12 +228,12 @@ fn older_sorted_sets_are_read() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
+fn errors_name_their_cause() {
     let settings = Settings::default();
     let payload = dump(&Value::string(b"text"));
     let mut damaged = payload.clone();
     damaged[2] ^= 1;
-    assert_eq!(restore(&damaged, shape(&settings)).err(), Some(Error::Payload));
+    assert_eq!(restore(&damaged, load_options(&settings)).err(), Some(Error::Payload));
     // A newer version is refused where an older node of the cluster would refuse it.
     let mut newer = payload[..payload.len() - 10].to_vec();
     newer.extend((VERSION_SHARED + 1).to_le_bytes());
@@ -243,24 +243,24 @@ fn what_is_wrong_is_told() {
         [(State::NEWER_PAYLOADS, None), (State::NEWER_PAYLOADS - 1, Some(Error::Payload))]
     {
         state.feature_level = level;
-        let restored = restore_up_to(version_max(&state), usize::MAX, &newer, shape(&settings));
+        let restored = restore_up_to(version_max(&state), usize::MAX, &newer, load_options(&settings));
         assert_eq!(restored.err(), expected, "level {level}");
     }
-    assert_eq!(restore(b"short", shape(&settings)).err(), Some(Error::Payload));
+    assert_eq!(restore(b"short", load_options(&settings)).err(), Some(Error::Payload));
     assert_eq!(load_bytes(b"\x07\x00").err(), Some(Error::Type(7)));
-    assert_eq!(load_bytes(b"\x04\x00").err(), Some(Error::Damaged("a hash")));
+    assert_eq!(load_bytes(b"\x04\x00").err(), Some(Error::Corrupt("a hash")));
     assert_eq!(
         load_bytes(b"\x04\x02\x01a\x01b\x01a\x01c").err(),
-        Some(Error::Damaged("a hash with a duplicate field"))
+        Some(Error::Corrupt("a hash with a duplicate field"))
     );
     assert_eq!(load_bytes(b"\x00\x05ab").err(), Some(Error::Truncated));
 }
 
 /// As Redis 8.2, its pre-releases and Valkey 9.1 write them.
 #[test]
-fn hashes_of_which_fields_expire_are_read() {
+fn hashes_with_field_expiries_are_read() {
     let shown = |kind: u8, version: u16, rest: &[u8]| {
-        let value = load(kind, &mut Reader::of_version(rest, version), shape(&Settings::default()))?;
+        let value = load(kind, &mut Reader::of_version(rest, version), load_options(&Settings::default()))?;
         let hash = value.as_hash().expect("a hash");
         let show = |(field, value, at): (&[u8], &[u8], Option<Millis>)| {
             let [field, value] = [field, value].map(|text| text.escape_ascii().to_string());
@@ -300,22 +300,22 @@ fn hashes_of_which_fields_expire_are_read() {
 
 /// As Redis 8.6 writes one, in the form that `rdb/streams.rs` has.
 #[test]
-fn what_producers_have_added_goes_along_with_a_stream() {
+fn producer_state_is_dumped_with_its_stream() {
     let mut stream = StreamValue::new();
     stream.entries_mut().append(StreamId::new(7, 0), &[b"f", b"1"], StreamLimits::default());
-    stream.producers_mut().note(b"p", b"m", StreamId::new(7, 0), Millis(7));
+    stream.producers_mut().record(b"p", b"m", StreamId::new(7, 0), Millis(7));
     let value = Value::stream(stream);
     let payload = dump(&value);
     let tail = b"\0\x40\x64\x40\x64\x01\x01p\x01\x01m\x07\0\x01\0\x0d\0";
     assert_eq!((payload[0], &payload[payload.len() - 8 - tail.len()..payload.len() - 8]), (26, &tail[..]));
     let settings = Settings::default();
-    let again = restore(&payload, shape(&settings)).expect("what was dumped is restored");
+    let again = restore(&payload, load_options(&settings)).expect("what was dumped is restored");
     assert_eq!(dump(&again), payload);
     let producers = again.as_stream().and_then(StreamValue::producers).expect("they are kept");
     assert_eq!(producers.find(b"p", b"m", Millis(8)), Some(StreamId::new(7, 0)));
     // Servers that do not know it are given what they know.
-    for older in [dump_with(&value, Expiries::Kept), dump_for_older(&value)] {
-        let again = restore(&older, shape(&settings)).expect("what was dumped is restored");
+    for older in [dump_with(&value, FieldExpiries::Kept), dump_legacy(&value)] {
+        let again = restore(&older, load_options(&settings)).expect("what was dumped is restored");
         assert!(again.as_stream().is_some_and(|stream| stream.producers().is_none()), "type {}", older[0]);
     }
 }

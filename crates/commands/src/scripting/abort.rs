@@ -10,14 +10,14 @@
 use quorate_keyspace::{CowTree, Rng};
 use quorate_script::{Abort, Limits};
 
-use crate::blocking::hand_overs::Open;
+use crate::blocking::deliveries::DeliveryItem;
 use crate::{Error, Write};
 
 /// The point before a script's first command.
 pub(super) struct Checkpoint {
-    notices: usize,
+    notifications: usize,
     rng: Rng,
-    hand_overs: CowTree<Open>,
+    deliveries: CowTree<DeliveryItem>,
 }
 
 impl Checkpoint {
@@ -25,7 +25,7 @@ impl Checkpoint {
     pub(super) fn new(write: &mut Write<'_>) -> Checkpoint {
         write.state.keyspace.begin_journal();
         let hand_overs = write.state.hand_overs.capture();
-        Checkpoint { notices: write.events.len(), rng: write.rng.clone(), hand_overs }
+        Checkpoint { notifications: write.events.len(), rng: write.rng.clone(), deliveries: hand_overs }
     }
 
     pub(super) fn commit(self, write: &mut Write<'_>) {
@@ -34,8 +34,8 @@ impl Checkpoint {
 
     pub(super) fn roll_back(self, write: &mut Write<'_>) {
         write.state.keyspace.roll_back();
-        write.state.hand_overs.restore(self.hand_overs);
-        write.events.truncate(self.notices);
+        write.state.hand_overs.restore(self.deliveries);
+        write.events.truncate(self.notifications);
         *write.rng = self.rng;
     }
 }

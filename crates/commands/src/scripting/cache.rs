@@ -11,7 +11,7 @@ use crate::{Args, Error, Read, State, Write};
 const SHORT_SCRIPT_BYTES_MAX: usize = 1024;
 
 /// A script's facts, once it is known to compile.
-pub(super) fn compiled(state: &State, sha: &str, code: &[u8]) -> Result<Script, Error> {
+pub(super) fn compile(state: &State, sha: &str, code: &[u8]) -> Result<Script, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
         return Err(Error::text(format!("ERR Script is longer than {SCRIPT_BYTES_MAX} bytes")));
     }
@@ -22,13 +22,13 @@ pub(super) fn compiled(state: &State, sha: &str, code: &[u8]) -> Result<Script, 
 }
 
 /// Keeps a script for `EVALSHA`.
-pub(super) fn keep(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
-    let script = Arc::new(compiled(state, sha, code)?);
+pub(super) fn compile_and_cache(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
+    let script = Arc::new(compile(state, sha, code)?);
     // A short script may be the one that frees memory.
     if code.len() > SHORT_SCRIPT_BYTES_MAX {
         state.check_overdraft(code.len())?;
     }
-    state.scripts.keep(sha, script.clone());
+    state.scripts.cache(sha, script.clone());
     Ok(script)
 }
 
@@ -36,7 +36,7 @@ pub(super) fn keep(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Scri
 pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sha = quorate_script::sha1_hex(&args[2]);
     if write.state.scripts.script(&sha).is_none() {
-        keep(write.state, &sha, &args[2])?;
+        compile_and_cache(write.state, &sha, &args[2])?;
     }
     reply.bulk(sha.as_bytes());
     Ok(())
@@ -66,7 +66,7 @@ pub(crate) fn flush(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     if args.len() > 3 || args.len() == 3 && !args.is(2, "sync") && !args.is(2, "async") {
         return Err(Error::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    write.state.scripts.forget_scripts();
+    write.state.scripts.flush_scripts();
     reply.ok();
     Ok(())
 }

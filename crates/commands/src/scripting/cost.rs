@@ -24,7 +24,7 @@ const COUNT_DEFAULT: usize = 10;
 const CONSTANT_STEPS: usize = 20_000;
 
 /// How much longer sorting takes than passing over the same elements.
-pub(crate) const SORTING: usize = 8;
+pub(crate) const SORT_COST_FACTOR: usize = 8;
 
 /// The steps of a command about to run.
 pub(super) fn upfront_steps(
@@ -52,12 +52,12 @@ fn steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> usize {
         Work::Accounted => 0,
         Work::Values => sizes.sum(),
         Work::SmallestValue => sizes.min().unwrap_or(0) * keys.len(),
-        Work::Sorting => sizes.sum::<usize>() * SORTING,
+        Work::Sorting => sizes.sum::<usize>() * SORT_COST_FACTOR,
         Work::Pairs => {
             let lengths = sizes.map(|size| size * STRING_BYTES_PER_STEP);
             lengths.fold(1, usize::saturating_mul) / PAIRS_PER_STEP
         }
-        Work::Iteration => counted(args).min(if keys.is_empty() { db.len() } else { sizes.sum() }),
+        Work::Iteration => scan_count(args).min(if keys.is_empty() { db.len() } else { sizes.sum() }),
         Work::Database => db.len(),
         Work::Constant => CONSTANT_STEPS,
     }
@@ -72,9 +72,9 @@ pub(crate) fn value_steps(value: &Value) -> usize {
 }
 
 /// The `COUNT` of an iteration.
-fn counted(args: Args<'_>) -> usize {
-    let place = (2..args.len()).find(|i| args.is(*i, "COUNT"));
-    let count = place.filter(|i| i + 1 < args.len()).and_then(|i| args.integer(i + 1).ok());
+fn scan_count(args: Args<'_>) -> usize {
+    let option = (2..args.len()).find(|i| args.is(*i, "COUNT"));
+    let count = option.filter(|i| i + 1 < args.len()).and_then(|i| args.integer(i + 1).ok());
     count.map_or(COUNT_DEFAULT, |count| usize::try_from(count).unwrap_or(0))
 }
 

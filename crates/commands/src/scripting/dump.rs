@@ -21,7 +21,7 @@ pub(crate) fn write<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 
 pub(super) fn read(version_max: u16, bytes_max: usize, payload: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     let bad = || Error::text("ERR DUMP payload version or checksum are wrong");
-    let mut reader = rdb::checked(version_max, payload).ok_or_else(bad)?.within(bytes_max);
+    let mut reader = rdb::verify_payload(version_max, payload).ok_or_else(bad)?.within(bytes_max);
     let mut codes = Vec::new();
     while !reader.rest().is_empty() {
         let kind = reader.byte().map_err(|_| Error::text("ERR can not read data type"))?;

@@ -24,7 +24,7 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         replace = true;
     }
     let code = args.at(args.len() - 1);
-    let library = checked(write.state, code)?;
+    let library = load_library(write.state, code)?;
     let name = library.name.clone();
     let mut scripts = write.state.scripts.clone();
     add(&mut scripts, library, replace)?;
@@ -34,7 +34,7 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 }
 
 /// A library, once its code has run.
-fn checked(state: &State, code: &[u8]) -> Result<Library, Error> {
+fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
     let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     if state.feature_level < State::NEWER_COMMANDS && first_line.last().is_some_and(u8::is_ascii_whitespace) {
         // An older node of the cluster refuses a space at the end of the line.
@@ -87,7 +87,7 @@ pub(crate) fn flush(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
         3 => return Err(failed("FUNCTION FLUSH only supports SYNC|ASYNC option")),
         _ => return Err(subcommand_syntax(args)),
     }
-    write.state.scripts.forget_libraries();
+    write.state.scripts.flush_libraries();
     reply.ok();
     Ok(())
 }
@@ -189,9 +189,9 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         }
     };
     let mut restored = write.state.scripts.clone();
-    restored.forget_libraries();
+    restored.flush_libraries();
     for code in payload::read(version_max(write.state), write.state.buffer_bytes_max(), &args[2])? {
-        add(&mut restored, checked(write.state, &code)?, false)?;
+        add(&mut restored, load_library(write.state, &code)?, false)?;
     }
     if flush {
         write.state.scripts = restored;

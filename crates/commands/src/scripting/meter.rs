@@ -13,7 +13,7 @@ use quorate_keyspace::ListValue;
 
 use super::cost::{ELEMENT_BYTES_PER_STEP, STRING_BYTES_PER_STEP};
 use crate::Args;
-use crate::ceiling::share;
+use crate::ceiling::proportional_bytes;
 
 /// The work of one command. Only one thread uses it; the atomics keep [`Args`] `Send`.
 #[derive(Debug, Default)]
@@ -57,9 +57,12 @@ impl Args<'_> {
         /// What stepping to the next element costs, as bytes that are compared in the same time.
         const ELEMENT_BYTES: usize = 64;
         const COMPARED_BYTES_PER_STEP: usize = 1024;
-        if self.are_of_script() {
+        if self.is_from_script() {
             let by_wanted = count.saturating_mul(ELEMENT_BYTES + wanted.len()) / COMPARED_BYTES_PER_STEP;
-            self.charge(by_wanted.min(share(list.heap_bytes(), count, list.len()) / ELEMENT_BYTES_PER_STEP));
+            self.charge(
+                by_wanted
+                    .min(proportional_bytes(list.heap_bytes(), count, list.len()) / ELEMENT_BYTES_PER_STEP),
+            );
         }
     }
 

@@ -6,19 +6,19 @@
 
 mod abort;
 mod cache;
-mod caller;
 mod cost;
 mod dump;
+mod host;
 mod info;
 mod libraries;
 mod meter;
 mod replies;
 mod runtime;
 pub(crate) mod session;
-mod tally;
+mod stats;
 
 pub(crate) use self::cache::{debug, exists, flush, kill, load, show};
-pub(crate) use self::cost::{SORTING, value_steps};
+pub(crate) use self::cost::{SORT_COST_FACTOR, value_steps};
 pub(crate) use self::dump::write as dump_libraries;
 pub(crate) use self::libraries::{
     delete, dump, flush as flush_functions, list, load as load_functions, restore, stats,
@@ -32,18 +32,18 @@ use quorate_resp::Reply;
 use quorate_script::{Abort, Call, Flag, Flags, Host, Limits};
 
 use self::abort::Effect;
-use self::caller::{Reading, Writing};
+use self::host::{ReadHost, WriteHost};
 use crate::{Args, Error, Read, State, Write};
 
 /// How much a script may do where a node of an older program applies the same log: all must end it at the same place.
-const OLDER_LIMITS: Limits =
+const LEGACY_LIMITS: Limits =
     Limits { steps_max: 50_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 200, ..Limits::RUN };
 
 fn limits(state: &State) -> Limits {
     let limits = match state.feature_level {
         State::SCRIPT_ROLLBACK.. => Limits { steps_max: state.settings.script_max_steps(), ..Limits::RUN },
         State::LONGER_SCRIPTS.. => Limits::RUN,
-        _ => OLDER_LIMITS,
+        _ => LEGACY_LIMITS,
     };
     Limits { runtime: runtime(state.feature_level), free_bytes: state.free_bytes(), ..limits }
 }
@@ -81,7 +81,7 @@ fn run_writing(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let feature_level = write.state.feature_level;
-    let mut host = Writing::new(write, flags)?;
+    let mut host = WriteHost::new(write, flags)?;
     run(feature_level, call, function, &mut host, reply).map_err(|abort| host.roll_back(abort, call.limits))
 }
 
@@ -95,7 +95,7 @@ fn run_reading(
     if flags.is_some_and(|flags| !flags.has(Flag::NoWrites)) {
         return Err(Error::text("ERR Can not execute a script with write flag using *_ro command."));
     }
-    run(read.state.feature_level, call, function, &mut Reading::new(*read), reply)
+    run(read.state.feature_level, call, function, &mut ReadHost::new(*read), reply)
         .map_err(|abort| abort::error(abort, None, call.limits, Effect::None))
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn eval(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let sha = quorate_script::sha1_hex(&args[1]);
     let script = match write.state.scripts.script(&sha) {
         Some(script) => script,
-        None => cache::keep(write.state, &sha, &args[1])?,
+        None => cache::compile_and_cache(write.state, &sha, &args[1])?,
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(write.state) };
     run_writing(write, call, None, script.flags, reply)
@@ -127,7 +127,7 @@ pub(crate) fn eval_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
     let script = match read.state.scripts.script(&sha) {
         Some(script) => script,
         // A read leaves no trace: the script is not kept.
-        None => Arc::new(cache::compiled(read.state, &sha, &args[1])?),
+        None => Arc::new(cache::compile(read.state, &sha, &args[1])?),
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(read.state) };
     run_reading(read, call, None, script.flags, reply)
@@ -164,10 +164,10 @@ pub(crate) fn fcall_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
 /// none of those can be taken for another.
 pub fn declares_no_writes(state: &State, args: Args<'_>) -> bool {
     let Some(what) = args.get(1) else { return false };
-    let kept = || digest(what).ok().and_then(|sha| state.scripts.script(&sha).map(|script| script.flags));
+    let cached = || digest(what).ok().and_then(|sha| state.scripts.script(&sha).map(|script| script.flags));
     let flags = if what.starts_with(b"#!") {
         quorate_script::script_flags(what).ok().flatten()
-    } else if let Some(flags) = kept() {
+    } else if let Some(flags) = cached() {
         flags
     } else {
         state.scripts.function(what).map(|(_, function)| function.flags)
@@ -207,9 +207,9 @@ fn no_script() -> Error {
     Error::text("NOSCRIPT No matching script. Please use EVAL.")
 }
 
-type Found = (Arc<crate::state::scripts::Loaded>, String, Flags);
+type FoundFunction = (Arc<crate::state::scripts::LoadedLibrary>, String, Flags);
 
-fn function(scripts: &crate::state::scripts::Scripts, args: Args<'_>) -> Result<Found, Error> {
+fn function(scripts: &crate::state::scripts::Scripts, args: Args<'_>) -> Result<FoundFunction, Error> {
     let found = scripts.function(&args[1]);
     let (library, function) = found.ok_or_else(|| Error::text("ERR Function not found"))?;
     let (name, flags) = (function.name.clone(), function.flags);

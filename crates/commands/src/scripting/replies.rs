@@ -53,7 +53,7 @@ impl Replies {
     }
 
     /// Runs a command and decodes its reply, which may take `bytes_max` bytes.
-    pub(super) fn answer(
+    pub(super) fn run(
         &mut self,
         command: &Command,
         resp3: bool,

@@ -13,7 +13,7 @@ use crate::{Args, Error, EventClass, Read, Write};
 /// `SINTER key [key ...]`
 pub(crate) fn sinter(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut count = 0;
     if let Some(sets) = by_size(&sets) {
         intersect(args, &sets, |member| {
@@ -22,7 +22,7 @@ pub(crate) fn sinter(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
             true
         });
     }
-    reply.finish_set(place, count);
+    reply.finish_set(header, count);
     Ok(())
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
             result.insert(member.text(&mut digits), limits, seed) && result.heap_bytes() <= bytes_max
         });
         write.state.check_growth(result.heap_bytes())?;
-        result.make_ints(limits);
+        result.try_convert_to_intset(limits);
     }
     store(write, &args[1], result, "sinterstore", reply);
     Ok(())
@@ -85,8 +85,8 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
     // The encoding does not show: begin with the most that there is.
-    let most = sets.iter().flatten().max_by_key(|set| set.len());
-    let result = most.map_or_else(SetValue::new, |set| SetValue::clone(set));
+    let largest = sets.iter().flatten().max_by_key(|set| set.len());
+    let result = largest.map_or_else(SetValue::new, |set| SetValue::clone(set));
     let limits = SetLimits { ints_max: result.len(), ..SetLimits::default() };
     // With one set nothing is added, so nothing of it is copied.
     let is_shared = distinct(sets.iter().copied().flatten()).len() == 1;
@@ -108,14 +108,15 @@ pub(crate) fn sunionstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 pub(crate) fn sdiff(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
     // Probing needs no copy of the first set.
-    if probes(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.state.buffer_bytes_max()) {
-        let place = reply.deferred();
+    if should_probe(&sets) || sets[0].is_some_and(|first| first.heap_bytes() > read.state.buffer_bytes_max())
+    {
+        let header = reply.deferred();
         let mut count = 0;
         subtract(args, &sets, |member| {
             write_item(member, reply);
             count += 1;
         });
-        reply.finish_set(place, count);
+        reply.finish_set(header, count);
     } else {
         let first = sets[0].map_or_else(SetValue::new, SetValue::clone);
         write_set(&remove_others(args, first, &sets), reply);
@@ -135,7 +136,7 @@ pub(crate) fn sdiffstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
             result.insert(member.text(&mut digits), limits, seed);
         }
     };
-    if probes(&sets) {
+    if should_probe(&sets) {
         subtract(args, &sets, add);
         write.state.check_growth(result.heap_bytes())?;
     } else {
@@ -201,7 +202,7 @@ fn union(
 
 /// True if a difference is found by asking for each member of the first set whether another has it; otherwise the
 /// others' members are removed one by one. Redis' estimate of what is less work.
-fn probes(sets: &[Option<&SetValue>]) -> bool {
+fn should_probe(sets: &[Option<&SetValue>]) -> bool {
     let first = sets[0].map_or(0, SetValue::len);
     let others = sets.iter().flatten();
     let probing = first * others.clone().count() / 2;

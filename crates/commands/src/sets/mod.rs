@@ -8,7 +8,7 @@
 pub(crate) mod algebra;
 pub(crate) mod random;
 pub(crate) mod reading;
-pub(crate) mod walk;
+pub(crate) mod scan;
 pub(crate) mod writing;
 
 use quorate_keyspace::{Entry, SetLimits, SetValue};
@@ -21,7 +21,7 @@ fn as_set(entry: &Entry) -> Result<&SetValue, Error> {
 }
 
 /// The set of an entry that was found to be one.
-fn set_in(entry: &mut Entry) -> &mut SetValue {
+fn set_mut(entry: &mut Entry) -> &mut SetValue {
     entry.value_mut().as_set_mut().expect("the type was checked")
 }
 

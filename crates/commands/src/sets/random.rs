@@ -4,7 +4,7 @@ use quorate_keyspace::{Item, Scope, SetValue};
 use quorate_resp::Reply;
 
 use super::reading::write_set;
-use super::set_in;
+use super::set_mut;
 use crate::items::write_item;
 use crate::{Args, Error, EventClass, Read, Write, sampling};
 
@@ -21,14 +21,14 @@ pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
         }
         return Ok(());
     }
-    let count = args.integer_but_least(2)?;
+    let count = args.negatable_integer(2)?;
     let Some(set) = read.set(&args[1])? else {
         reply.array(0);
         return Ok(());
     };
     if count < 0 {
         let bounded = (reply, read.state.settings.proto_max_bulk_len());
-        return sampling::pick(
+        return sampling::with_replacement(
             set.len(),
             count.unsigned_abs(),
             &mut rng,
@@ -39,7 +39,7 @@ pub(crate) fn srandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     }
     let count = usize::try_from(count).unwrap_or(usize::MAX).min(set.len());
     reply.array(count);
-    sampling::choose(
+    sampling::without_replacement(
         set.len(),
         count,
         &mut rng,
@@ -66,7 +66,7 @@ pub(crate) fn spop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let rank = write.rng.index(len);
     let member = {
         let mut entry = write.get_mut_within(key, Scope::Ranks(rank..rank + 1)).expect("the set was found");
-        set_in(&mut entry).take_nth(rank).expect("a rank is below the number of members")
+        set_mut(&mut entry).take_nth(rank).expect("a rank is below the number of members")
     };
     write.notify(EventClass::Set, "spop", key);
     if len == 1 {
@@ -99,7 +99,7 @@ fn pop_many(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
     let mut rng = write.rng.clone();
     {
         let mut entry = write.get_mut(key).expect("the set was found");
-        let set = set_in(&mut entry);
+        let set = set_mut(&mut entry);
         for left in (len - count + 1..=len).rev() {
             let member = set.take_nth(rng.index(left)).expect("a rank is below the number of members");
             reply.bulk(&member);

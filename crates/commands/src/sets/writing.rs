@@ -3,7 +3,7 @@
 use quorate_keyspace::{SetValue, Value};
 use quorate_resp::Reply;
 
-use super::set_in;
+use super::set_mut;
 use crate::{Args, Error, EventClass, Write};
 
 /// `SADD key member [member ...]`
@@ -49,8 +49,8 @@ impl Write<'_> {
             Some(_) => {
                 let mut entry =
                     self.get_mut_elements(key, members.iter().copied()).expect("the set was found");
-                let set = set_in(&mut entry);
-                set.expect(members.len(), limits, seed);
+                let set = set_mut(&mut entry);
+                set.convert_for(members.len(), limits, seed);
                 add_to(set)
             }
             None => {
@@ -73,7 +73,7 @@ impl Write<'_> {
         }
         let (removed, empty) = {
             let mut entry = self.get_mut_elements(key, members.iter().copied()).expect("the set was found");
-            let set = set_in(&mut entry);
+            let set = set_mut(&mut entry);
             let removed = members.iter().filter(|member| set.remove(member)).count();
             (removed, set.is_empty())
         };

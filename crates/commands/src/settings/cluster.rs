@@ -44,9 +44,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Keys sampled per eviction. Values above 64 count as 64.",
     ),
     Setting::new("maxmemory-eviction-tenacity", Cluster, Integer(0, 100), "10", "Effort spent on eviction.")
-        .kept(),
+        .compatibility_only(),
     Setting::new("maxmemory-clients", Cluster, MemoryOrPercent, "0", "Memory limit for all client buffers.")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "notify-keyspace-events",
         Cluster,
@@ -111,8 +111,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Whether `requirepass-file` has been applied, which happens once. While this is `no`, the next node that \
          starts with that file sets the password, unless one is already set.",
     ),
-    Setting::new("masterauth", Cluster, Secret, "", "Password for a Redis master.").kept(),
-    Setting::new("masteruser", Cluster, Secret, "", "User for a Redis master.").kept(),
+    Setting::new("masterauth", Cluster, Secret, "", "Password for a Redis master.").compatibility_only(),
+    Setting::new("masteruser", Cluster, Secret, "", "User for a Redis master.").compatibility_only(),
     Setting::new(
         "slowlog-log-slower-than",
         Cluster,
@@ -173,7 +173,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "0",
         "Uncompressed nodes at each end of a list.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "set-max-intset-entries",
         Cluster,
@@ -240,7 +240,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Milliseconds after which Redis reports a script as busy. Quorate uses `script-max-steps` instead.",
     )
     .alias("lua-time-limit")
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lazyfree-lazy-eviction",
         Cluster,
@@ -248,7 +248,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Free evicted values in the background. Quorate always does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lazyfree-lazy-expire",
         Cluster,
@@ -256,7 +256,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Free expired values in the background. Quorate always does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lazyfree-lazy-server-del",
         Cluster,
@@ -264,7 +264,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Free replaced values in the background. Quorate always does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lazyfree-lazy-user-del",
         Cluster,
@@ -272,7 +272,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Make `DEL` free values in the background. Quorate always does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lazyfree-lazy-user-flush",
         Cluster,
@@ -280,7 +280,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Make `FLUSHALL` free values in the background. Quorate always does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "active-expire-effort",
         Cluster,
@@ -288,7 +288,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "1",
         "Effort spent searching for expired keys. Quorate uses an expiry index.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "lfu-log-factor",
         Cluster,
@@ -303,10 +303,14 @@ pub(super) const SETTINGS: &[Setting] = &[
         "1",
         "Minutes after which a key's LFU counter decays.",
     ),
-    Setting::new("hz", Cluster, Integer(0, INT_MAX), "10", "Frequency of Redis' background tasks.").kept(),
-    Setting::new("dynamic-hz", Cluster, Switch, "yes", "Scale `hz` with the number of clients.").kept(),
-    Setting::new("activerehashing", Cluster, Switch, "yes", "Rehash tables in the background.").kept(),
-    Setting::new("activedefrag", Cluster, Switch, "no", "Defragment memory in the background.").kept(),
+    Setting::new("hz", Cluster, Integer(0, INT_MAX), "10", "Frequency of Redis' background tasks.")
+        .compatibility_only(),
+    Setting::new("dynamic-hz", Cluster, Switch, "yes", "Scale `hz` with the number of clients.")
+        .compatibility_only(),
+    Setting::new("activerehashing", Cluster, Switch, "yes", "Rehash tables in the background.")
+        .compatibility_only(),
+    Setting::new("activedefrag", Cluster, Switch, "no", "Defragment memory in the background.")
+        .compatibility_only(),
     Setting::new(
         "save",
         Cluster,
@@ -314,9 +318,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "",
         "RDB save points. Quorate's log is always durable, and its size triggers snapshots.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new("appendonly", Cluster, Switch, "no", "Enable the AOF. Quorate always writes its Raft log.")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "appendfsync",
         Cluster,
@@ -324,7 +328,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "everysec",
         "AOF fsync policy. Quorate always fsyncs before it replies.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "no-appendfsync-on-rewrite",
         Cluster,
@@ -332,7 +336,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Skip fsync during a snapshot. Quorate never does.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "auto-aof-rewrite-percentage",
         Cluster,
@@ -340,7 +344,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "100",
         "AOF growth that triggers a rewrite.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "auto-aof-rewrite-min-size",
         Cluster,
@@ -348,9 +352,10 @@ pub(super) const SETTINGS: &[Setting] = &[
         "64mb",
         "Minimum AOF size for a rewrite.",
     )
-    .kept(),
-    Setting::new("aof-use-rdb-preamble", Cluster, Switch, "yes", "Start the AOF in RDB format.").kept(),
-    Setting::new("aof-load-truncated", Cluster, Switch, "yes", "Load a truncated AOF.").kept(),
+    .compatibility_only(),
+    Setting::new("aof-use-rdb-preamble", Cluster, Switch, "yes", "Start the AOF in RDB format.")
+        .compatibility_only(),
+    Setting::new("aof-load-truncated", Cluster, Switch, "yes", "Load a truncated AOF.").compatibility_only(),
     Setting::new(
         "aof-rewrite-incremental-fsync",
         Cluster,
@@ -358,9 +363,10 @@ pub(super) const SETTINGS: &[Setting] = &[
         "yes",
         "Incremental fsync during an AOF rewrite.",
     )
-    .kept(),
-    Setting::new("aof-timestamp-enabled", Cluster, Switch, "no", "Write timestamps to the AOF.").kept(),
-    Setting::new("rdbcompression", Cluster, Switch, "yes", "Compress RDB files.").kept(),
+    .compatibility_only(),
+    Setting::new("aof-timestamp-enabled", Cluster, Switch, "no", "Write timestamps to the AOF.")
+        .compatibility_only(),
+    Setting::new("rdbcompression", Cluster, Switch, "yes", "Compress RDB files.").compatibility_only(),
     Setting::new(
         "rdb-save-incremental-fsync",
         Cluster,
@@ -368,8 +374,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "yes",
         "Incremental fsync during an RDB save.",
     )
-    .kept(),
-    Setting::new("rdb-del-sync-files", Cluster, Switch, "no", "Delete RDB files made for replicas.").kept(),
+    .compatibility_only(),
+    Setting::new("rdb-del-sync-files", Cluster, Switch, "no", "Delete RDB files made for replicas.")
+        .compatibility_only(),
     Setting::new(
         "stop-writes-on-bgsave-error",
         Cluster,
@@ -377,7 +384,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "yes",
         "Reject writes after a failed RDB save.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "sanitize-dump-payload",
         Cluster,
@@ -385,7 +392,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Depth of `RESTORE` payload validation.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "tracking-table-max-keys",
         Cluster,
@@ -393,7 +400,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "1000000",
         "Maximum keys tracked for client-side caching.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "acllog-max-len",
         Cluster,
@@ -416,7 +423,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Replicas that Redis needs to accept writes. Quorate always needs a quorum.",
     )
     .alias("min-slaves-to-write")
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "min-replicas-max-lag",
         Cluster,
@@ -425,7 +432,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Lag in seconds above which Redis does not count a replica.",
     )
     .alias("min-slaves-max-lag")
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "repl-backlog-size",
         Cluster,
@@ -441,7 +448,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Seconds for which a disconnected Redis replica can resync partially. 0: no limit.",
     ),
     Setting::new("repl-timeout", Cluster, Integer(1, INT_MAX), "60", "Replication timeout in seconds.")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "repl-ping-replica-period",
         Cluster,
@@ -450,9 +457,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Seconds between pings to replicas.",
     )
     .alias("repl-ping-slave-period")
-    .kept(),
+    .compatibility_only(),
     Setting::new("repl-diskless-sync", Cluster, Switch, "yes", "Send RDB data to replicas without a file.")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "repl-diskless-sync-delay",
         Cluster,
@@ -460,9 +467,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "5",
         "Seconds to wait for more replicas.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new("repl-disable-tcp-nodelay", Cluster, Switch, "no", "Disable TCP_NODELAY to replicas.")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "replica-serve-stale-data",
         Cluster,
@@ -471,7 +478,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Let a disconnected Redis replica serve reads. Quorate uses `read-mode`.",
     )
     .alias("slave-serve-stale-data")
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "replica-read-only",
         Cluster,
@@ -480,7 +487,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Make Redis replicas reject writes. Every Quorate node accepts writes.",
     )
     .alias("slave-read-only")
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "replica-priority",
         Cluster,
@@ -489,13 +496,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Priority of a Redis replica in a failover.",
     )
     .alias("slave-priority")
-    .kept(),
+    .compatibility_only(),
     Setting::new("replica-lazy-flush", Cluster, Switch, "no", "Flush a Redis replica in the background.")
         .alias("slave-lazy-flush")
-        .kept(),
+        .compatibility_only(),
     Setting::new("replica-ignore-maxmemory", Cluster, Switch, "yes", "Disable eviction on a Redis replica.")
         .alias("slave-ignore-maxmemory")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "shutdown-timeout",
         Cluster,
@@ -503,10 +510,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "10",
         "Seconds that Redis waits for replicas at shutdown.",
     )
-    .kept(),
-    Setting::new("crash-log-enabled", Cluster, Switch, "yes", "Write a crash report.").kept(),
-    Setting::new("crash-memcheck-enabled", Cluster, Switch, "yes", "Test memory after a crash.").kept(),
-    Setting::new("jemalloc-bg-thread", Cluster, Switch, "yes", "Enable jemalloc's background thread.").kept(),
+    .compatibility_only(),
+    Setting::new("crash-log-enabled", Cluster, Switch, "yes", "Write a crash report.").compatibility_only(),
+    Setting::new("crash-memcheck-enabled", Cluster, Switch, "yes", "Test memory after a crash.")
+        .compatibility_only(),
+    Setting::new("jemalloc-bg-thread", Cluster, Switch, "yes", "Enable jemalloc's background thread.")
+        .compatibility_only(),
     Setting::new(
         "protected-mode",
         Cluster,

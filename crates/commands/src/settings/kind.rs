@@ -238,12 +238,12 @@ fn parse_output_limits(text: &[u8], current: Option<&Value>) -> Result<Value, Re
     };
     for [class, hard, soft, seconds] in groups {
         let class: &[u8] = if class.eq_ignore_ascii_case(b"replica") { b"slave" } else { class };
-        let place = CLIENT_CLASSES
+        let index = CLIENT_CLASSES
             .iter()
             .position(|known| known.as_bytes().eq_ignore_ascii_case(class))
             .ok_or("Invalid client class specified in buffer limit configuration.")?;
         let bad = "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
-        limits[place] = OutputLimit {
+        limits[index] = OutputLimit {
             hard_bytes: parse_memory(hard).ok_or(bad)?,
             soft_bytes: parse_memory(soft).ok_or(bad)?,
             soft_seconds: parse_i64(seconds).filter(|seconds| *seconds >= 0).ok_or(bad)?,
@@ -290,7 +290,7 @@ mod tests {
 
     /// Each of these is a few bytes, and eight once it is shown.
     #[test]
-    fn small_percentiles_are_refused_where_they_become_too_long() {
+    fn percentiles_too_long_after_normalisation_are_rejected() {
         let words = |count: usize| vec!["1e-6"; count].join(" ");
         assert!(Kind::Percentiles.parse(words(819).as_bytes(), None).is_err());
         assert!(Kind::Percentiles.parse(words(455).as_bytes(), None).is_ok());
@@ -299,7 +299,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_is_read_again(
+        fn rendered_values_parse_back(
             words in prop::collection::vec("[0-9.e-]{0,5}|[0-9]{1,19}(kb|MB|g|%|)|yes|two|normal|replica|pubsub|[A-Za-z]{1,3}", 0..9),
         ) {
             check(words.join(" ").as_bytes());

@@ -43,7 +43,7 @@ pub struct Setting {
 pub enum Scope {
     /// The same on all nodes, replicated, changed by `CONFIG SET`.
     Cluster,
-    /// A node's own, fixed while it runs, but for [those that it can change](is_of_node).
+    /// A node's own, fixed while it runs, but for [those that it can change](is_node_local).
     Node,
 }
 
@@ -62,7 +62,7 @@ impl Setting {
         Setting { alias: Some(alias), ..self }
     }
 
-    const fn kept(self) -> Setting {
+    const fn compatibility_only(self) -> Setting {
         Setting { used: false, ..self }
     }
 
@@ -112,7 +112,7 @@ pub fn is_secret(name: &[u8]) -> bool {
 }
 
 /// Whether `CONFIG SET` of that name is for the node that is asked, and not for the cluster.
-pub fn is_of_node(name: &[u8]) -> bool {
+pub fn is_node_local(name: &[u8]) -> bool {
     SettingId::find(name) == Some(LOGLEVEL)
 }
 
@@ -220,18 +220,18 @@ impl Settings {
         for (i, (name, _)) in pairs.iter().enumerate() {
             let id = SettingId::find(name).ok_or_else(|| unknown(name))?;
             if id.row().scope != scope {
-                return Err(refused(name, "can't set immutable config"));
+                return Err(rejected(name, "can't set immutable config"));
             }
             // A setting may be named twice if once by its alias: the last one counts, as in Redis.
             if pairs[..i].iter().any(|(earlier, _)| earlier.eq_ignore_ascii_case(name)) {
-                return Err(refused(name, "duplicate parameter"));
+                return Err(rejected(name, "duplicate parameter"));
             }
             ids.push(id);
         }
         let mut values = Vec::clone(&self.values);
         for ((name, text), id) in pairs.iter().zip(ids) {
             let value = &mut values[id.0];
-            *value = id.row().parse(text, Some(value)).map_err(|reason| refused(name, &reason))?;
+            *value = id.row().parse(text, Some(value)).map_err(|reason| rejected(name, &reason))?;
         }
         self.values = Arc::new(values);
         Ok(())
@@ -448,7 +448,7 @@ fn unknown(name: &[u8]) -> Error {
     Error::text(format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'"))
 }
 
-pub(crate) fn refused(name: &[u8], reason: &str) -> Error {
+pub(crate) fn rejected(name: &[u8], reason: &str) -> Error {
     let name = String::from_utf8_lossy(name);
     Error::text(format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
 }

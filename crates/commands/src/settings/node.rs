@@ -24,9 +24,10 @@ pub(super) const SETTINGS: &[Setting] = &[
         "",
         "Passphrase of the key. Quorate reads only unencrypted keys.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new("tls-ca-cert-file", Node, Text, "", "CAs that sign client certificates."),
-    Setting::new("tls-ca-cert-dir", Node, Text, "", "Directory of CAs. Quorate reads one CA file.").kept(),
+    Setting::new("tls-ca-cert-dir", Node, Text, "", "Directory of CAs. Quorate reads one CA file.")
+        .compatibility_only(),
     Setting::new(
         "tls-auth-clients",
         Node,
@@ -36,13 +37,15 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     Setting::new("tls-protocols", Node, Text, "", "Allowed TLS versions; empty: TLSv1.2 and TLSv1.3."),
     Setting::new("tls-replication", Node, Switch, "no", "Whether traffic between nodes uses TLS."),
-    Setting::new("tls-cluster", Node, Switch, "no", "Use TLS on the Redis Cluster bus.").kept(),
+    Setting::new("tls-cluster", Node, Switch, "no", "Use TLS on the Redis Cluster bus.").compatibility_only(),
     Setting::new("tls-ciphers", Node, Text, "", "TLS 1.2 ciphers. Quorate offers a fixed, secure set.")
-        .kept(),
+        .compatibility_only(),
     Setting::new("tls-ciphersuites", Node, Text, "", "TLS 1.3 cipher suites. Quorate offers a fixed set.")
-        .kept(),
-    Setting::new("tls-prefer-server-ciphers", Node, Switch, "no", "Prefer the server's cipher order.").kept(),
-    Setting::new("tls-session-caching", Node, Switch, "yes", "Enable TLS session resumption.").kept(),
+        .compatibility_only(),
+    Setting::new("tls-prefer-server-ciphers", Node, Switch, "no", "Prefer the server's cipher order.")
+        .compatibility_only(),
+    Setting::new("tls-session-caching", Node, Switch, "yes", "Enable TLS session resumption.")
+        .compatibility_only(),
     Setting::new(
         "tls-session-cache-size",
         Node,
@@ -50,7 +53,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "20480",
         "Maximum cached TLS sessions.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "tls-session-cache-timeout",
         Node,
@@ -58,8 +61,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "300",
         "Seconds for which a TLS session is cached.",
     )
-    .kept(),
-    Setting::new("tcp-backlog", Node, Integer(0, INT_MAX), "511", "Length of the TCP listen queue.").kept(),
+    .compatibility_only(),
+    Setting::new("tcp-backlog", Node, Integer(0, INT_MAX), "511", "Length of the TCP listen queue.")
+        .compatibility_only(),
     Setting::new(
         "dir",
         Node,
@@ -74,9 +78,9 @@ pub(super) const SETTINGS: &[Setting] = &[
         "dump.rdb",
         "Name of the file that `BGSAVE` writes if `rdb-file` is set.",
     ),
-    Setting::new("appendfilename", Node, Text, "appendonly.aof", "Name of the AOF.").kept(),
-    Setting::new("appenddirname", Node, Text, "appendonlydir", "Directory of the AOF.").kept(),
-    Setting::new("logfile", Node, Text, "", "Log file. Quorate logs to standard error.").kept(),
+    Setting::new("appendfilename", Node, Text, "appendonly.aof", "Name of the AOF.").compatibility_only(),
+    Setting::new("appenddirname", Node, Text, "appendonlydir", "Directory of the AOF.").compatibility_only(),
+    Setting::new("logfile", Node, Text, "", "Log file. Quorate logs to standard error.").compatibility_only(),
     Setting::new(
         "loglevel",
         Node,
@@ -84,8 +88,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "notice",
         "Log level. `CONFIG SET` changes it on the node that receives the command, until that node restarts.",
     ),
-    Setting::new("pidfile", Node, Text, "", "PID file.").kept(),
-    Setting::new("daemonize", Node, Switch, "no", "Run as a daemon.").kept(),
+    Setting::new("pidfile", Node, Text, "", "PID file.").compatibility_only(),
+    Setting::new("daemonize", Node, Switch, "no", "Run as a daemon.").compatibility_only(),
     Setting::new(
         "supervised",
         Node,
@@ -93,16 +97,21 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Type of process supervisor.",
     )
-    .kept(),
-    Setting::new("syslog-enabled", Node, Switch, "no", "Log to syslog.").kept(),
-    Setting::new("syslog-ident", Node, Text, "redis", "Identity in syslog.").kept(),
-    Setting::new("aclfile", Node, Text, "", "ACL file. Quorate replicates users instead.").kept(),
-    Setting::new("rdbchecksum", Node, Switch, "yes", "Checksum RDB files. Quorate always does.").kept(),
-    Setting::new("io-threads", Node, Integer(1, 128), "1", "Number of I/O threads.").kept(),
-    Setting::new("io-threads-do-reads", Node, Switch, "no", "Use I/O threads for reads too.").kept(),
-    Setting::new("always-show-logo", Node, Switch, "no", "Print the Redis logo at startup.").kept(),
-    Setting::new("set-proc-title", Node, Switch, "yes", "Show status in the process title.").kept(),
-    Setting::new("disable-thp", Node, Switch, "yes", "Disable transparent huge pages.").kept(),
+    .compatibility_only(),
+    Setting::new("syslog-enabled", Node, Switch, "no", "Log to syslog.").compatibility_only(),
+    Setting::new("syslog-ident", Node, Text, "redis", "Identity in syslog.").compatibility_only(),
+    Setting::new("aclfile", Node, Text, "", "ACL file. Quorate replicates users instead.")
+        .compatibility_only(),
+    Setting::new("rdbchecksum", Node, Switch, "yes", "Checksum RDB files. Quorate always does.")
+        .compatibility_only(),
+    Setting::new("io-threads", Node, Integer(1, 128), "1", "Number of I/O threads.").compatibility_only(),
+    Setting::new("io-threads-do-reads", Node, Switch, "no", "Use I/O threads for reads too.")
+        .compatibility_only(),
+    Setting::new("always-show-logo", Node, Switch, "no", "Print the Redis logo at startup.")
+        .compatibility_only(),
+    Setting::new("set-proc-title", Node, Switch, "yes", "Show status in the process title.")
+        .compatibility_only(),
+    Setting::new("disable-thp", Node, Switch, "yes", "Disable transparent huge pages.").compatibility_only(),
     Setting::new(
         "cluster-enabled",
         Node,
@@ -119,7 +128,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     ),
     Setting::new("replicaof", Node, Text, "", "Master to replicate from. A node cannot be a Redis replica.")
         .alias("slaveof")
-        .kept(),
+        .compatibility_only(),
     Setting::new(
         "enable-debug-command",
         Node,
@@ -134,7 +143,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Which clients may load modules. Quorate has no modules.",
     )
-    .kept(),
+    .compatibility_only(),
     Setting::new(
         "enable-protected-configs",
         Node,
@@ -142,5 +151,5 @@ pub(super) const SETTINGS: &[Setting] = &[
         "no",
         "Which clients may change protected settings.",
     )
-    .kept(),
+    .compatibility_only(),
 ];

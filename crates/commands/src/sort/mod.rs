@@ -12,9 +12,9 @@ use quorate_keyspace::{Blob, ListValue, Value};
 use quorate_resp::Reply;
 
 use self::pattern::Pattern;
-use crate::ceiling::share;
+use crate::ceiling::proportional_bytes;
 use crate::command::{KeyFlag, KeyFlags};
-use crate::scripting::SORTING;
+use crate::scripting::SORT_COST_FACTOR;
 use crate::{Args, Error, EventClass, KeyPosition, Read, State, User, Write, lookup};
 
 /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`
@@ -83,7 +83,7 @@ const LIST_ELEMENT_BYTES: usize = 8;
 const SORTED_ELEMENT_BYTES: usize = 64;
 
 /// The bytes that patterns have found so far.
-struct Copied<'a> {
+struct LookupBudget<'a> {
     args: Args<'a>,
     bytes: usize,
     /// What the memory ceiling leaves for them.
@@ -91,9 +91,14 @@ struct Copied<'a> {
     feature_level: u32,
 }
 
-impl<'a> Copied<'a> {
-    fn new(state: &State, args: Args<'a>) -> Copied<'a> {
-        Copied { args, bytes: 0, bytes_max: state.buffer_bytes_max(), feature_level: state.feature_level }
+impl<'a> LookupBudget<'a> {
+    fn new(state: &State, args: Args<'a>) -> LookupBudget<'a> {
+        LookupBudget {
+            args,
+            bytes: 0,
+            bytes_max: state.buffer_bytes_max(),
+            feature_level: state.feature_level,
+        }
     }
 
     fn add(&mut self, found: Option<Blob>) -> Result<Option<Blob>, Error> {
@@ -204,7 +209,7 @@ impl<'a> Options<'a> {
         if self.get.is_empty() {
             return Ok(elements.into_iter().map(Some).collect());
         }
-        let (mut found, mut copied) = (Vec::new(), Copied::new(read.state, self.args));
+        let (mut found, mut copied) = (Vec::new(), LookupBudget::new(read.state, self.args));
         for element in &elements {
             for pattern in &self.get {
                 found.push(copied.add(pattern.look_up(read, element))?);
@@ -219,7 +224,8 @@ impl<'a> Options<'a> {
         let value = entry.value();
         let is_set = value.as_set().is_some();
         let (start, end) = self.bounds(order::len(value)?);
-        let sorts_for_script = self.args.are_of_script() && read.state.feature_level >= State::NEWER_COMMANDS;
+        let sorts_for_script =
+            self.args.is_from_script() && read.state.feature_level >= State::NEWER_COMMANDS;
         let (by, alpha) = match self.by {
             // What is stored must not be in a set's own order, and scripts rely on one that never changes.
             By::Nothing if is_set && (self.store.is_some() || sorts_for_script) => (By::Element, true),
@@ -227,8 +233,10 @@ impl<'a> Options<'a> {
         };
         let len = order::len(value)?;
         let copied = if matches!(by, By::Nothing) { end - start } else { len };
-        read.state.check_buffer(share(value.heap_bytes(), copied, len) + copied * SORTED_ELEMENT_BYTES)?;
-        let visits = if matches!(by, By::Nothing) { copied } else { copied * SORTING };
+        read.state.check_buffer(
+            proportional_bytes(value.heap_bytes(), copied, len) + copied * SORTED_ELEMENT_BYTES,
+        )?;
+        let visits = if matches!(by, By::Nothing) { copied } else { copied * SORT_COST_FACTOR };
         self.args.charge_elements(visits, len, value.heap_bytes());
         if matches!(by, By::Nothing) {
             return Ok(order::native(value, start..end, self.descending));
@@ -236,7 +244,7 @@ impl<'a> Options<'a> {
         let mut elements = order::native(value, 0..len, false);
         match (by, alpha) {
             (By::Pattern(pattern), true) => {
-                let mut copied = Copied::new(read.state, self.args);
+                let mut copied = LookupBudget::new(read.state, self.args);
                 let text = |element: &Blob| copied.add(pattern.look_up(read, element));
                 order::by_text(&mut elements, self.descending, text)?;
             }

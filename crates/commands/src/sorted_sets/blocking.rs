@@ -5,9 +5,9 @@ use std::ops::Range;
 use quorate_keyspace::{Millis, Value};
 use quorate_resp::Reply;
 
-use super::popping::{End, Pops, write_popped};
-use super::sorted_set_in;
-use crate::blocking::{Kind, seconds};
+use super::popping::{End, MultiPop, write_popped};
+use super::sorted_set_mut;
+use crate::blocking::{BlockType, parse_timeout};
 use crate::{Args, Error, EventClass, Write};
 
 /// `BZPOPMIN key [key ...] timeout`
@@ -22,10 +22,11 @@ pub(crate) fn bzpopmax(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply)
 
 /// `BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(crate) fn bzmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = Pops::parse(args, 2)?;
-    let timeout_millis = seconds(args, 1)?;
-    write.may_wait(timeout_millis);
-    if !pops.take_first(write, args, reply)? && !write.wait(Kind::SortedSet, args, pops.keys, timeout_millis)
+    let pops = MultiPop::parse(args, 2)?;
+    let timeout_millis = parse_timeout(args, 1)?;
+    write.declare_blocking(timeout_millis);
+    if !pops.pop_first(write, args, reply)?
+        && !write.block_for_keys(BlockType::SortedSet, args, pops.keys, timeout_millis)
     {
         reply.null_array();
     }
@@ -34,9 +35,9 @@ pub(crate) fn bzmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
 
 fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Result<(), Error> {
     let timeout_at = args.len() - 1;
-    let timeout_millis = seconds(args, timeout_at)?;
+    let timeout_millis = parse_timeout(args, timeout_at)?;
     let keys: Range<usize> = 1..timeout_at;
-    write.may_wait(timeout_millis);
+    write.declare_blocking(timeout_millis);
     for key in &args.as_slice()[keys.clone()] {
         if let Some(set) = write.sorted_set(key)? {
             let ranks = end.ranks(set, 1);
@@ -47,7 +48,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
             return Ok(());
         }
     }
-    if !write.wait(Kind::SortedSet, args, keys, timeout_millis) {
+    if !write.block_for_keys(BlockType::SortedSet, args, keys, timeout_millis) {
         reply.null_array();
     }
     Ok(())
@@ -68,7 +69,7 @@ impl Write<'_> {
         if !is_new {
             let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
             let mut entry = self.get_mut(key).expect("the members were found");
-            let set = sorted_set_in(&mut entry);
+            let set = sorted_set_mut(&mut entry);
             for (member, score) in members {
                 if set.score(member).is_none() {
                     set.insert(member, *score, limits, seed);

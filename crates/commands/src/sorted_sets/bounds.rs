@@ -17,9 +17,9 @@ pub(crate) struct ScoreRange {
 
 /// Names between two bounds; meant for members that share one score.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct NameRange<'a> {
-    min: NameBound<'a>,
-    max: NameBound<'a>,
+pub(crate) struct LexRange<'a> {
+    min: LexBound<'a>,
+    max: LexBound<'a>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +29,7 @@ struct Bound<T> {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum NameBound<'a> {
+enum LexBound<'a> {
     /// Before every name.
     Lowest,
     At(Bound<&'a [u8]>),
@@ -90,49 +90,49 @@ fn score_bound(text: &[u8]) -> Option<Bound<f64>> {
     Some(Bound { at, exclusive })
 }
 
-impl<'a> NameRange<'a> {
+impl<'a> LexRange<'a> {
     /// Reads both bounds: `-`, `+`, or a name behind `[`, or `(` if it is left out itself.
-    pub(crate) fn parse(min: &'a [u8], max: &'a [u8]) -> Result<NameRange<'a>, Error> {
-        let bound = |text| name_bound(text).ok_or(Error::text("ERR min or max not valid string range item"));
-        Ok(NameRange { min: bound(min)?, max: bound(max)? })
+    pub(crate) fn parse(min: &'a [u8], max: &'a [u8]) -> Result<LexRange<'a>, Error> {
+        let bound = |text| lex_bound(text).ok_or(Error::text("ERR min or max not valid string range item"));
+        Ok(LexRange { min: bound(min)?, max: bound(max)? })
     }
 
     /// The ranks of the members in the range. `backwards` says from where the caller will walk.
     pub(crate) fn ranks(&self, set: &SortedSetValue, backwards: bool) -> Range<usize> {
         if set.encoding() == SortedSetEncoding::Listpack {
-            return self.walked(set, backwards);
+            return self.ranks_by_scan(set, backwards);
         }
-        let start = first_rank_without(set, |name| !self.from(name));
-        let end = first_rank_without(set, |name| self.to(name));
+        let start = first_rank_without(set, |name| !self.above_min(name));
+        let end = first_rank_without(set, |name| self.below_max(name));
         start..end.max(start)
     }
 
     /// What Redis finds in a compact set, by a walk from one end. Where scores differ the names are in no order, and
     /// this makes a difference.
-    fn walked(&self, set: &SortedSetValue, backwards: bool) -> Range<usize> {
+    fn ranks_by_scan(&self, set: &SortedSetValue, backwards: bool) -> Range<usize> {
         let mut names = set.iter().map(|(name, _)| name);
-        let outside = names.clone().next_back().is_none_or(|last| !self.from(last))
-            || names.clone().next().is_none_or(|first| !self.to(first));
+        let outside = names.clone().next_back().is_none_or(|last| !self.above_min(last))
+            || names.clone().next().is_none_or(|first| !self.below_max(first));
         if self.is_empty() || outside {
             return 0..0;
         }
         if backwards {
-            let end = names.rposition(|name| self.to(name)).map_or(0, |last| last + 1);
-            let count = set.iter().take(end).rev().take_while(|(name, _)| self.from(name)).count();
+            let end = names.rposition(|name| self.below_max(name)).map_or(0, |last| last + 1);
+            let count = set.iter().take(end).rev().take_while(|(name, _)| self.above_min(name)).count();
             return end - count..end;
         }
-        let start = names.position(|name| self.from(name)).unwrap_or(set.len());
-        let count = set.iter().skip(start).take_while(|(name, _)| self.to(name)).count();
+        let start = names.position(|name| self.above_min(name)).unwrap_or(set.len());
+        let count = set.iter().skip(start).take_while(|(name, _)| self.below_max(name)).count();
         start..start + count
     }
 
     fn is_empty(&self) -> bool {
         match (self.min, self.max) {
-            (NameBound::Highest, NameBound::Lowest | NameBound::At(_)) => true,
-            (NameBound::At(_), NameBound::Lowest) => true,
-            (NameBound::Lowest, NameBound::Lowest) | (NameBound::Highest, NameBound::Highest) => false,
-            (NameBound::Lowest, _) | (_, NameBound::Highest) => false,
-            (NameBound::At(min), NameBound::At(max)) => match min.at.cmp(max.at) {
+            (LexBound::Highest, LexBound::Lowest | LexBound::At(_)) => true,
+            (LexBound::At(_), LexBound::Lowest) => true,
+            (LexBound::Lowest, LexBound::Lowest) | (LexBound::Highest, LexBound::Highest) => false,
+            (LexBound::Lowest, _) | (_, LexBound::Highest) => false,
+            (LexBound::At(min), LexBound::At(max)) => match min.at.cmp(max.at) {
                 Ordering::Less => false,
                 Ordering::Equal => min.exclusive || max.exclusive,
                 Ordering::Greater => true,
@@ -140,19 +140,19 @@ impl<'a> NameRange<'a> {
         }
     }
 
-    fn from(&self, name: &[u8]) -> bool {
+    fn above_min(&self, name: &[u8]) -> bool {
         match self.min {
-            NameBound::Lowest => true,
-            NameBound::At(min) => name > min.at || name == min.at && !min.exclusive,
-            NameBound::Highest => false,
+            LexBound::Lowest => true,
+            LexBound::At(min) => name > min.at || name == min.at && !min.exclusive,
+            LexBound::Highest => false,
         }
     }
 
-    fn to(&self, name: &[u8]) -> bool {
+    fn below_max(&self, name: &[u8]) -> bool {
         match self.max {
-            NameBound::Lowest => false,
-            NameBound::At(max) => name < max.at || name == max.at && !max.exclusive,
-            NameBound::Highest => true,
+            LexBound::Lowest => false,
+            LexBound::At(max) => name < max.at || name == max.at && !max.exclusive,
+            LexBound::Highest => true,
         }
     }
 }
@@ -174,12 +174,12 @@ fn first_rank_without(set: &SortedSetValue, has: impl Fn(&[u8]) -> bool) -> usiz
     ranks.start
 }
 
-fn name_bound(text: &[u8]) -> Option<NameBound<'_>> {
+fn lex_bound(text: &[u8]) -> Option<LexBound<'_>> {
     match text {
-        b"-" => Some(NameBound::Lowest),
-        b"+" => Some(NameBound::Highest),
-        [b'[', at @ ..] => Some(NameBound::At(Bound { at, exclusive: false })),
-        [b'(', at @ ..] => Some(NameBound::At(Bound { at, exclusive: true })),
+        b"-" => Some(LexBound::Lowest),
+        b"+" => Some(LexBound::Highest),
+        [b'[', at @ ..] => Some(LexBound::At(Bound { at, exclusive: false })),
+        [b'(', at @ ..] => Some(LexBound::At(Bound { at, exclusive: true })),
         _ => None,
     }
 }

@@ -184,7 +184,7 @@ const REPEATED_MEMBERS_MAX: usize = 10_000_000;
 
 fn check_repeats(args: Args<'_>, sources: &[Source<'_>], feature_level: u32) -> Result<(), Error> {
     let mut seen = BTreeSet::new();
-    let again = sources.iter().filter(|source| !seen.insert(source.contents.place()));
+    let again = sources.iter().filter(|source| !seen.insert(source.contents.address()));
     let members = again.fold(0, |sum: usize, source| sum.saturating_add(source.contents.len()));
     if members > REPEATED_MEMBERS_MAX {
         args.hit_limit();
@@ -224,7 +224,7 @@ impl<'a> Contents<'a> {
     }
 
     /// Where it lies, which tells whether two are the same.
-    fn place(self) -> usize {
+    fn address(self) -> usize {
         match self {
             Contents::None => 0,
             Contents::SortedSet(set) => std::ptr::from_ref(set).addr(),
@@ -317,7 +317,7 @@ impl Aggregate {
 fn buffer_bytes(operation: Operation, sources: &[Source<'_>]) -> usize {
     const MEMBER_BYTES: usize = 64;
     let mut seen = BTreeSet::new();
-    let distinct = sources.iter().filter(|source| seen.insert(source.contents.place()));
+    let distinct = sources.iter().filter(|source| seen.insert(source.contents.address()));
     let mut lens = distinct.map(|source| source.contents.len());
     let members = match operation {
         Operation::Union => lens.sum(),

@@ -14,12 +14,12 @@ pub(crate) mod random;
 pub(crate) mod range;
 pub(crate) mod reading;
 pub(crate) mod removing;
-pub(crate) mod walk;
+pub(crate) mod scan;
 pub(crate) mod writing;
 
 use quorate_keyspace::{Entry, Scope, SortedSetLimits, SortedSetValue, Value};
 
-use crate::blocking::Taken;
+use crate::blocking::Popped;
 use crate::{Error, EventClass, Read, Write};
 
 /// The sorted set of an entry, or the wrong type.
@@ -28,7 +28,7 @@ fn as_sorted_set(entry: &Entry) -> Result<&SortedSetValue, Error> {
 }
 
 /// The sorted set of an entry that was found to be one.
-fn sorted_set_in(entry: &mut Entry) -> &mut SortedSetValue {
+fn sorted_set_mut(entry: &mut Entry) -> &mut SortedSetValue {
     entry.value_mut().as_sorted_set_mut().expect("the type was checked")
 }
 
@@ -92,13 +92,13 @@ impl Write<'_> {
 
     /// Removes members by rank, and the key with the last one.
     fn remove_ranks(&mut self, key: &[u8], ranks: std::ops::Range<usize>, event: &'static str) {
-        self.hand_over_ranks(key, ranks.clone());
+        self.record_popped_ranks(key, ranks.clone());
         let all =
             self.get(key).and_then(|entry| entry.value().as_sorted_set()).map_or(0, SortedSetValue::len);
         if ranks.len() < all {
             let mut entry =
                 self.get_mut_within(key, Scope::Ranks(ranks.clone())).expect("the members were found");
-            sorted_set_in(&mut entry).remove_range(ranks);
+            sorted_set_mut(&mut entry).remove_range(ranks);
             drop(entry);
             self.notify(EventClass::SortedSet, event, key);
             return;
@@ -109,13 +109,13 @@ impl Write<'_> {
     }
 
     /// Notes members that are about to be taken, where they may have to go back.
-    fn hand_over_ranks(&mut self, key: &[u8], ranks: std::ops::Range<usize>) {
-        if self.hands_over()
+    fn record_popped_ranks(&mut self, key: &[u8], ranks: std::ops::Range<usize>) {
+        if self.tracks_delivery()
             && let Ok(Some(set)) = self.sorted_set(key)
         {
             let members = set.range(ranks).map(|(member, score)| (member.into(), score)).collect();
             let expires = self.expiry_of(key);
-            self.hand_over(Taken::Members { key: key.into(), expires, members });
+            self.record_delivery(Popped::Members { key: key.into(), expires, members });
         }
     }
 

@@ -27,24 +27,24 @@ pub(crate) fn zpopmax(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
 
 /// `ZMPOP numkeys key [key ...] MIN | MAX [COUNT count]`
 pub(crate) fn zmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let pops = Pops::parse(args, 1)?;
-    if !pops.take_first(write, args, reply)? {
+    let pops = MultiPop::parse(args, 1)?;
+    if !pops.pop_first(write, args, reply)? {
         reply.null_array();
     }
     Ok(())
 }
 
 /// What `ZMPOP` and `BZMPOP` are asked for.
-pub(super) struct Pops {
+pub(super) struct MultiPop {
     /// Which arguments are keys.
     pub(super) keys: Range<usize>,
     end: End,
     count: usize,
 }
 
-impl Pops {
+impl MultiPop {
     /// Reads the arguments from the number of keys on.
-    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<Pops, Error> {
+    pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
         let positive =
             |i: usize| parse_integer(&args[i]).and_then(|n| usize::try_from(n).ok()).filter(|n| *n > 0);
         let keys = positive(at).ok_or(Error::text("ERR numkeys should be greater than 0"))?;
@@ -63,11 +63,11 @@ impl Pops {
             count = Some(positive(i + 1).ok_or(Error::text("ERR count should be greater than 0"))?);
             i += 2;
         }
-        Ok(Pops { keys: at + 1..end_at, end, count: count.unwrap_or(1) })
+        Ok(MultiPop { keys: at + 1..end_at, end, count: count.unwrap_or(1) })
     }
 
     /// Takes members of the first of the sorted sets that there is; false if there is none.
-    pub(super) fn take_first(
+    pub(super) fn pop_first(
         &self,
         write: &mut Write<'_>,
         args: Args<'_>,

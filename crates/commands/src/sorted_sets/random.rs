@@ -15,7 +15,7 @@ pub(crate) fn zrandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
         }
         return Ok(());
     }
-    let count = args.integer_but_least(2)?;
+    let count = args.negatable_integer(2)?;
     let with_scores = args.len() > 3;
     if args.len() > 4 || with_scores && !args.is(3, "WITHSCORES") {
         return Err(Error::Syntax);
@@ -30,7 +30,7 @@ pub(crate) fn zrandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     let mut rng = read.rng();
     if count < 0 {
         let bounded = (reply, read.state.settings.proto_max_bulk_len());
-        return sampling::pick(
+        return sampling::with_replacement(
             set.len(),
             count.unsigned_abs(),
             &mut rng,
@@ -44,7 +44,7 @@ pub(crate) fn zrandmember(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     }
     let count = usize::try_from(count).unwrap_or(usize::MAX).min(set.len());
     output::begin(count, with_scores, reply);
-    sampling::choose(
+    sampling::without_replacement(
         set.len(),
         count,
         &mut rng,

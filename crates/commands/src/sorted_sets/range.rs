@@ -5,7 +5,7 @@ use std::ops::Range;
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
 
-use super::bounds::{NameRange, ScoreRange};
+use super::bounds::{LexRange, ScoreRange};
 use super::output;
 use crate::{Args, Error, Read, Write};
 
@@ -31,12 +31,12 @@ pub(crate) fn zrevrangebyscore(read: &Read<'_>, args: Args<'_>, reply: &mut Repl
 
 /// `ZRANGEBYLEX key min max [LIMIT offset count]`
 pub(crate) fn zrangebylex(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    reply_range(read, args, Form::fixed(By::Name, false), reply)
+    reply_range(read, args, Form::fixed(By::Lex, false), reply)
 }
 
 /// `ZREVRANGEBYLEX key max min [LIMIT offset count]`
 pub(crate) fn zrevrangebylex(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    reply_range(read, args, Form::fixed(By::Name, true), reply)
+    reply_range(read, args, Form::fixed(By::Lex, true), reply)
 }
 
 /// `ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]`
@@ -75,7 +75,7 @@ fn reply_range(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -
 enum By {
     Rank,
     Score,
-    Name,
+    Lex,
 }
 
 /// What a command's name says already; the rest is left to its options.
@@ -97,7 +97,7 @@ enum Bounds<'a> {
     /// First and last, from the end if negative, counted from where the walk begins.
     Ranks(i64, i64),
     Scores(ScoreRange),
-    Names(NameRange<'a>),
+    Lex(LexRange<'a>),
 }
 
 /// A range that a request asks for.
@@ -127,7 +127,7 @@ impl<'a> Query<'a> {
             } else if form.backwards.is_none() && backwards.is_none() && args.is(i, "REV") {
                 backwards = Some(true);
             } else if by.is_none() && args.is(i, "BYLEX") {
-                by = Some(By::Name);
+                by = Some(By::Lex);
             } else if by.is_none() && args.is(i, "BYSCORE") {
                 by = Some(By::Score);
             } else {
@@ -141,7 +141,7 @@ impl<'a> Query<'a> {
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
             ));
         }
-        if with_scores && by == By::Name {
+        if with_scores && by == By::Lex {
             return Err(Error::text("ERR syntax error, WITHSCORES not supported in combination with BYLEX"));
         }
         // Backwards the larger bound comes first.
@@ -149,7 +149,7 @@ impl<'a> Query<'a> {
         let bounds = match by {
             By::Rank => Bounds::Ranks(args.integer(key + 1)?, args.integer(key + 2)?),
             By::Score => Bounds::Scores(ScoreRange::parse(&args[min], &args[max])?),
-            By::Name => Bounds::Names(NameRange::parse(args.at(min), args.at(max))?),
+            By::Lex => Bounds::Lex(LexRange::parse(args.at(min), args.at(max))?),
         };
         Ok(Query { bounds, backwards, with_scores, offset, limit })
     }
@@ -161,7 +161,7 @@ impl<'a> Query<'a> {
                 if self.backwards { set.len() - ranks.end..set.len() - ranks.start } else { ranks }
             }
             Bounds::Scores(range) => self.limited(range.ranks(set)),
-            Bounds::Names(range) => self.limited(range.ranks(set, self.backwards)),
+            Bounds::Lex(range) => self.limited(range.ranks(set, self.backwards)),
         }
     }
 

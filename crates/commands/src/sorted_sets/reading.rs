@@ -3,7 +3,7 @@
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
 
-use super::bounds::{NameRange, ScoreRange};
+use super::bounds::{LexRange, ScoreRange};
 use crate::{Args, Error, Read};
 
 /// `ZCARD key`
@@ -48,7 +48,7 @@ pub(crate) fn zcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 
 /// `ZLEXCOUNT key min max`
 pub(crate) fn zlexcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let range = NameRange::parse(args.at(2), args.at(3))?;
+    let range = LexRange::parse(args.at(2), args.at(3))?;
     let count = read.sorted_set(&args[1])?.map_or(0, |set| range.ranks(set, false).len());
     reply.integer(count as i64);
     Ok(())

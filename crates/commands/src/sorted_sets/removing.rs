@@ -5,7 +5,7 @@ use std::ops::Range;
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
 
-use super::bounds::{NameRange, ScoreRange};
+use super::bounds::{LexRange, ScoreRange};
 use super::range::index_range;
 use crate::{Args, Error, Write};
 
@@ -27,7 +27,7 @@ pub(crate) fn zremrangebyscore(
 
 /// `ZREMRANGEBYLEX key min max`
 pub(crate) fn zremrangebylex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    let range = NameRange::parse(args.at(2), args.at(3))?;
+    let range = LexRange::parse(args.at(2), args.at(3))?;
     remove(write, args, |set| range.ranks(set, false), "zremrangebylex", reply)
 }
 

@@ -3,7 +3,7 @@
 use quorate_keyspace::{SortedSetValue, Value};
 use quorate_resp::{Reply, parse_f64};
 
-use super::sorted_set_in;
+use super::sorted_set_mut;
 use crate::{Args, Error, EventClass, Write};
 
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]`
@@ -29,7 +29,7 @@ pub(crate) fn zrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     let (removed, empty) = {
         let mut entry =
             write.get_mut_elements(key, members.iter().copied()).expect("the sorted set was found");
-        let set = sorted_set_in(&mut entry);
+        let set = sorted_set_mut(&mut entry);
         let removed = members.iter().filter(|member| set.remove(member).is_some()).count();
         (removed, set.is_empty())
     };
@@ -48,7 +48,7 @@ pub(crate) struct Options {
     /// New members only.
     pub(crate) new_only: bool,
     /// Old members only.
-    pub(crate) old_only: bool,
+    pub(crate) existing_only: bool,
     /// Old members only where the score grows.
     greater: bool,
     /// Old members only where the score falls.
@@ -64,7 +64,7 @@ enum Outcome {
     /// An option forbids it.
     Skipped,
     /// It has this score already.
-    Kept(f64),
+    Unchanged(f64),
     Changed(f64),
     Added(f64),
 }
@@ -76,7 +76,7 @@ impl Options {
         while i < args.len() {
             let option = [
                 ("NX", &mut self.new_only),
-                ("XX", &mut self.old_only),
+                ("XX", &mut self.existing_only),
                 ("GT", &mut self.greater),
                 ("LT", &mut self.less),
                 ("CH", &mut self.changed),
@@ -95,7 +95,7 @@ impl Options {
         if arguments == 0 || !arguments.is_multiple_of(2) {
             return Err(Error::Syntax);
         }
-        if self.new_only && self.old_only {
+        if self.new_only && self.existing_only {
             return Err(Error::text("ERR XX and NX options at the same time are not compatible"));
         }
         if [self.new_only, self.greater, self.less].into_iter().filter(|set| *set).count() > 1 {
@@ -109,7 +109,7 @@ impl Options {
 
     fn outcome(&self, old: Option<f64>, given: f64) -> Result<Outcome, Error> {
         let Some(old) = old else {
-            return Ok(if self.old_only { Outcome::Skipped } else { Outcome::Added(given) });
+            return Ok(if self.existing_only { Outcome::Skipped } else { Outcome::Added(given) });
         };
         if self.new_only {
             return Ok(Outcome::Skipped);
@@ -121,7 +121,7 @@ impl Options {
         Ok(if self.less && new >= old || self.greater && new <= old {
             Outcome::Skipped
         } else if new == old {
-            Outcome::Kept(new)
+            Outcome::Unchanged(new)
         } else {
             Outcome::Changed(new)
         })
@@ -148,7 +148,7 @@ pub(crate) fn add_scored(
     reply: &mut Reply,
 ) -> Result<(), Error> {
     let set = write.sorted_set(key)?;
-    let mut tally = Tally::default();
+    let mut tally = AddStats::default();
     // What changes nothing leaves the key as it is: the first member that does tells.
     let mut changes = false;
     for (given, member) in members {
@@ -175,19 +175,19 @@ pub(crate) fn add_scored(
 
 /// What became of all members.
 #[derive(Default)]
-struct Tally {
+struct AddStats {
     added: i64,
     changed: i64,
     /// Of the last one that no option has kept out.
     score: Option<f64>,
 }
 
-impl Tally {
+impl AddStats {
     /// Notes what becomes of a member; its score where it has to be set.
     fn count(&mut self, outcome: Outcome) -> Option<f64> {
         match outcome {
             Outcome::Skipped => None,
-            Outcome::Kept(score) => {
+            Outcome::Unchanged(score) => {
                 self.score = Some(score);
                 None
             }
@@ -207,10 +207,10 @@ impl Tally {
 
 impl Write<'_> {
     /// Adds to the sorted set at a key, which is created if need be.
-    fn add_members(&mut self, key: &[u8], options: Options, members: &[(f64, &[u8])]) -> Tally {
+    fn add_members(&mut self, key: &[u8], options: Options, members: &[(f64, &[u8])]) -> AddStats {
         let (limits, seed) = (self.sorted_set_limits(), self.state.keyspace.seed());
         let add_to = |set: &mut SortedSetValue| {
-            let mut tally = Tally::default();
+            let mut tally = AddStats::default();
             for (given, member) in members {
                 let outcome = options.outcome(set.score(member), *given);
                 let score =
@@ -222,7 +222,7 @@ impl Write<'_> {
             tally
         };
         if let Some(mut entry) = self.get_mut_elements(key, members.iter().map(|(_, member)| *member)) {
-            return add_to(sorted_set_in(&mut entry));
+            return add_to(sorted_set_mut(&mut entry));
         }
         let mut set = SortedSetValue::new();
         let tally = add_to(&mut set);

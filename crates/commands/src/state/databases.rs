@@ -5,7 +5,7 @@
 
 use quorate_keyspace::{DATABASES_MAX, DbIndex};
 
-use crate::settings::refused;
+use crate::settings::rejected;
 use crate::{Error, Settings, State};
 
 impl Settings {
@@ -26,7 +26,7 @@ impl State {
     pub(super) fn check_databases(&self, count: usize) -> Result<(), Error> {
         if count > DATABASES_MAX {
             let reason = format!("argument must be between 1 and {DATABASES_MAX} inclusive");
-            return Err(refused(b"databases", &reason));
+            return Err(rejected(b"databases", &reason));
         }
         if count >= self.settings.databases() {
             return Ok(());
@@ -39,7 +39,7 @@ impl State {
                 let reason = format!(
                     "database {db} has keys or blocked clients; flush it and disconnect its clients first"
                 );
-                Err(refused(b"databases", &reason))
+                Err(rejected(b"databases", &reason))
             }
             _ => Ok(()),
         }

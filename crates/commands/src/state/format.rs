@@ -13,7 +13,7 @@
 //!                                                   `blocking/waiters.rs`
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
-//! hand_overs := 0x47 bytes                            all blocks together, as in `blocking/hand_overs.rs`; only in
+//! hand_overs := 0x47 bytes                            all blocks together, as in `blocking/deliveries.rs`; only in
 //!                                                   version 2, which is written where there are any
 //! users    := 0x46 ( born:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
 //!                                                   by name, the default user among them; rules are those of ACL LIST,
@@ -36,7 +36,7 @@ use super::scripts::{SCRIPT_BYTES_MAX, Script, Scripts};
 use super::subscriptions::{SUBSCRIPTION_BYTES_MAX, SubscriptionKind, Subscriptions};
 use super::{REQUIREPASS, State, StateSnapshot};
 use crate::acl::{RULES_BYTES_MAX, RULES_MAX};
-use crate::blocking::{hand_overs, waiters};
+use crate::blocking::{deliveries, waiters};
 use crate::scripting::runtime;
 use crate::settings::{Scope, TEXT_BYTES_MAX};
 use crate::{Settings, Users};
@@ -47,14 +47,14 @@ pub const VERSION: u16 = 3;
 /// The version without libraries of runtime V2, which 0.2.0 reads.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
 /// The version without hand-overs, which older programs read as well.
-const VERSION_WITHOUT_HAND_OVERS: u16 = 1;
-const HEAD: u8 = 0x41;
+const VERSION_WITHOUT_DELIVERIES: u16 = 1;
+const HEADER: u8 = 0x41;
 const SETTINGS: u8 = 0x42;
 const SCRIPTS: u8 = 0x43;
 const WAITERS: u8 = 0x44;
 const SUBSCRIPTIONS: u8 = 0x45;
 const USERS: u8 = 0x46;
-const HAND_OVERS: u8 = 0x47;
+const DELIVERIES: u8 = 0x47;
 const SCRIPT: u8 = 1;
 const LIBRARY_V1: u8 = 2;
 const LIBRARY_V2: u8 = 3;
@@ -99,7 +99,7 @@ pub enum DecodeError {
     Waiters,
     /// Hand-overs that are cut short, or of nothing.
     #[error("cannot decode the pending deliveries in the snapshot")]
-    HandOvers,
+    Deliveries,
     /// The keyspace's blocks.
     #[error("cannot decode the keyspace in the snapshot")]
     Keyspace(#[from] quorate_keyspace::Error),
@@ -149,12 +149,12 @@ impl Iterator for StateEncoder {
 
 /// The blocks before those of the keyspace.
 pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
-    let mut head = vec![HEAD];
+    let mut head = vec![HEADER];
     head.extend_from_slice(MAGIC);
     let version = if snapshot.scripts.libraries().any(|library| library.runtime != Runtime::V1) {
         VERSION
-    } else if snapshot.hand_overs.is_empty() {
-        VERSION_WITHOUT_HAND_OVERS
+    } else if snapshot.deliveries.is_empty() {
+        VERSION_WITHOUT_DELIVERIES
     } else {
         VERSION_WITHOUT_V2_LIBRARIES
     };
@@ -202,14 +202,14 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     if block.len() > 1 {
         blocks.push(block);
     }
-    for part in hand_overs::encode(&snapshot.hand_overs).chunks(BLOCK_BYTES_FULL) {
-        blocks.push([&[HAND_OVERS], part].concat());
+    for part in deliveries::encode(&snapshot.deliveries).chunks(BLOCK_BYTES_FULL) {
+        blocks.push([&[DELIVERIES], part].concat());
     }
     blocks
 }
 
 /// The users that there are when the settings alone say who may do what.
-fn users_of(settings: &Settings) -> Users {
+fn implied_users(settings: &Settings) -> Users {
     let mut users = Users::default();
     let password = settings.text(REQUIREPASS);
     if !password.is_empty() {
@@ -219,7 +219,7 @@ fn users_of(settings: &Settings) -> Users {
 }
 
 fn push_users(blocks: &mut Vec<Vec<u8>>, snapshot: &StateSnapshot) {
-    if snapshot.users == users_of(&snapshot.settings) {
+    if snapshot.users == implied_users(&snapshot.settings) {
         return;
     }
     let mut block = vec![USERS];
@@ -266,7 +266,7 @@ pub struct StateDecoder {
     /// The code whose last block has not come yet.
     code: Vec<u8>,
     waiters: Vec<u8>,
-    hand_overs: Vec<u8>,
+    deliveries: Vec<u8>,
     keyspace: Decoder,
 }
 
@@ -282,14 +282,14 @@ impl StateDecoder {
     /// The block is damaged, or of a version that we do not read.
     pub fn push(&mut self, block: &[u8]) -> Result<(), DecodeError> {
         match (self.clock, block.split_first()) {
-            (None, Some((&HEAD, head))) => self.clock = Some(read_head(head)?),
+            (None, Some((&HEADER, head))) => self.clock = Some(read_header(head)?),
             (None, _) => return Err(DecodeError::NoSnapshot),
             (Some(_), Some((&SETTINGS, records))) => self.read_settings(records)?,
             (Some(_), Some((&USERS, records))) => self.read_users(records)?,
             (Some(_), Some((&SCRIPTS, part))) => self.read_code(part)?,
             (Some(_), Some((&SUBSCRIPTIONS, rows))) => self.read_subscriptions(rows)?,
             (Some(_), Some((&WAITERS, part))) => self.waiters.extend_from_slice(part),
-            (Some(_), Some((&HAND_OVERS, part))) => self.hand_overs.extend_from_slice(part),
+            (Some(_), Some((&DELIVERIES, part))) => self.deliveries.extend_from_slice(part),
             (Some(_), _) => self.keyspace.push(block)?,
         }
         Ok(())
@@ -306,9 +306,9 @@ impl StateDecoder {
         }
         let mut keyspace: Keyspace = self.keyspace.finish()?;
         let waiters = waiters::decode(&self.waiters, &mut keyspace, clock).ok_or(DecodeError::Waiters)?;
-        let hand_overs = hand_overs::decode(&self.hand_overs).ok_or(DecodeError::HandOvers)?;
+        let hand_overs = deliveries::decode(&self.deliveries).ok_or(DecodeError::Deliveries)?;
         let StateDecoder { settings, scripts, users, subscriptions, .. } = self;
-        let users = users.unwrap_or_else(|| users_of(&settings));
+        let users = users.unwrap_or_else(|| implied_users(&settings));
         let feature_level = u32::MAX;
         Ok(State {
             keyspace,
@@ -376,7 +376,7 @@ impl StateDecoder {
                 let flags = quorate_script::script_flags(&code).map_err(DecodeError::Script)?;
                 let sha = quorate_script::sha1_hex(&code);
                 if self.scripts.script(&sha).is_none() {
-                    self.scripts.keep(&sha, Arc::new(Script { code: code.into(), flags }));
+                    self.scripts.cache(&sha, Arc::new(Script { code: code.into(), flags }));
                 }
             }
             LIBRARY_V1 | LIBRARY_V2 => {
@@ -403,7 +403,7 @@ impl StateDecoder {
             let (count, rest) = rest.split_first_chunk().ok_or(DecodeError::Truncated)?;
             let (name_bytes, rest) = rest.split_first_chunk().ok_or(DecodeError::Truncated)?;
             let (name, rest) = split(rest, usize::from(u16::from_le_bytes(*name_bytes)))?;
-            let kind = SubscriptionKind::at(*kind).ok_or(DecodeError::Subscription(*kind))?;
+            let kind = SubscriptionKind::from_index(*kind).ok_or(DecodeError::Subscription(*kind))?;
             let count = i64::from(u32::from_le_bytes(*count));
             self.subscriptions.change(kind, name, u64::from_le_bytes(*node), count);
             rows = rest;
@@ -423,11 +423,11 @@ impl StateDecoder {
     }
 }
 
-fn read_head(head: &[u8]) -> Result<Millis, DecodeError> {
+fn read_header(head: &[u8]) -> Result<Millis, DecodeError> {
     let head = head.strip_prefix(MAGIC.as_slice()).ok_or(DecodeError::NoSnapshot)?;
     let (version, head) = head.split_first_chunk().ok_or(DecodeError::Truncated)?;
     let found = u16::from_le_bytes(*version);
-    if !(VERSION_WITHOUT_HAND_OVERS..=VERSION).contains(&found) {
+    if !(VERSION_WITHOUT_DELIVERIES..=VERSION).contains(&found) {
         return Err(DecodeError::Version { found });
     }
     let clock = <[u8; 8]>::try_from(head).map_err(|_| DecodeError::Truncated)?;
@@ -450,7 +450,7 @@ mod tests {
     use quorate_keyspace::{DbIndex, Seed, Value, Version};
 
     use super::*;
-    use crate::{HandOvers, Waiters};
+    use crate::{PendingDeliveries, Waiters};
 
     fn sample() -> State {
         let mut state = State::new(Seed([3; 16]));
@@ -467,7 +467,7 @@ mod tests {
         state.users.set(b"long", &[&[&b"~"[..], &[b'x'; 40_000]].concat()], 6, true).expect("rules");
         for length in [0, 10, 100_000] {
             let code: Box<[u8]> = format!("return '{}'", "x".repeat(length)).into_bytes().into();
-            state.scripts.keep(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
+            state.scripts.cache(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
         }
         let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
         state
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_goes_through_its_blocks_and_back() {
+    fn snapshot_round_trip() {
         let state = sample();
         let blocks: Vec<Vec<u8>> = state.capture().encode().collect();
         assert!(blocks.iter().all(|block| block.len() <= 64 * 1024));
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_sees_every_part() {
+    fn the_digest_covers_every_part() {
         let digests = [
             sample().digest(),
             State { clock: Millis(1), ..sample() }.digest(),
@@ -530,7 +530,7 @@ mod tests {
             State { users: Users::default(), ..sample() }.digest(),
             State { subscriptions: Subscriptions::default(), ..sample() }.digest(),
             State { waiters: Waiters::default(), ..sample() }.digest(),
-            State { hand_overs: HandOvers::default(), ..sample() }.digest(),
+            State { hand_overs: PendingDeliveries::default(), ..sample() }.digest(),
             State { keyspace: Keyspace::new(Seed([3; 16])), ..sample() }.digest(),
         ];
         for (i, digest) in digests.iter().enumerate() {
@@ -551,7 +551,7 @@ mod tests {
 
     /// What was written before there were users, and what a cluster without them still writes.
     #[test]
-    fn a_password_alone_makes_the_default_user() {
+    fn requirepass_alone_restores_the_default_user() {
         let mut state = State::new(Seed([3; 16]));
         state.configure(&[(b"requirepass", b"secret")]).expect("a password");
         let blocks: Vec<Vec<u8>> = state.capture().encode().collect();
@@ -563,7 +563,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_snapshot_is_refused() {
+    fn invalid_snapshots_are_rejected() {
         let blocks: Vec<Vec<u8>> = sample().capture().encode().collect();
         assert!(matches!(State::decode(&blocks[1..]), Err(DecodeError::NoSnapshot)));
         assert!(matches!(State::decode(&blocks[..0]), Err(DecodeError::NoSnapshot)));
@@ -575,7 +575,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn damaged_blocks_never_panic(block in 0_usize..10, at in any::<prop::sample::Index>(), bits in 1_u8..) {
+        fn corrupt_blocks_never_panic(block in 0_usize..10, at in any::<prop::sample::Index>(), bits in 1_u8..) {
             let mut blocks: Vec<Vec<u8>> = sample().capture().encode().collect();
             let at = at.index(blocks[block].len());
             blocks[block][at] ^= bits;

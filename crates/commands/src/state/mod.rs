@@ -19,9 +19,9 @@ pub use self::format::VERSION;
 pub use self::format::{DecodeError, StateDecoder, StateEncoder};
 pub use self::scripts::Scripts;
 use self::subscriptions::Subscriptions;
-use crate::blocking::hand_overs::Open;
-use crate::blocking::waiters::Standing;
-use crate::blocking::{HandOvers, Waiters};
+use crate::blocking::deliveries::DeliveryItem;
+use crate::blocking::waiters::QueuedWaiter;
+use crate::blocking::{PendingDeliveries, Waiters};
 use crate::settings::{SettingId, check_level};
 use crate::{Error, MemoryCeiling, Settings, Users};
 
@@ -43,7 +43,7 @@ pub struct State {
     /// Requests that wait.
     pub waiters: Waiters,
     /// What those who may wait were given, and may not have got.
-    pub hand_overs: HandOvers,
+    pub hand_overs: PendingDeliveries,
     /// Agreed time of the last batch.
     pub clock: Millis,
     /// The cluster's feature level at the last batch. What a node of an older program would do otherwise waits for its
@@ -83,7 +83,7 @@ impl State {
             users: Users::default(),
             subscriptions: Subscriptions::default(),
             waiters: Waiters::default(),
-            hand_overs: HandOvers::default(),
+            hand_overs: PendingDeliveries::default(),
             clock: Millis::default(),
             feature_level: u32::MAX,
             memory: MemoryCeiling::default(),
@@ -143,7 +143,7 @@ impl State {
             users: self.users.clone(),
             subscriptions: self.subscriptions.clone(),
             waiters: self.waiters.capture(),
-            hand_overs: self.hand_overs.capture(),
+            deliveries: self.hand_overs.capture(),
             clock: self.clock,
         }
     }
@@ -174,8 +174,8 @@ pub struct StateSnapshot {
     scripts: Scripts,
     users: Users,
     subscriptions: Subscriptions,
-    waiters: CowTree<Standing>,
-    hand_overs: CowTree<Open>,
+    waiters: CowTree<QueuedWaiter>,
+    deliveries: CowTree<DeliveryItem>,
     clock: Millis,
 }
 

@@ -1,5 +1,5 @@
 //! What stands before the keyspace in a snapshot, as the released version writes it. Keys of every type are in
-//! `tests/behaviour/kept.rs`.
+//! `tests/behaviour/compat.rs`.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn sample() -> State {
         .expect("rules");
     for length in [10, 50_000] {
         let code: Box<[u8]> = format!("return '{}'", "x".repeat(length)).into_bytes().into();
-        state.scripts.keep(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
+        state.scripts.cache(&quorate_script::sha1_hex(&code), Arc::new(Script { code, flags: None }));
     }
     let library = b"#!lua name=lib\nredis.register_function('f', function() return 1 end)";
     state.scripts.add_library(
@@ -54,7 +54,7 @@ fn sample() -> State {
 }
 
 #[test]
-fn the_head_of_a_state_is_that_of_the_released_version() {
+fn head_blocks_match_the_released_format() {
     let state = sample();
     let blocks = head_blocks(&state.capture());
     let names = [

@@ -34,7 +34,7 @@ pub(crate) struct Script {
 
 /// A library and the digest of its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedLibrary {
     pub(crate) sha: String,
     pub(crate) library: Library,
 }
@@ -56,7 +56,7 @@ struct Cache {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Libraries {
-    by_name: BTreeMap<String, Arc<Loaded>>,
+    by_name: BTreeMap<String, Arc<LoadedLibrary>>,
     /// The library of each function, whose name is in lower case here: calls may have it in any case.
     functions: BTreeMap<String, String>,
     bytes: usize,
@@ -127,7 +127,7 @@ impl Scripts {
     }
 
     /// Keeps a script that is not there yet, and forgets the oldest where there are too many.
-    pub(crate) fn keep(&mut self, sha: &str, script: Arc<Script>) {
+    pub(crate) fn cache(&mut self, sha: &str, script: Arc<Script>) {
         let cache = Arc::make_mut(&mut self.scripts);
         cache.bytes += script.code.len();
         cache.order.push_back(sha.to_owned());
@@ -141,7 +141,7 @@ impl Scripts {
         }
     }
 
-    pub(crate) fn forget_scripts(&mut self) {
+    pub(crate) fn flush_scripts(&mut self) {
         self.scripts = Arc::default();
     }
 
@@ -151,7 +151,7 @@ impl Scripts {
     }
 
     /// A function by its name, and the library that has it.
-    pub(crate) fn function(&self, name: &[u8]) -> Option<(&Arc<Loaded>, &Function)> {
+    pub(crate) fn function(&self, name: &[u8]) -> Option<(&Arc<LoadedLibrary>, &Function)> {
         let name = std::str::from_utf8(name).ok()?;
         let library = self.libraries.functions.get(&name.to_ascii_lowercase())?;
         let loaded = self.libraries.by_name.get(library)?;
@@ -168,7 +168,7 @@ impl Scripts {
             let taken = libraries.functions.insert(function.name.to_ascii_lowercase(), library.name.clone());
             assert!(taken.is_none(), "the caller has looked for functions of that name");
         }
-        let loaded = Loaded { sha: sha1_hex(&library.code), library };
+        let loaded = LoadedLibrary { sha: sha1_hex(&library.code), library };
         let replaced = libraries.by_name.insert(loaded.library.name.clone(), Arc::new(loaded));
         assert!(replaced.is_none(), "the caller has looked for a library of that name");
     }
@@ -182,7 +182,7 @@ impl Scripts {
         }
     }
 
-    pub(crate) fn forget_libraries(&mut self) {
+    pub(crate) fn flush_libraries(&mut self) {
         self.libraries = Arc::default();
     }
 }

@@ -20,12 +20,12 @@ pub const SUBSCRIPTION_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether a subscription to a pattern is one to this channel. To a channel whose name is too long to subscribe to, none is:
 /// who sends chooses the name, and every pattern is held against it.
-pub fn is_pattern_of(pattern: &[u8], channel: &[u8]) -> bool {
+pub fn pattern_matches(pattern: &[u8], channel: &[u8]) -> bool {
     channel.len() <= SUBSCRIPTION_BYTES_MAX && glob::matches(pattern, channel)
 }
 
 /// Parts of the table of channels; a change copies one of them at most.
-const PARTS: usize = 64;
+const PARTITIONS: usize = 64;
 
 /// What a subscription is to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,13 +59,13 @@ impl SubscriptionKind {
         [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
 
     /// Its place among all kinds.
-    pub fn place(self) -> usize {
+    pub fn index(self) -> usize {
         self as usize
     }
 
     /// The kind of that place.
-    pub fn at(place: u8) -> Option<SubscriptionKind> {
-        Self::ALL.get(usize::from(place)).copied()
+    pub fn from_index(index: u8) -> Option<SubscriptionKind> {
+        Self::ALL.get(usize::from(index)).copied()
     }
 }
 
@@ -73,16 +73,16 @@ impl Default for Subscriptions {
     fn default() -> Subscriptions {
         let names = |parts| Names { parts: vec![Arc::default(); parts], len: 0 };
         // Every message is held against every pattern, so those are better all in one place.
-        Subscriptions { names: [names(PARTS), names(1), names(PARTS)] }
+        Subscriptions { names: [names(PARTITIONS), names(1), names(PARTITIONS)] }
     }
 }
 
 impl Subscriptions {
     /// Adds to the count of a node's subscriptions to a name, or takes from it.
     pub fn change(&mut self, kind: SubscriptionKind, name: &[u8], node: u64, by: i64) {
-        let names = &mut self.names[kind.place()];
-        let place = part_of(name, names.parts.len());
-        let part = Arc::make_mut(&mut names.parts[place]);
+        let names = &mut self.names[kind.index()];
+        let index = part_of(name, names.parts.len());
+        let part = Arc::make_mut(&mut names.parts[index]);
         let before = part.get(name).and_then(|counts| counts.get(&node)).copied().unwrap_or(0);
         let after = u32::try_from(i64::from(before).saturating_add(by).max(0)).unwrap_or(u32::MAX);
         if after > 0 {
@@ -101,7 +101,7 @@ impl Subscriptions {
     }
 
     /// Takes away all subscriptions of a node; whether it had any.
-    pub fn forget(&mut self, node: u64) -> bool {
+    pub fn remove_node(&mut self, node: u64) -> bool {
         let mut any = false;
         for kind in SubscriptionKind::ALL {
             let names: Vec<Bytes> = self.of_node(kind, node).map(|(name, _)| name.clone()).collect();
@@ -118,7 +118,7 @@ impl Subscriptions {
         let gone: BTreeSet<u64> =
             self.rows().map(|(_, _, node, _)| node).filter(|node| !is_member(*node)).collect();
         for node in gone {
-            self.forget(node);
+            self.remove_node(node);
         }
     }
 
@@ -135,14 +135,14 @@ impl Subscriptions {
     /// How many subscribers a message on this channel has; those of patterns count too, as they get it as well.
     pub fn receivers(&self, channel: &[u8]) -> u64 {
         let by_pattern = self.all(SubscriptionKind::Pattern);
-        let matching = by_pattern.filter(|(pattern, _)| is_pattern_of(pattern, channel));
+        let matching = by_pattern.filter(|(pattern, _)| pattern_matches(pattern, channel));
         self.count(SubscriptionKind::Channel, channel)
             + matching.map(|(_, counts)| total(counts)).sum::<u64>()
     }
 
     /// How many subscriptions there are to a name.
     pub fn count(&self, kind: SubscriptionKind, name: &[u8]) -> u64 {
-        let names = &self.names[kind.place()];
+        let names = &self.names[kind.index()];
         if names.len == 0 {
             return 0;
         }
@@ -152,7 +152,7 @@ impl Subscriptions {
 
     /// How many names there are subscriptions to.
     pub fn len(&self, kind: SubscriptionKind) -> usize {
-        self.names[kind.place()].len
+        self.names[kind.index()].len
     }
 
     /// Whether there are no subscriptions at all.
@@ -176,7 +176,7 @@ impl Subscriptions {
     }
 
     fn all(&self, kind: SubscriptionKind) -> impl Iterator<Item = (&Bytes, &Counts)> {
-        self.names[kind.place()].parts.iter().flat_map(|part| part.iter())
+        self.names[kind.index()].parts.iter().flat_map(|part| part.iter())
     }
 }
 
@@ -221,9 +221,9 @@ mod tests {
         all.change(Channel, b"none", 2, -1);
         assert_eq!(all.len(Channel), 1, "what is not there is not taken away");
         let before = all.clone();
-        assert!(all.has(3) && all.forget(3) && !all.has(3) && !all.forget(3));
+        assert!(all.has(3) && all.remove_node(3) && !all.has(3) && !all.remove_node(3));
         assert_eq!((all.receivers(b"news"), before.receivers(b"news")), (1, 5));
-        assert!(all.forget(1) && all.is_empty());
+        assert!(all.remove_node(1) && all.is_empty());
         assert_eq!(all, Subscriptions::default());
     }
 }

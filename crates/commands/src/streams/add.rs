@@ -3,10 +3,10 @@
 use quorate_keyspace::{DbIndex, ENTRY_BYTES_MAX, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value};
 use quorate_resp::Reply;
 
-use super::producers::Sender;
-use super::references::References;
+use super::producers::Idempotency;
+use super::references::DeletePolicy;
 use super::{id, write_id};
-use crate::context::newer_option;
+use crate::context::check_option_level;
 use crate::{Args, Error, EventClass, State, Write};
 
 /// What stands between the key and the id of an `XADD`, or behind the key of an `XTRIM`.
@@ -14,10 +14,10 @@ use crate::{Args, Error, EventClass, State, Write};
 pub(super) struct Options<'a> {
     pub(super) trim: Option<Trim>,
     /// What becomes of entries to which groups refer.
-    pub(super) references: References,
+    pub(super) references: DeletePolicy,
     no_create: bool,
     /// Whose message it is, and which.
-    sender: Option<Sender<'a>>,
+    idempotency: Option<Idempotency<'a>>,
     /// The first argument that is no option.
     next: usize,
 }
@@ -58,16 +58,16 @@ impl<'a> Options<'a> {
                 limit = Some(positive(args, i, "LIMIT")?);
             } else if adds && args.is(i, "NOMKSTREAM") {
                 no_create = true;
-            } else if adds && let Some((found, values)) = Sender::from_option(args, i)? {
-                newer_option(state, "xadd", "IDMP")?;
+            } else if adds && let Some((found, values)) = Idempotency::from_option(args, i)? {
+                check_option_level(state, "xadd", "IDMP")?;
                 if sender.replace(found).is_some() {
                     return Err(Error::text("ERR IDMP/IDMPAUTO specified multiple times"));
                 }
                 i += values;
-            } else if let Some((option, choice)) = References::from_option(&args[i])
+            } else if let Some((option, choice)) = DeletePolicy::from_option(&args[i])
                 && references.is_none()
             {
-                newer_option(state, if adds { "xadd" } else { "xtrim" }, option)?;
+                check_option_level(state, if adds { "xadd" } else { "xtrim" }, option)?;
                 references = Some(choice);
             } else if adds {
                 break;
@@ -98,8 +98,8 @@ impl<'a> Options<'a> {
             }
             Some(_) => {}
         }
-        let references = references.unwrap_or(References::Keep);
-        Ok(Options { trim, references, no_create, sender, next: i })
+        let references = references.unwrap_or(DeletePolicy::Keep);
+        Ok(Options { trim, references, no_create, idempotency: sender, next: i })
     }
 }
 
@@ -138,11 +138,11 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     if pairs.is_empty() || !pairs.len().is_multiple_of(2) {
         return Err(Error::WrongArity("xadd".into()));
     }
-    let asked = match args.at(options.next) {
+    let requested = match args.at(options.next) {
         b"*" => None,
         text => Some(id::new(text, 0)?),
     };
-    if asked == Some((StreamId::MIN, true)) {
+    if requested == Some((StreamId::MIN, true)) {
         return Err(Error::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
     let key = &args[1];
@@ -151,16 +151,16 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         reply.null();
         return Ok(());
     }
-    let message = options.sender.map(|sender| (sender.producer, sender.message(pairs)));
+    let message = options.idempotency.map(|sender| (sender.producer, sender.message(pairs)));
     if let Some((producer, message)) = &message
         && let Some(known) = stream.and_then(|stream| stream.producers()?.find(producer, message, write.now))
     {
-        write.edit_stream_unnoticed(key, |stream| stream.producers_mut().note_duplicate());
+        write.edit_stream_metadata(key, |stream| stream.producers_mut().record_duplicate());
         write_id(known, reply);
         return Ok(());
     }
     let last_id = stream.map_or(StreamId::MIN, |stream| stream.entries().last_id());
-    let id = next_id(last_id, asked, write.now.0)?;
+    let id = next_id(last_id, requested, write.now.0)?;
     if pairs.iter().map(|item| item.len()).sum::<usize>() > ENTRY_BYTES_MAX {
         return Err(Error::text("ERR Elements are too large to be stored"));
     }
@@ -169,7 +169,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     write.edit_or_create_stream(key, |stream| {
         stream.entries_mut().append(id, pairs, limits);
         if let Some((producer, message)) = &message {
-            stream.producers_mut().note(producer, message, id, now);
+            stream.producers_mut().record(producer, message, id, now);
         }
     });
     write.notify(EventClass::Stream, "xadd", key);
@@ -181,11 +181,11 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 }
 
 /// The id of a new entry: as asked for, made complete, or made from the time.
-fn next_id(last_id: StreamId, asked: Option<(StreamId, bool)>, now_ms: i64) -> Result<StreamId, Error> {
+fn next_id(last_id: StreamId, requested: Option<(StreamId, bool)>, now_ms: i64) -> Result<StreamId, Error> {
     let after_last = last_id
         .next()
         .ok_or(Error::text("ERR The stream has exhausted the last possible ID, unable to add more items"))?;
-    let id = match asked {
+    let id = match requested {
         None => StreamId::new(u64::try_from(now_ms).unwrap_or(0), 0).max(after_last),
         Some((id, true)) => id,
         Some((id, false)) if id.ms == last_id.ms && after_last.ms == id.ms => after_last,
@@ -201,7 +201,7 @@ fn next_id(last_id: StreamId, asked: Option<(StreamId, bool)>, now_ms: i64) -> R
 
 impl Write<'_> {
     /// Shortens the stream of a request, which was found; how many entries went.
-    pub(super) fn trim_stream(&mut self, args: Args<'_>, trim: Trim, references: References) -> usize {
+    pub(super) fn trim_stream(&mut self, args: Args<'_>, trim: Trim, references: DeletePolicy) -> usize {
         let key = args.at(1);
         if !would_trim(self.stream(key).ok().flatten().map(StreamValue::entries), trim) {
             return 0;
@@ -211,7 +211,7 @@ impl Write<'_> {
         let trimmed = references.trim(args, stream, trim);
         let count = trimmed.count;
         args.charge_trim(count);
-        entry.discard(Value::stream(StreamValue::of_rest(Some(trimmed), None)));
+        entry.discard(Value::stream(StreamValue::from_removed(Some(trimmed), None)));
         drop(entry);
         if count > 0 {
             self.notify(EventClass::Stream, "xtrim", key);

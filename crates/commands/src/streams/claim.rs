@@ -19,16 +19,16 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     let ids: Vec<StreamId> = args.from(5).iter().map_while(|text| id::strict(text, 0).ok()).collect();
     let claim = Claim::parse(args, 5 + ids.len(), now)?;
     write.ensure_consumer(key, name, consumer);
-    let (place, mut written) = (reply.deferred(), 0);
+    let (header, mut written) = (reply.deferred(), 0);
     write.edit_group(key, name, |entries, group| {
-        group.see(consumer, now);
+        group.mark_seen(consumer, now);
         if claim.last_id > group.last_id() {
             group.set_position(claim.last_id, group.entries_read());
         }
         for id in ids {
             if entries.get(id).is_none() {
                 // What is no more cannot be worked on.
-                group.confirm(id);
+                group.acknowledge(id);
                 continue;
             }
             let idle = group.pending(id).map(|pending| now.since(pending.delivered));
@@ -42,7 +42,7 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
             }
         }
     });
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
     Ok(())
 }
 
@@ -117,7 +117,7 @@ impl Claim {
             None => before.wrapping_add(1),
         };
         group.assign(id, consumer, self.delivered, deliveries);
-        group.activate(consumer, now);
+        group.mark_active(consumer, now);
         if self.just_id {
             write_id(id, reply);
         } else if let Some(entry) = entries.get(id) {
@@ -161,11 +161,11 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     write.ensure_consumer(key, name, consumer);
     let claim = Claim { delivered: now, deliveries: None, force: false, just_id, last_id: StreamId::MIN };
     write.edit_group(key, name, |entries, group| {
-        group.see(consumer, now);
-        let looked_at = group.pending_from(start).take(count.saturating_mul(ATTEMPTS_FACTOR));
+        group.mark_seen(consumer, now);
+        let candidates = group.pending_from(start).take(count.saturating_mul(ATTEMPTS_FACTOR));
         let (mut claimed, mut gone, mut next) = (Vec::new(), Vec::new(), start);
         let mut found = false;
-        for pending in looked_at {
+        for pending in candidates {
             if claimed.len() + gone.len() == count {
                 break;
             }
@@ -189,7 +189,7 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
         }
         reply.array(gone.len());
         for id in gone {
-            group.confirm(id);
+            group.acknowledge(id);
             write_id(id, reply);
         }
     });

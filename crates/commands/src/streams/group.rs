@@ -114,7 +114,7 @@ pub(crate) fn destroy(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     }
     let mut entry = write.get_mut(key).expect("the stream was found");
     let group = entry.value_mut().as_stream_mut().expect("the type was checked").remove_group(name);
-    entry.discard(Value::stream(StreamValue::of_rest(None, group)));
+    entry.discard(Value::stream(StreamValue::from_removed(None, group)));
     drop(entry);
     write.notify(EventClass::Stream, "xgroup-destroy", key);
     reply.integer(1);

@@ -46,18 +46,18 @@ pub(super) fn new(text: &[u8], seq: u64) -> Result<(StreamId, bool), Error> {
 
 /// The start of a range; after `(`, what comes after the id.
 pub(super) fn start(text: &[u8]) -> Result<StreamId, Error> {
-    let refused = || Error::text("ERR invalid start ID for the interval");
+    let out_of_range = || Error::text("ERR invalid start ID for the interval");
     match text {
-        [b'(', id @ ..] if !id.is_empty() => strict(id, 0)?.next().ok_or_else(refused),
+        [b'(', id @ ..] if !id.is_empty() => strict(id, 0)?.next().ok_or_else(out_of_range),
         text => any(text, 0),
     }
 }
 
 /// The end of a range; after `(`, what comes before the id.
 pub(super) fn end(text: &[u8]) -> Result<StreamId, Error> {
-    let refused = || Error::text("ERR invalid end ID for the interval");
+    let out_of_range = || Error::text("ERR invalid end ID for the interval");
     match text {
-        [b'(', id @ ..] if !id.is_empty() => strict(id, u64::MAX)?.previous().ok_or_else(refused),
+        [b'(', id @ ..] if !id.is_empty() => strict(id, u64::MAX)?.previous().ok_or_else(out_of_range),
         text => any(text, u64::MAX),
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn stream(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
             reply.bulk(b"groups");
             reply.count(stream.groups().len());
             let mut all = stream.entries().range(StreamId::MIN, StreamId::MAX);
-            let ends = [(&b"first-entry"[..], all.clone().next()), (b"last-entry", all.next_from_behind())];
+            let ends = [(&b"first-entry"[..], all.clone().next()), (b"last-entry", all.next_back())];
             for (name, entry) in ends {
                 reply.bulk(name);
                 match entry {
@@ -78,12 +78,12 @@ fn write_head(stream: &StreamValue, reply: &mut Reply) {
     reply.bulk(b"recorded-first-entry-id");
     write_id(entries.first_id(), reply);
     let Some(producers) = stream.producers() else { return };
-    let memory = producers.memory();
+    let memory = producers.retention();
     for (name, number) in [
         ("idmp-duration", memory.seconds),
         ("idmp-maxsize", memory.messages_max),
         ("pids-tracked", producers.iter().len() as u64),
-        ("iids-tracked", producers.known() as u64),
+        ("iids-tracked", producers.retained() as u64),
         ("iids-added", producers.added()),
         ("iids-duplicates", producers.duplicates()),
     ] {
@@ -182,9 +182,9 @@ pub(crate) fn consumers(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> R
         reply.bulk(b"pending");
         reply.count(consumer.pending_len());
         reply.bulk(b"idle");
-        reply.integer(read.shown.since(consumer.seen()));
+        reply.integer(read.reply_time.since(consumer.seen()));
         reply.bulk(b"inactive");
-        reply.integer(consumer.active().map_or(-1, |active| read.shown.since(active)));
+        reply.integer(consumer.active().map_or(-1, |active| read.reply_time.since(active)));
     }
     Ok(())
 }

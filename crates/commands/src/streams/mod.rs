@@ -63,22 +63,21 @@ impl Write<'_> {
     /// As [`Write::edit_stream`], for what only groups know. The key's version stays: as in Redis, reading on behalf of a
     /// group does not make a transaction fail that watches the stream, and gives nobody who waits for it anything to
     /// read.
-    fn edit_stream_unnoticed<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
+    fn edit_stream_metadata<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
         let (now, version) = (self.now, self.get(key).expect("the stream was found").version());
-        let mut entry = self.db_mut().get_mut_unnoticed(key, now, version).expect("the stream was found");
+        let mut entry =
+            self.db_mut().get_mut_without_wakeup(key, now, version).expect("the stream was found");
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 
-    /// Changes a group, which was found; see [`Write::edit_stream_unnoticed`].
+    /// Changes a group, which was found; see [`Write::edit_stream_metadata`].
     fn edit_group<T>(
         &mut self,
         key: &[u8],
         name: &[u8],
         edit: impl FnOnce(&StreamEntries, &mut Group) -> T,
     ) -> T {
-        self.edit_stream_unnoticed(key, |stream| {
-            stream.change_group(name, edit).expect("the group was found")
-        })
+        self.edit_stream_metadata(key, |stream| stream.change_group(name, edit).expect("the group was found"))
     }
 
     /// Makes a consumer, if there is none of this name; the caller has found the group.
@@ -122,11 +121,11 @@ fn write_id(id: StreamId, reply: &mut Reply) {
 
 /// Writes an entry: its id, and its fields and values in turn.
 fn write_entry(entry: &StreamEntry<'_>, reply: &mut Reply) {
-    write_entry_and(entry, None, reply);
+    write_entry_with_delivery(entry, None, reply);
 }
 
 /// As [`write_entry`]; behind it, how long ago it was given out, and how often, where that is asked for.
-fn write_entry_and(entry: &StreamEntry<'_>, delivered: Option<(i64, u64)>, reply: &mut Reply) {
+fn write_entry_with_delivery(entry: &StreamEntry<'_>, delivered: Option<(i64, u64)>, reply: &mut Reply) {
     if reply.is_discarding() {
         return;
     }

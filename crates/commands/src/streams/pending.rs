@@ -18,12 +18,12 @@ pub(crate) fn xack(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
         ids.push(id::strict(text, 0)?);
     }
     ids.retain(|id| group.pending(*id).is_some());
-    let mut confirmed = 0;
+    let mut acked = 0;
     if !ids.is_empty() {
-        confirmed =
-            write.edit_group(key, name, |_, group| ids.iter().filter(|id| group.confirm(**id)).count());
+        acked =
+            write.edit_group(key, name, |_, group| ids.iter().filter(|id| group.acknowledge(**id)).count());
     }
-    reply.count(confirmed);
+    reply.count(acked);
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn write_summary(group: &Group, reply: &mut Reply) {
     };
     write_id(first.id, reply);
     write_id(last.id, reply);
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut written = 0;
     for consumer in group.consumers().filter(|consumer| consumer.pending_len() > 0) {
         reply.array(2);
@@ -90,15 +90,15 @@ fn write_summary(group: &Group, reply: &mut Reply) {
         reply.bulk_integer(consumer.pending_len() as i64);
         written += 1;
     }
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
 }
 
 fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'_>, reply: &mut Reply) {
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut written = 0;
     let mut write = |pending: &Pending| {
         args.charge(1);
-        let idle = read.shown.since(pending.delivered);
+        let idle = read.reply_time.since(pending.delivered);
         if query.min_idle == 0 || idle >= query.min_idle {
             reply.array(4);
             write_id(pending.id, reply);
@@ -124,5 +124,5 @@ fn write_pending(read: &Read<'_>, args: Args<'_>, group: &Group, query: &Query<'
             }
         }
     }
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_keyspace::ProducerMemory;
+use quorate_keyspace::ProducerRetention;
 use quorate_resp::Reply;
 use sha2::{Digest, Sha256};
 
@@ -13,14 +13,14 @@ const MESSAGES_MAX: i64 = 10_000;
 
 /// Whose message an entry is, and what it is called, if its producer says so.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sender<'a> {
+pub(super) struct Idempotency<'a> {
     pub(super) producer: &'a [u8],
     message: Option<&'a [u8]>,
 }
 
-impl<'a> Sender<'a> {
+impl<'a> Idempotency<'a> {
     /// What an option of `XADD` says, and how many values it has; nothing if it is another one.
-    pub(super) fn from_option(args: Args<'a>, at: usize) -> Result<Option<(Sender<'a>, usize)>, Error> {
+    pub(super) fn from_option(args: Args<'a>, at: usize) -> Result<Option<(Idempotency<'a>, usize)>, Error> {
         let more = args.len() - 1 - at;
         let text = |at: usize, what: &'static str| {
             let text = args.at(at);
@@ -29,11 +29,11 @@ impl<'a> Sender<'a> {
         if args.is(at, "IDMP") && more >= 2 {
             let producer = text(at + 1, "ERR IDMP requires a non-empty producer ID")?;
             let message = Some(text(at + 2, "ERR IDMP requires a non-empty idempotent ID")?);
-            return Ok(Some((Sender { producer, message }, 2)));
+            return Ok(Some((Idempotency { producer, message }, 2)));
         }
         if args.is(at, "IDMPAUTO") && more >= 1 {
             let producer = text(at + 1, "ERR IDMPAUTO requires a non-empty producer ID")?;
-            return Ok(Some((Sender { producer, message: None }, 1)));
+            return Ok(Some((Idempotency { producer, message: None }, 1)));
         }
         Ok(None)
     }
@@ -82,12 +82,13 @@ pub(crate) fn xcfgset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     }
     let key = &args[1];
     let stream = write.stream(key)?.ok_or(Error::NoSuchKey)?;
-    let before = stream.producers().map_or_else(ProducerMemory::default, |producers| producers.memory());
-    let memory = ProducerMemory {
+    let before =
+        stream.producers().map_or_else(ProducerRetention::default, |producers| producers.retention());
+    let memory = ProducerRetention {
         seconds: seconds.unwrap_or(before.seconds),
         messages_max: messages_max.unwrap_or(before.messages_max),
     };
-    write.edit_stream(key, |stream| stream.producers_mut().set_memory(memory));
+    write.edit_stream(key, |stream| stream.producers_mut().set_retention(memory));
     reply.ok();
     Ok(())
 }

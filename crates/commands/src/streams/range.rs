@@ -44,26 +44,26 @@ fn range(read: &Read<'_>, args: Args<'_>, reply: &mut Reply, backwards: bool) ->
         return Ok(());
     }
     let mut entries = stream.entries().range(start, end);
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut written = 0;
     while count.is_none_or(|count| written < count) {
-        let entry = if backwards { entries.next_from_behind() } else { entries.next() };
+        let entry = if backwards { entries.next_back() } else { entries.next() };
         let Some(entry) = entry else { break };
         write_entry(&entry, reply);
         written += 1;
     }
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
     Ok(())
 }
 
 /// Writes the first entries of a stream, as many as `count` or all; 0: all.
 pub(super) fn write_first(stream: &StreamValue, count: usize, reply: &mut Reply) {
     let all = stream.entries().range(quorate_keyspace::StreamId::MIN, quorate_keyspace::StreamId::MAX);
-    let place = reply.deferred();
+    let header = reply.deferred();
     let mut written = 0;
     for entry in all.take(if count == 0 { usize::MAX } else { count }) {
         write_entry(&entry, reply);
         written += 1;
     }
-    reply.finish_array(place, written);
+    reply.finish_array(header, written);
 }

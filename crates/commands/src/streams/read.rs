@@ -5,9 +5,9 @@ use std::ops::Range;
 use quorate_keyspace::{Millis, Pending, StreamEntries, StreamId};
 use quorate_resp::{Deferred, Protocol, Reply, Request};
 
-use super::{id, no_group, write_entry, write_entry_and, write_id};
-use crate::blocking::{Entries, Kind, Taken};
-use crate::context::newer_option;
+use super::{id, no_group, write_entry, write_entry_with_delivery, write_id};
+use crate::blocking::{BlockType, DeliveredEntries, Popped};
+use crate::context::check_option_level;
 use crate::{Args, Error, Read, State, Write};
 
 /// What stands before the keys, and where those are.
@@ -121,14 +121,14 @@ fn meaningless(id: char) -> Error {
 }
 
 /// The streams of a reply, of which there may be none.
-struct Streams {
-    place: Deferred,
+struct StreamsReply {
+    header: Deferred,
     count: usize,
 }
 
-impl Streams {
-    fn begin(reply: &Reply) -> Streams {
-        Streams { place: reply.deferred(), count: 0 }
+impl StreamsReply {
+    fn begin(reply: &Reply) -> StreamsReply {
+        StreamsReply { header: reply.deferred(), count: 0 }
     }
 
     /// The head of one stream; its entries must follow.
@@ -147,8 +147,8 @@ impl Streams {
     fn finish(self, reply: &mut Reply) {
         match (self.count, reply.protocol()) {
             (0, _) => reply.null_array(),
-            (count, Protocol::Resp2) => reply.finish_array(self.place, count),
-            (count, Protocol::Resp3) => reply.finish_map(self.place, count),
+            (count, Protocol::Resp2) => reply.finish_array(self.header, count),
+            (count, Protocol::Resp3) => reply.finish_map(self.header, count),
         }
     }
 }
@@ -162,7 +162,7 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         let after = match *id {
             b"$" => stream.map_or(StreamId::MIN, |stream| stream.entries().last_id()),
             b"+" => {
-                newer_option(read.state, "xread", "+")?;
+                check_option_level(read.state, "xread", "+")?;
                 // The last entry alone.
                 let last = stream.and_then(|stream| stream.entries().top_id());
                 last.and_then(StreamId::previous).unwrap_or(StreamId::MIN)
@@ -177,7 +177,7 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
         };
         wanted.push((key, stream, after));
     }
-    let mut streams = Streams::begin(reply);
+    let mut streams = StreamsReply::begin(reply);
     for (key, stream, after) in wanted {
         let Some(entries) = stream.map(|stream| stream.entries()) else { continue };
         let Some(start) = after.next().filter(|start| entries.top_id().is_some_and(|top| top >= *start))
@@ -185,13 +185,13 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
             continue;
         };
         streams.add(key, reply);
-        let place = reply.deferred();
+        let header = reply.deferred();
         let mut written = 0;
         for entry in entries.range(start, StreamId::MAX).take(options.count_max()) {
             write_entry(&entry, reply);
             written += 1;
         }
-        reply.finish_array(place, written);
+        reply.finish_array(header, written);
     }
     streams.finish(reply);
     Ok(())
@@ -199,7 +199,7 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
 
 /// How long a read waits, and for which keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReadWait {
+pub struct XreadBlock {
     /// Milliseconds; 0 is forever.
     pub timeout_millis: u64,
     /// Which arguments are the keys.
@@ -207,12 +207,12 @@ pub struct ReadWait {
 }
 
 /// After how many milliseconds an `XREADGROUP` takes over what others were given.
-pub(crate) fn claimed_after(args: Args<'_>) -> Option<i64> {
+pub(crate) fn claim_min_idle(args: Args<'_>) -> Option<i64> {
     Options::parse(args, "xreadgroup").ok()?.claim
 }
 
 /// Whether a reader of streams is asked to wait.
-pub(crate) fn asks_to_wait(args: Args<'_>) -> bool {
+pub(crate) fn has_block_option(args: Args<'_>) -> bool {
     let mut i = 1;
     // As the command itself reads them: what names a group or a consumer is no option.
     while i < args.len() && !args.is(i, "STREAMS") {
@@ -227,31 +227,31 @@ pub(crate) fn asks_to_wait(args: Args<'_>) -> bool {
 }
 
 /// How long an `XREAD` waits where it finds nothing; nothing if it does not, or is wrong.
-pub fn read_wait(args: Args<'_>) -> Option<ReadWait> {
+pub fn xread_block(args: Args<'_>) -> Option<XreadBlock> {
     let options = Options::parse(args, "xread").ok()?;
     let timeout_millis = u64::try_from(options.block_millis?).ok()?;
-    Some(ReadWait { timeout_millis, keys: options.keys_at..options.keys_at + options.keys.len() })
+    Some(XreadBlock { timeout_millis, keys: options.keys_at..options.keys_at + options.keys.len() })
 }
 
 /// An `XREAD` with the ids that `$` means by now, if it has any: it asks for what comes after the first look, however
 /// often it looks.
-pub fn settle_ids(read: &Read<'_>, args: Args<'_>) -> Option<Request> {
+pub fn resolve_last_ids(read: &Read<'_>, args: Args<'_>) -> Option<Request> {
     let options = Options::parse(args, "xread").ok().filter(|options| options.ids.contains(&&b"$"[..]))?;
-    let (ids_at, mut settled) = (options.keys_at + options.keys.len(), Vec::new());
+    let (ids_at, mut resolved) = (options.keys_at + options.keys.len(), Vec::new());
     for (i, arg) in args.as_slice().iter().enumerate() {
         let id = match i.checked_sub(ids_at) {
-            Some(place) if *arg == b"$" => {
-                read.stream(options.keys[place]).ok()?.map(|stream| stream.entries().last_id())
+            Some(index) if *arg == b"$" => {
+                read.stream(options.keys[index]).ok()?.map(|stream| stream.entries().last_id())
             }
             _ => {
-                settled.push(arg.to_vec());
+                resolved.push(arg.to_vec());
                 continue;
             }
         };
         let id = id.unwrap_or(StreamId::MIN);
-        settled.push(format!("{}-{}", id.ms, id.seq).into_bytes());
+        resolved.push(format!("{}-{}", id.ms, id.seq).into_bytes());
     }
-    Some(Request::from_args(settled))
+    Some(Request::from_args(resolved))
 }
 
 /// What a consumer asks of one stream.
@@ -260,7 +260,7 @@ enum Wanted {
     /// What nobody of the group was given.
     New,
     /// What the consumer itself was given and has not confirmed, from an id on.
-    Own(StreamId),
+    Pending(StreamId),
 }
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key
@@ -269,67 +269,80 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     let options = Options::parse(args, "xreadgroup")?;
     let (group, consumer) = options.group.expect("a missing stream or group was already rejected");
     if options.claim.is_some() {
-        newer_option(write.state, "xreadgroup", "CLAIM")?;
+        check_option_level(write.state, "xreadgroup", "CLAIM")?;
     }
     let mut wanted = Vec::with_capacity(options.keys.len());
     for (key, id) in options.keys.iter().zip(options.ids) {
         if write.stream(key)?.is_none_or(|stream| stream.group(group).is_none()) {
             return Err(no_group(key, group, " in XREADGROUP with GROUP option"));
         }
-        let asked = match *id {
+        let requested = match *id {
             b"$" => return Err(meaningless('$')),
             b"+" if write.state.feature_level >= State::NEWER_COMMANDS => return Err(meaningless('+')),
             b">" => Wanted::New,
             text => match id::strict(text, 0)? {
                 StreamId::MAX => Wanted::New,
-                after => Wanted::Own(after.next().expect("the ID is not the maximum ID")),
+                after => Wanted::Pending(after.next().expect("the ID is not the maximum ID")),
             },
         };
-        wanted.push((key, asked));
+        wanted.push((key, requested));
     }
     check_memory(write, &options, &wanted)?;
     if let Some(millis) = options.block_millis {
-        write.may_wait(millis);
+        write.declare_blocking(millis);
     }
     let now = write.now;
-    let mut streams = Streams::begin(reply);
-    for (key, asked) in wanted {
+    let mut streams = StreamsReply::begin(reply);
+    for (key, requested) in wanted {
         write.ensure_consumer(key, group, consumer);
         let Options { no_ack, claim, .. } = options;
-        let delivery = Delivery { consumer, now, count_max: options.count_max(), no_ack, claim };
+        let delivery = ConsumerRead { consumer, now, count_max: options.count_max(), no_ack, claim };
         let given = write.edit_group(key, group, |entries, group| {
-            group.see(consumer, now);
-            match asked {
+            group.mark_seen(consumer, now);
+            match requested {
                 Wanted::New => {
                     args.charge(claim.map_or(0, |_| group.pending_len()));
-                    let idle = delivery.idle(entries, group);
+                    let idle = delivery.claimable(entries, group);
                     let has_new = entries.top_id().is_some_and(|top| top > group.last_id());
                     if has_new || !idle.is_empty() {
                         let before = (group.last_id(), group.entries_read());
                         streams.add(key, reply);
-                        let count = delivery.of_new(&idle, entries, group, reply);
+                        let count = delivery.deliver_new(&idle, entries, group, reply);
                         return (count > 0).then_some((before, group.last_id(), count as u64));
                     }
                 }
-                Wanted::Own(start) => {
+                Wanted::Pending(start) => {
                     streams.add(key, reply);
-                    delivery.of_own(start, entries, group, reply);
+                    delivery.deliver_pending(start, entries, group, reply);
                 }
             }
             None
         });
         if let Some((before, after, count)) = given
-            && write.hands_over()
+            && write.tracks_delivery()
         {
             let (key, group, consumer) = ((*key).into(), group.into(), consumer.into());
             let no_ack = options.no_ack;
-            write.hand_over(Taken::Entries(Entries { key, group, consumer, before, after, count, no_ack }));
+            write.record_delivery(Popped::Entries(DeliveredEntries {
+                key,
+                group,
+                consumer,
+                before,
+                after,
+                count,
+                no_ack,
+            }));
         }
     }
     // A request for what a consumer has not confirmed is always answered.
     if streams.is_empty()
         && let Some(millis) = options.block_millis
-        && write.wait(Kind::Group, args, options.keys_at..options.keys_at + options.keys.len(), millis)
+        && write.block_for_keys(
+            BlockType::Group,
+            args,
+            options.keys_at..options.keys_at + options.keys.len(),
+            millis,
+        )
     {
         return Ok(());
     }
@@ -350,7 +363,7 @@ fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wan
         let new = entries.range(start, StreamId::MAX).take(options.count_max()).count();
         count += new;
         if new > 0 {
-            field_bytes += crate::ceiling::share(entries.data_bytes(), new, entries.len());
+            field_bytes += crate::ceiling::proportional_bytes(entries.data_bytes(), new, entries.len());
         }
         write.state.check_buffer(field_bytes + count * ENTRY_BYTES)?;
     }
@@ -358,7 +371,7 @@ fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wan
 }
 
 /// Entries on their way to a consumer.
-struct Delivery<'a> {
+struct ConsumerRead<'a> {
     consumer: &'a [u8],
     now: Millis,
     count_max: usize,
@@ -366,9 +379,9 @@ struct Delivery<'a> {
     claim: Option<i64>,
 }
 
-impl Delivery<'_> {
+impl ConsumerRead<'_> {
     /// What was given out so long ago that it may be taken over, the longest first.
-    fn idle(&self, entries: &StreamEntries, group: &quorate_keyspace::Group) -> Vec<Pending> {
+    fn claimable(&self, entries: &StreamEntries, group: &quorate_keyspace::Group) -> Vec<Pending> {
         let Some(idle_min) = self.claim else { return Vec::new() };
         let pending = group.pending_from(StreamId::MIN);
         let idle = pending.filter(|pending| self.now.since(pending.delivered) >= idle_min);
@@ -380,38 +393,38 @@ impl Delivery<'_> {
     }
 
     /// Gives what was idle, and then new entries; how many of those there were.
-    fn of_new(
+    fn deliver_new(
         &self,
         idle: &[Pending],
         entries: &StreamEntries,
         group: &mut quorate_keyspace::Group,
         reply: &mut Reply,
     ) -> usize {
-        let place = reply.deferred();
+        let header = reply.deferred();
         for pending in idle {
             let entry = entries.get(pending.id).expect("only pending entries are claimed");
             let delivered = (self.now.since(pending.delivered), pending.deliveries);
-            write_entry_and(&entry, Some(delivered), reply);
+            write_entry_with_delivery(&entry, Some(delivered), reply);
             group.assign(pending.id, self.consumer, self.now, pending.deliveries.wrapping_add(1));
         }
         let mut written = 0;
         let start = group.last_id().next().unwrap_or(StreamId::MAX);
         for entry in entries.range(start, StreamId::MAX).take(self.count_max - idle.len()) {
             group.advance(entries, entry.id());
-            write_entry_and(&entry, self.claim.map(|_| (0, 0)), reply);
+            write_entry_with_delivery(&entry, self.claim.map(|_| (0, 0)), reply);
             written += 1;
             if !self.no_ack {
                 group.assign(entry.id(), self.consumer, self.now, 1);
             }
         }
         if !idle.is_empty() || written > 0 && !self.no_ack {
-            group.activate(self.consumer, self.now);
+            group.mark_active(self.consumer, self.now);
         }
-        reply.finish_array(place, idle.len() + written);
+        reply.finish_array(header, idle.len() + written);
         written
     }
 
-    fn of_own(
+    fn deliver_pending(
         &self,
         start: StreamId,
         entries: &StreamEntries,
@@ -425,7 +438,7 @@ impl Delivery<'_> {
             match entries.get(id) {
                 Some(entry) => {
                     write_entry(&entry, reply);
-                    group.deliver_again(id, self.now);
+                    group.redeliver(id, self.now);
                 }
                 None => {
                     reply.array(2);
@@ -440,8 +453,8 @@ impl Delivery<'_> {
 impl Write<'_> {
     /// Takes entries back from a consumer that was not there to get them: the group gives them out again. Where it has
     /// given out later ones since, or some of these are confirmed or claimed, they stay pending for the consumer.
-    pub(crate) fn put_back_entries(&mut self, given: &Entries) {
-        let Entries { key, group, consumer, before, after, count, no_ack } = given;
+    pub(crate) fn put_back_entries(&mut self, given: &DeliveredEntries) {
+        let DeliveredEntries { key, group, consumer, before, after, count, no_ack } = given;
         let Ok(Some(stream)) = self.stream(key) else { return };
         let Some(found) = stream.group(group).filter(|found| found.last_id() == *after) else { return };
         let pending = found.pending_from(before.0.next().unwrap_or(StreamId::MAX));
@@ -453,7 +466,7 @@ impl Write<'_> {
         self.edit_group(key, group, |_, group| {
             if !no_ack {
                 own.iter().for_each(|id| {
-                    assert!(group.confirm(*id), "the entry was just found in the pending list")
+                    assert!(group.acknowledge(*id), "the entry was just found in the pending list")
                 });
             }
             group.set_position(before.0, before.1);

@@ -13,7 +13,7 @@ use crate::{Args, Error, EventClass, Write};
 
 /// What becomes of an entry to which groups refer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum References {
+pub(super) enum DeletePolicy {
     /// It goes, and stays pending.
     Keep,
     /// It goes, and is pending for nobody any more.
@@ -22,21 +22,21 @@ pub(super) enum References {
     Acked,
 }
 
-impl References {
+impl DeletePolicy {
     /// The choice that an option's word stands for, and the word.
-    pub(super) fn from_option(word: &[u8]) -> Option<(&'static str, References)> {
-        [("KEEPREF", References::Keep), ("DELREF", References::Delete), ("ACKED", References::Acked)]
+    pub(super) fn from_option(word: &[u8]) -> Option<(&'static str, DeletePolicy)> {
+        [("KEEPREF", DeletePolicy::Keep), ("DELREF", DeletePolicy::Delete), ("ACKED", DeletePolicy::Acked)]
             .into_iter()
             .find(|(option, _)| word.eq_ignore_ascii_case(option.as_bytes()))
     }
 
     /// Removes an entry, if it may go; what that is in a reply.
     fn remove(self, stream: &mut StreamValue, id: StreamId) -> Removal {
-        if self == References::Acked && stream.refers_to(id) {
+        if self == DeletePolicy::Acked && stream.is_referenced(id) {
             return Removal::Kept;
         }
-        if self == References::Delete {
-            stream.confirm_everywhere(id);
+        if self == DeletePolicy::Delete {
+            stream.acknowledge_in_all_groups(id);
         }
         if stream.entries_mut().delete(id) { Removal::Removed } else { Removal::Missing }
     }
@@ -44,29 +44,30 @@ impl References {
     /// Shortens a stream.
     pub(super) fn trim(self, args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
         match self {
-            References::Keep => stream.entries_mut().trim(trim),
-            References::Delete => {
+            DeletePolicy::Keep => stream.entries_mut().trim(trim),
+            DeletePolicy::Delete => {
                 let before = stream.entries().clone();
                 let trimmed = stream.entries_mut().trim(trim);
                 let gone = before.range(StreamId::MIN, StreamId::MAX).take(trimmed.count);
                 args.charge(trimmed.count);
-                gone.for_each(|entry| stream.confirm_everywhere(entry.id()));
+                gone.for_each(|entry| stream.acknowledge_in_all_groups(entry.id()));
                 trimmed
             }
-            References::Acked => trim_confirmed(args, stream, trim),
+            DeletePolicy::Acked => trim_acked(args, stream, trim),
         }
     }
 }
 
 /// Takes away as much as a trim would, but for what a group refers to; where it is approximate, only what stands before
 /// the first of those.
-fn trim_confirmed(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
+fn trim_acked(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
     let surplus = stream.entries().clone().trim(trim).count;
     args.charge(surplus);
     let ids = |stream: &StreamValue, start, end| -> Vec<StreamId> {
         stream.entries().range(start, end).take(surplus).map(|entry: StreamEntry<'_>| entry.id()).collect()
     };
-    let first_kept = ids(stream, StreamId::MIN, StreamId::MAX).into_iter().find(|id| stream.refers_to(*id));
+    let first_kept =
+        ids(stream, StreamId::MIN, StreamId::MAX).into_iter().find(|id| stream.is_referenced(*id));
     let Some(first_kept) = first_kept else { return stream.entries_mut().trim(trim) };
     let mut trimmed = stream.entries_mut().trim(Trim { to: TrimTo::Id(first_kept), ..trim });
     if trim.approximate {
@@ -79,7 +80,7 @@ fn trim_confirmed(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimm
         TrimTo::Id(min) => read_by_all.min(min.previous().unwrap_or(StreamId::MIN)),
     };
     let entries = stream.entries().range(first_kept, end).map(|entry| entry.id()).inspect(|_| args.charge(1));
-    let unwanted = entries.filter(|id| !stream.refers_to(*id)).take(surplus - trimmed.count);
+    let unwanted = entries.filter(|id| !stream.is_referenced(*id)).take(surplus - trimmed.count);
     for id in unwanted.collect::<Vec<_>>() {
         trimmed.count += usize::from(stream.entries_mut().trim_one(id));
     }
@@ -106,10 +107,10 @@ impl Removal {
 }
 
 /// Reads `[KEEPREF|DELREF|ACKED] IDS numids id [id ...]`, in either order: the choice, and where the ids are.
-fn parse(args: Args<'_>, mut i: usize) -> Result<(References, Range<usize>), Error> {
+fn parse(args: Args<'_>, mut i: usize) -> Result<(DeletePolicy, Range<usize>), Error> {
     let (mut references, mut ids) = (None, None);
     while i < args.len() {
-        if let Some((_, choice)) = References::from_option(&args[i])
+        if let Some((_, choice)) = DeletePolicy::from_option(&args[i])
             && references.is_none()
         {
             references = Some(choice);
@@ -128,7 +129,7 @@ fn parse(args: Args<'_>, mut i: usize) -> Result<(References, Range<usize>), Err
             return Err(Error::Syntax);
         }
     }
-    Ok((references.unwrap_or(References::Keep), ids.ok_or(Error::Syntax)?))
+    Ok((references.unwrap_or(DeletePolicy::Keep), ids.ok_or(Error::Syntax)?))
 }
 
 /// `XDELEX key [KEEPREF|DELREF|ACKED] IDS numids id [id ...]`
@@ -146,7 +147,7 @@ pub(crate) fn xackdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     let found = write.stream(&args[1])?.is_some_and(|stream| stream.group(name).is_some());
     let (references, ids) = parse(args, 3)?;
     remove_all(write, args, found.then_some(ids.clone()), ids.len(), reply, |stream, id| {
-        if !stream.change_group(name, |_, group| group.confirm(id)).unwrap_or(false) {
+        if !stream.change_group(name, |_, group| group.acknowledge(id)).unwrap_or(false) {
             return Removal::Missing;
         }
         match references.remove(stream, id) {
@@ -170,7 +171,7 @@ fn remove_all(
     if let Some(ids) = ids {
         let key = &args[1];
         let ids: Vec<StreamId> = ids.map(|i| id::strict(&args[i], 0)).collect::<Result<_, _>>()?;
-        let deleted = write.edit_stream_unnoticed(key, |stream| {
+        let deleted = write.edit_stream_metadata(key, |stream| {
             let before = stream.entries().len();
             removals = ids.into_iter().map(|id| remove(stream, id)).collect();
             before - stream.entries().len()

@@ -4,10 +4,10 @@
 //! Invariant: all checks come before the first change; see the crate's head.
 
 pub(crate) mod comparison;
+pub(crate) mod get;
 pub(crate) mod increment;
 pub(crate) mod lcs;
-pub(crate) mod many;
-pub(crate) mod plain;
+pub(crate) mod multi_key;
 pub(crate) mod range;
 pub(crate) mod removal;
 pub(crate) mod set;

@@ -38,8 +38,8 @@ pub(crate) fn delex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 
 /// What a `DELEX` does with its key: only with a condition, it looks at the value.
 pub(crate) fn key_flags(args: Args<'_>) -> KeyFlags {
-    let looks = args.from(2).iter().any(|word| Comparison::from_option(word, b"").is_some());
-    KeyFlags::of(&[if looks { KeyFlag::Rw } else { KeyFlag::Rm }, KeyFlag::Delete])
+    let reads_value = args.from(2).iter().any(|word| Comparison::from_option(word, b"").is_some());
+    KeyFlags::of(&[if reads_value { KeyFlag::Rw } else { KeyFlag::Rm }, KeyFlag::Delete])
 }
 
 fn remove_if(write: &mut Write<'_>, key: &[u8], matches: bool, reply: &mut Reply) {

@@ -5,7 +5,7 @@ use quorate_resp::Reply;
 
 use super::comparison::Comparison;
 use super::write_old_string;
-use crate::context::newer_option;
+use crate::context::check_option_level;
 use crate::expiry::{self, Unit};
 use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Write};
 
@@ -28,7 +28,7 @@ pub(super) enum Expiry<'a> {
 
 impl<'a> Expiry<'a> {
     /// Takes the option at argument `i`, which is one about the expiry or none at all; how many arguments it has.
-    pub(super) fn take(&mut self, args: Args<'a>, i: usize) -> Result<usize, Error> {
+    pub(super) fn parse_option(&mut self, args: Args<'a>, i: usize) -> Result<usize, Error> {
         if args.is(i, "KEEPTTL") && matches!(self, Expiry::Clear | Expiry::Keep) {
             *self = Expiry::Keep;
             return Ok(1);
@@ -73,11 +73,11 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
             if condition != Condition::Always {
                 return Err(Error::Syntax);
             }
-            newer_option(write.state, "set", comparison.option)?;
+            check_option_level(write.state, "set", comparison.option)?;
             condition = Condition::Value(comparison);
             i += 1;
         } else {
-            i += expiry.take(args, i)? - 1;
+            i += expiry.parse_option(args, i)? - 1;
         }
         i += 1;
     }

@@ -5,7 +5,7 @@ use crate::SessionCommand::{AclCat, AclGenpass, AclLog};
 use crate::acl::commands as acl;
 use crate::command::ArgumentKind::{Integer, String};
 use crate::introspection;
-use crate::{Argument, Command, Flags, Group, Hidden, InPlace, Route};
+use crate::{Argument, Command, Flags, Group, ImmediateCommand, Redaction, Route};
 
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
 
@@ -36,7 +36,7 @@ const ACL: &[Command] = &[
         parent: Some("acl"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        hidden: Hidden::From(2),
+        hidden: Redaction::From(2),
         since: "6.0.0",
         summary: "Deletes users and closes their connections on all nodes.",
         arguments: &[Argument::new("username", String).multiple()],
@@ -48,7 +48,7 @@ const ACL: &[Command] = &[
         parent: Some("acl"),
         arity: -4,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        hidden: Hidden::From(2),
+        hidden: Redaction::From(2),
         since: "7.0.0",
         summary: "Checks whether a user is allowed to run a command.",
         arguments: &[
@@ -75,7 +75,7 @@ const ACL: &[Command] = &[
         parent: Some("acl"),
         arity: 3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        hidden: Hidden::From(2),
+        hidden: Redaction::From(2),
         since: "6.0.0",
         summary: "Returns a user's rules.",
         arguments: &[Argument::new("username", String)],
@@ -143,7 +143,7 @@ const ACL: &[Command] = &[
         parent: Some("acl"),
         arity: -3,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        hidden: Hidden::From(2),
+        hidden: Redaction::From(2),
         has_acl_rules: true,
         since: "6.0.0",
         summary: "Creates or modifies a user on all nodes.",
@@ -168,7 +168,7 @@ const ACL: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Returns the connection's user.",
-        route: Route::in_place(InPlace::AclWhoami),
+        route: Route::immediate(ImmediateCommand::AclWhoami),
         ..ROW
     },
 ];

@@ -1,7 +1,7 @@
 //! Rows of the cluster group.
 
 use crate::Flag::{Fast, Loading, Stale};
-use crate::{Categories, Category, Command, Flags, Group, InPlace, Route};
+use crate::{Categories, Category, Command, Flags, Group, ImmediateCommand, Route};
 
 const ROW: Command = Command { group: Group::Cluster, ..Command::ROW };
 
@@ -13,7 +13,7 @@ pub(super) const COMMANDS: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
         summary: "Has no effect. Requires `cluster-enabled`.",
-        route: Route::in_place(InPlace::Cluster),
+        route: Route::immediate(ImmediateCommand::Cluster),
         ..ROW
     },
     Command {
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -2,
         since: "3.0.0",
         summary: "Reports the nodes as a Redis Cluster with one shard. Requires `cluster-enabled`.",
-        route: Route::in_place(InPlace::Cluster),
+        route: Route::immediate(ImmediateCommand::Cluster),
         ..ROW
     },
     Command {
@@ -31,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
         summary: "Has no effect: every node serves reads. Requires `cluster-enabled`.",
-        route: Route::in_place(InPlace::Cluster),
+        route: Route::immediate(ImmediateCommand::Cluster),
         ..ROW
     },
     Command {
@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[Command] = &[
         categories: Categories::of(&[Category::Connection]),
         since: "3.0.0",
         summary: "Has no effect: every node serves writes. Requires `cluster-enabled`.",
-        route: Route::in_place(InPlace::Cluster),
+        route: Route::immediate(ImmediateCommand::Cluster),
         ..ROW
     },
 ];

@@ -9,7 +9,8 @@ use crate::SessionCommand::{
 use crate::command::ArgumentKind::{Integer, String};
 use crate::introspection;
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, Hidden, InMulti, InPlace, Route, scripting,
+    Argument, Categories, Category, Command, Cost, Flags, Group, ImmediateCommand, InMulti, Redaction, Route,
+    scripting,
 };
 
 const ROW: Command =
@@ -20,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "auth",
         arity: -2,
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
-        hidden: Hidden::From(1),
+        hidden: Redaction::From(1),
         cost: Cost::of(Found("passwords of the user")),
         summary: "Authenticates the connection.",
         arguments: &[Argument::new("username", String).optional(), Argument::new("password", String)],
@@ -45,13 +46,13 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[Argument::new("message", String)],
         is_early: true,
         in_scripts: Some(scripting::session::echo),
-        route: Route::in_place(InPlace::Echo),
+        route: Route::immediate(ImmediateCommand::Echo),
         ..ROW
     },
     Command {
         name: "hello",
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
-        hidden: Hidden::Credentials,
+        hidden: Redaction::Credentials,
         since: "6.0.0",
         summary: "Selects the protocol version and returns server properties.",
         arguments: &[Argument::block(
@@ -79,7 +80,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[Argument::new("message", String).optional()],
         while_subscribed: true,
         in_scripts: Some(scripting::session::ping),
-        route: Route::in_place(InPlace::Ping),
+        route: Route::immediate(ImmediateCommand::Ping),
         ..ROW
     },
     Command {
@@ -87,7 +88,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
         deprecated: Some(("7.2.0", "closing the connection")),
         summary: "Closes the connection.",
-        in_multi: InMulti::Ends,
+        in_multi: InMulti::Discards,
         while_subscribed: true,
         route: Route::Session(Quit),
         ..ROW
@@ -98,7 +99,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy]),
         since: "6.2.0",
         summary: "Restores the connection's initial state.",
-        in_multi: InMulti::Ends,
+        in_multi: InMulti::Discards,
         while_subscribed: true,
         route: Route::Session(Reset),
         ..ROW
@@ -111,7 +112,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[Argument::new("index", Integer)],
         is_early: true,
         in_scripts: Some(scripting::session::select),
-        route: Route::in_place(InPlace::Select),
+        route: Route::immediate(ImmediateCommand::Select),
         ..ROW
     },
 ];
@@ -125,7 +126,7 @@ const CLIENT: &[Command] = &[
         since: "6.0.0",
         summary: "Turns key tracking on or off for the next command.",
         arguments: &[Argument::one_of("mode", &[Argument::word("yes", "YES"), Argument::word("no", "NO")])],
-        route: Route::in_place(InPlace::ClientCaching),
+        route: Route::immediate(ImmediateCommand::ClientCaching),
         ..ROW
     },
     Command {
@@ -136,7 +137,7 @@ const CLIENT: &[Command] = &[
         since: "2.6.9",
         summary: "Returns the connection's name.",
         is_early: true,
-        route: Route::in_place(InPlace::ClientGetname),
+        route: Route::immediate(ImmediateCommand::ClientGetname),
         ..ROW
     },
     Command {
@@ -146,7 +147,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.0.0",
         summary: "Returns the ID of the client that receives invalidation messages.",
-        route: Route::in_place(InPlace::ClientGetredir),
+        route: Route::immediate(ImmediateCommand::ClientGetredir),
         ..ROW
     },
     Command {
@@ -168,7 +169,7 @@ const CLIENT: &[Command] = &[
         since: "5.0.0",
         summary: "Returns the connection's cluster-wide client ID.",
         is_early: true,
-        route: Route::in_place(InPlace::ClientId),
+        route: Route::immediate(ImmediateCommand::ClientId),
         ..ROW
     },
     Command {
@@ -261,7 +262,7 @@ const CLIENT: &[Command] = &[
             &[Argument::word("on", "ON"), Argument::word("off", "OFF")],
         )],
         is_early: true,
-        route: Route::in_place(InPlace::ClientNoEvict),
+        route: Route::immediate(ImmediateCommand::ClientNoEvict),
         ..ROW
     },
     Command {
@@ -276,7 +277,7 @@ const CLIENT: &[Command] = &[
             &[Argument::word("on", "ON"), Argument::word("off", "OFF")],
         )],
         is_early: true,
-        route: Route::in_place(InPlace::ClientNoTouch),
+        route: Route::immediate(ImmediateCommand::ClientNoTouch),
         ..ROW
     },
     Command {
@@ -326,7 +327,7 @@ const CLIENT: &[Command] = &[
             &[Argument::word("on", "ON"), Argument::word("off", "OFF"), Argument::word("skip", "SKIP")],
         )],
         is_early: true,
-        route: Route::in_place(InPlace::ClientReply),
+        route: Route::immediate(ImmediateCommand::ClientReply),
         ..ROW
     },
     Command {
@@ -345,7 +346,7 @@ const CLIENT: &[Command] = &[
             ],
         )],
         is_early: true,
-        route: Route::in_place(InPlace::ClientSetinfo),
+        route: Route::immediate(ImmediateCommand::ClientSetinfo),
         ..ROW
     },
     Command {
@@ -357,7 +358,7 @@ const CLIENT: &[Command] = &[
         summary: "Names the connection.",
         arguments: &[Argument::new("connection-name", String)],
         is_early: true,
-        route: Route::in_place(InPlace::ClientSetname),
+        route: Route::immediate(ImmediateCommand::ClientSetname),
         ..ROW
     },
     Command {
@@ -386,7 +387,7 @@ const CLIENT: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale]),
         since: "6.2.0",
         summary: "Returns the connection's key tracking state.",
-        route: Route::in_place(InPlace::ClientTrackinginfo),
+        route: Route::immediate(ImmediateCommand::ClientTrackinginfo),
         ..ROW
     },
     Command {

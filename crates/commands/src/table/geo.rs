@@ -4,7 +4,7 @@ use crate::Flag::{DenyOom, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, String};
-use crate::geo::{places, search};
+use crate::geo::{points, search};
 use crate::key_search::destinations_of_georadius;
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
@@ -86,7 +86,7 @@ pub(super) const COMMANDS: &[Command] = &[
             )
             .multiple(),
         ],
-        route: Route::Write(places::geoadd),
+        route: Route::Write(points::geoadd),
         ..ROW
     },
     Command {
@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("member2", String),
             UNIT.optional(),
         ],
-        route: Route::Read(places::geodist),
+        route: Route::Read(points::geodist),
         ..ROW
     },
     Command {
@@ -114,7 +114,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Given("members")),
         summary: "Returns the geohash strings of members.",
         arguments: &[Argument::key("key"), Argument::new("member", String).optional().multiple()],
-        route: Route::Read(places::geohash),
+        route: Route::Read(points::geohash),
         ..ROW
     },
     Command {
@@ -126,7 +126,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Given("members")),
         summary: "Returns the coordinates of members.",
         arguments: &[Argument::key("key"), Argument::new("member", String).optional().multiple()],
-        route: Route::Read(places::geopos),
+        route: Route::Read(points::geopos),
         ..ROW
     },
     Command {

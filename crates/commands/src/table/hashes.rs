@@ -4,7 +4,7 @@ use crate::Flag::{DenyOom, Fast, Readonly, Write};
 use crate::Growth::{Found, Given};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
-use crate::hashes::{arithmetic, random, reading, walk, writing};
+use crate::hashes::{arithmetic, random, reading, scan, writing};
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -177,7 +177,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("count", Integer).token("COUNT").optional(),
             Argument::word("novalues", "NOVALUES").optional(),
         ],
-        route: Route::Read(walk::hscan),
+        route: Route::Read(scan::hscan),
         ..ROW
     },
     Command {

@@ -6,7 +6,7 @@ use crate::SessionCommand::{ConfigResetstat, ConfigRewrite};
 use crate::command::ArgumentKind::{Pattern, String};
 use crate::config;
 use crate::introspection;
-use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, Hidden, Route};
+use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, Redaction, Route};
 
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
 
@@ -191,7 +191,7 @@ const CONFIG: &[Command] = &[
         parent: Some("config"),
         arity: -4,
         flags: Flags::of(&[Admin, NoScript, Loading, Stale]),
-        hidden: Hidden::Secrets,
+        hidden: Redaction::Secrets,
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
         since: "2.0.0",
         cost: Cost::of(Given("settings")),
@@ -202,7 +202,7 @@ const CONFIG: &[Command] = &[
         )
         .multiple()],
         route: Route::Write(config::set),
-        own_route: Some(config::on_the_node),
+        own_route: Some(config::route_node_local),
         ..ROW
     },
 ];

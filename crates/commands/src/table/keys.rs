@@ -5,11 +5,11 @@ use crate::Growth::{Constant, Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Incomplete, Insert, Ow, Rm, Ro, Rw, Update};
 use crate::SessionCommand::{Migrate, Wait, Waitaof};
 use crate::command::ArgumentKind::{Integer, Pattern, String, UnixTime};
-use crate::duration::{has_few_expiries, has_no_blocked_clients};
 use crate::key_search::{destination_of_sort, keys_of_migrate};
-use crate::keys::{dump, existence, expire, naming, object, ttl, walk};
+use crate::keys::{dump, existence, expire, object, rename, scan, ttl};
+use crate::work_estimate::{has_few_expiries, has_no_blocked_clients};
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, Hidden, KeySpec, Route, Waits, Work,
+    Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Redaction, Route, Work,
 };
 use crate::{scripting, sort};
 
@@ -31,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("destination-db", Integer).token("DB").optional(),
             Argument::word("replace", "REPLACE").optional(),
         ],
-        route: Route::Write(naming::copy),
+        route: Route::Write(rename::copy),
         ..ROW
     },
     Command {
@@ -138,7 +138,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Found("keys of the database")).with(Work::Database),
         summary: "Lists the keys that match a pattern.",
         arguments: &[Argument::new("pattern", Pattern)],
-        route: Route::Read(walk::keys),
+        route: Route::Read(scan::keys),
         ..ROW
     },
     Command {
@@ -151,13 +151,13 @@ pub(super) const COMMANDS: &[Command] = &[
             KeySpec::after("KEYS", -2, -1, 1, 0, &[Rw, Access, Delete, Incomplete]),
         ],
         own_search: Some(keys_of_migrate),
-        hidden: Hidden::OfTarget,
+        hidden: Redaction::MigrateAuth,
         tips: &["nondeterministic_output"],
         since: "2.6.0",
         // Scripts cannot call it, and pay nothing for being refused.
         cost: Cost::of(Found("bytes of the values")),
         summary: "Moves keys to another server.",
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Session(Migrate),
         arguments: &[
             Argument::new("host", String),
@@ -195,7 +195,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Moves a key to another database.",
         arguments: &[Argument::key("key"), Argument::new("db", Integer)],
-        route: Route::Write(naming::move_key),
+        route: Route::Write(rename::move_key),
         ..ROW
     },
     Command {
@@ -297,7 +297,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:all_shards", "nondeterministic_output"],
         cost: Cost::of(Constant).short_if(has_few_expiries),
         summary: "Returns a key chosen at random.",
-        route: Route::Read(walk::randomkey),
+        route: Route::Read(scan::randomkey),
         ..ROW
     },
     Command {
@@ -308,7 +308,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Renames a key, overwriting any key with the new name.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
-        route: Route::Write(naming::rename),
+        route: Route::Write(rename::rename),
         ..ROW
     },
     Command {
@@ -319,7 +319,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Constant).short_if(has_no_blocked_clients),
         summary: "Renames a key unless the new name exists.",
         arguments: &[Argument::key("key"), Argument::key("newkey").spec(1)],
-        route: Route::Write(naming::renamenx),
+        route: Route::Write(rename::renamenx),
         ..ROW
     },
     Command {
@@ -358,7 +358,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("count", Integer).token("COUNT").optional(),
             Argument::new("type", String).token("TYPE").optional(),
         ],
-        route: Route::Read(walk::scan),
+        route: Route::Read(scan::scan),
         ..ROW
     },
     Command {
@@ -495,7 +495,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "3.0.0",
         summary: "Waits until earlier writes have reached a number of replicas.",
         arguments: &[Argument::new("numreplicas", Integer), Argument::new("timeout", Integer)],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Session(Wait),
         in_scripts: Some(scripting::session::wait),
         ..ROW
@@ -508,7 +508,7 @@ pub(super) const COMMANDS: &[Command] = &[
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         since: "7.2.0",
         summary: "Waits until earlier writes are fsynced locally and on a number of replicas.",
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Session(Waitaof),
         in_scripts: Some(scripting::session::waitaof),
         ..ROW

@@ -5,7 +5,7 @@ use crate::Growth::{Few, Found, Given, Log, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, String};
 use crate::lists::{blocking, changing, moving, popping, pushing, reading};
-use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Waits, Work};
+use crate::{Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
     Command { group: Group::List, categories: Categories::of(&[Category::List]), ..Command::ROW };
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::one_of("whereto", &[Argument::word("left", "LEFT"), Argument::word("right", "RIGHT")]),
             Argument::new("timeout", Double),
         ],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::blmove),
         ..ROW
     },
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::one_of("where", &[Argument::word("left", "LEFT"), Argument::word("right", "RIGHT")]),
             Argument::new("count", Integer).token("COUNT").optional(),
         ],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::blmpop),
         ..ROW
     },
@@ -60,7 +60,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Given("keys")),
         summary: "Pops the head of the first non-empty list; blocks while all are empty.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::blpop),
         ..ROW
     },
@@ -73,7 +73,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Given("keys")),
         summary: "Pops the tail of the first non-empty list; blocks while all are empty.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::brpop),
         ..ROW
     },
@@ -90,7 +90,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::key("destination").spec(1),
             Argument::new("timeout", Double),
         ],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::brpoplpush),
         ..ROW
     },

@@ -8,7 +8,7 @@ mod acl;
 mod bitmaps;
 mod cluster;
 mod connection;
-mod diagnosis;
+mod diagnostics;
 mod field_expiry;
 mod geo;
 mod hashes;
@@ -33,7 +33,7 @@ static GROUPS: &[&[Command]] = &[
     bitmaps::COMMANDS,
     cluster::COMMANDS,
     connection::COMMANDS,
-    diagnosis::COMMANDS,
+    diagnostics::COMMANDS,
     geo::COMMANDS,
     hashes::COMMANDS,
     field_expiry::COMMANDS,
@@ -125,9 +125,9 @@ fn unknown_command(args: Args<'_>) -> Error {
         if quoted.len() >= QUOTED_BYTES_MAX {
             break;
         }
-        let room = QUOTED_BYTES_MAX - quoted.len();
+        let remaining = QUOTED_BYTES_MAX - quoted.len();
         quoted.push(b'\'');
-        quoted.extend_from_slice(printed(arg, room));
+        quoted.extend_from_slice(printed(arg, remaining));
         quoted.extend_from_slice(b"' ");
     }
     Error::UnknownCommand { name: one_line(printed(&args[0], QUOTED_BYTES_MAX)), args: one_line(&quoted) }

@@ -4,7 +4,7 @@ use crate::Flag::{Fast, Loading, MayReplicate, NoScript, Pubsub, Stale};
 use crate::Growth::{Few, Found, Given};
 use crate::KeyFlag::NotKey;
 use crate::command::ArgumentKind::{Pattern, String};
-use crate::duration::matches_few_patterns;
+use crate::work_estimate::matches_few_patterns;
 use crate::{
     Argument, Command, Cost, Flags, Group, KeySpec, Route, SessionCommand, SubscriptionKind, introspection,
     pubsub,

@@ -13,7 +13,7 @@ use crate::command::ArgumentKind::{Integer, String};
 use crate::introspection;
 use crate::keys::{database, dump};
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, InPlace, KeySpec, Route, scripting,
+    Argument, Categories, Category, Command, Cost, Flags, Group, ImmediateCommand, KeySpec, Route, scripting,
 };
 
 const ROW: Command = Command { group: Group::Server, ..Command::ROW };
@@ -141,7 +141,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arity: -2,
         since: "4.0.0",
         summary: "Supports only LIST, which is empty: modules cannot be loaded.",
-        route: Route::in_place(InPlace::Module),
+        route: Route::immediate(ImmediateCommand::Module),
         ..ROW
     },
     Command {
@@ -186,7 +186,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 Argument::block("no-one", &[Argument::word("no", "NO"), Argument::word("one", "ONE")]),
             ],
         )],
-        route: Route::in_place(InPlace::Replicaof),
+        route: Route::immediate(ImmediateCommand::Replicaof),
         ..ROW
     },
     Command {
@@ -262,7 +262,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 Argument::block("no-one", &[Argument::word("no", "NO"), Argument::word("one", "ONE")]),
             ],
         )],
-        route: Route::in_place(InPlace::Replicaof),
+        route: Route::immediate(ImmediateCommand::Replicaof),
         ..ROW
     },
     Command {

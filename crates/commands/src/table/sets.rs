@@ -4,7 +4,7 @@ use crate::Flag::{DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Product};
 use crate::KeyFlag::{Access, Delete, Insert, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, Pattern, String};
-use crate::sets::{algebra, random, reading, walk, writing};
+use crate::sets::{algebra, random, reading, scan, writing};
 use crate::{Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, Work};
 
 const ROW: Command =
@@ -195,7 +195,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("pattern", Pattern).token("MATCH").optional(),
             Argument::new("count", Integer).token("COUNT").optional(),
         ],
-        route: Route::Read(walk::sscan),
+        route: Route::Read(scan::sscan),
         ..ROW
     },
     Command {

@@ -4,9 +4,9 @@ use crate::Flag::{Blocking, DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Ow, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Double, Integer, Pattern, String};
-use crate::sorted_sets::{blocking, combining, popping, random, range, reading, removing, walk, writing};
+use crate::sorted_sets::{blocking, combining, popping, random, range, reading, removing, scan, writing};
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, Growth, KeySpec, Route, Waits, Work,
+    Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, Growth, KeySpec, Route, Work,
 };
 
 const ROW: Command =
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::one_of("where", &[Argument::word("min", "MIN"), Argument::word("max", "MAX")]),
             Argument::new("count", Integer).token("COUNT").optional(),
         ],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::bzmpop),
         ..ROW
     },
@@ -70,7 +70,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
         summary: "Pops the member with the highest score; blocks until there is one.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::bzpopmax),
         ..ROW
     },
@@ -83,7 +83,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Sum(&[Given("keys"), Log("members of the set")])),
         summary: "Pops the member with the lowest score; blocks until there is one.",
         arguments: &[Argument::key("key").multiple(), Argument::new("timeout", Double)],
-        waits: Waits::Always,
+        waits: BlockMode::Always,
         route: Route::Write(blocking::bzpopmin),
         ..ROW
     },
@@ -538,7 +538,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::new("count", Integer).token("COUNT").optional(),
             Argument::word("noscores", "NOSCORES").optional(),
         ],
-        route: Route::Read(walk::zscan),
+        route: Route::Read(scan::zscan),
         ..ROW
     },
     Command {

@@ -4,11 +4,11 @@ use crate::Flag::{Blocking, DenyOom, Fast, Loading, MovableKeys, Readonly, Stale
 use crate::Growth::{Found, Given, Log, Product, Sum};
 use crate::KeyFlag::{Access, Delete, Insert, Ro, Rw, Update};
 use crate::command::ArgumentKind::{Integer, String, UnixTime};
-use crate::duration::has_no_blocked_clients;
 use crate::key_search::keys_of_xreadgroup;
 use crate::streams::{add, claim, group, info, pending, producers, range, read, references, removal};
+use crate::work_estimate::has_no_blocked_clients;
 use crate::{
-    Argument, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Waits, Work,
+    Argument, BlockMode, Categories, Category, Command, Cost, Flags, Group, KeySpec, Route, State, Work,
 };
 
 const KEY: Argument = Argument::key("key");
@@ -281,7 +281,7 @@ pub(super) const COMMANDS: &[Command] = &[
         ])),
         summary: "Returns entries after the given IDs, optionally blocking.",
         arguments: &[COUNT, BLOCK, STREAMS],
-        waits: Waits::IfAsked(read::asks_to_wait),
+        waits: BlockMode::IfRequested(read::has_block_option),
         route: Route::Read(read::xread),
         ..ROW
     },
@@ -306,7 +306,7 @@ pub(super) const COMMANDS: &[Command] = &[
             Argument::word("noack", "NOACK").optional(),
             STREAMS,
         ],
-        waits: Waits::IfAsked(read::asks_to_wait),
+        waits: BlockMode::IfRequested(read::has_block_option),
         route: Route::Write(read::xreadgroup),
         ..ROW
     },

@@ -4,7 +4,7 @@ use crate::Flag::{DenyOom, Fast, MovableKeys, Readonly, Write};
 use crate::Growth::{Found, Given, Product};
 use crate::KeyFlag::{Access, Delete, Insert, Ow, Rm, Ro, Rw, Update, VariableFlags};
 use crate::command::ArgumentKind::{Double, Integer, String, UnixTime};
-use crate::strings::{comparison, increment, lcs, many, plain, range, removal, set};
+use crate::strings::{comparison, get, increment, lcs, multi_key, range, removal, set};
 use crate::{
     Argument, BeginSearch, Categories, Category, Command, Cost, FindKeys, Flags, Group, KeyFlags, KeySpec,
     Route, State, Work,
@@ -111,7 +111,7 @@ pub(super) const COMMANDS: &[Command] = &[
         keys: &[KeySpec::at(1, &[Ro, Access])],
         summary: "Returns the string at a key.",
         arguments: &[Argument::key("key")],
-        route: Route::Read(plain::get),
+        route: Route::Read(get::get),
         ..ROW
     },
     Command {
@@ -122,7 +122,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "6.2.0",
         summary: "Returns the string at a key and removes the key.",
         arguments: &[Argument::key("key")],
-        route: Route::Write(plain::getdel),
+        route: Route::Write(get::getdel),
         ..ROW
     },
     Command {
@@ -146,7 +146,7 @@ pub(super) const COMMANDS: &[Command] = &[
             )
             .optional(),
         ],
-        route: Route::Write(plain::getex),
+        route: Route::Write(get::getex),
         ..ROW
     },
     Command {
@@ -232,7 +232,7 @@ pub(super) const COMMANDS: &[Command] = &[
         cost: Cost::of(Given("keys")),
         summary: "Returns the strings at several keys.",
         arguments: &[Argument::key("key").multiple()],
-        route: Route::Read(many::mget),
+        route: Route::Read(multi_key::mget),
         ..ROW
     },
     Command {
@@ -247,7 +247,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[
             Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
         ],
-        route: Route::Write(many::mset),
+        route: Route::Write(multi_key::mset),
         ..ROW
     },
     Command {
@@ -271,7 +271,7 @@ pub(super) const COMMANDS: &[Command] = &[
             EXPIRATION,
         ],
         level: State::NEWER_COMMANDS,
-        route: Route::Write(many::msetex),
+        route: Route::Write(multi_key::msetex),
         ..ROW
     },
     Command {
@@ -286,7 +286,7 @@ pub(super) const COMMANDS: &[Command] = &[
         arguments: &[
             Argument::block("key_value", &[Argument::key("key"), Argument::new("value", String)]).multiple()
         ],
-        route: Route::Write(many::msetnx),
+        route: Route::Write(multi_key::msetnx),
         ..ROW
     },
     Command {

@@ -2,7 +2,9 @@
 
 use crate::Flag::{AllowBusy, Fast, Loading, NoScript, SkipSlowlog, Stale};
 use crate::KeyFlag::Ro;
-use crate::{Categories, Category, Command, Flags, Group, InMulti, InPlace, KeySpec, Route, SessionCommand};
+use crate::{
+    Categories, Category, Command, Flags, Group, ImmediateCommand, InMulti, KeySpec, Route, SessionCommand,
+};
 
 const ROW: Command = Command {
     group: Group::Transactions,
@@ -17,8 +19,8 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, AllowBusy]),
         since: "2.0.0",
         summary: "Drops a transaction's queued commands.",
-        in_multi: InMulti::Ends,
-        route: Route::in_place(InPlace::Discard),
+        in_multi: InMulti::Discards,
+        route: Route::immediate(ImmediateCommand::Discard),
         ..ROW
     },
     Command {
@@ -38,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = &[
         since: "1.2.0",
         summary: "Starts a transaction.",
         in_multi: InMulti::Runs,
-        route: Route::in_place(InPlace::Multi),
+        route: Route::immediate(ImmediateCommand::Multi),
         ..ROW
     },
     Command {
@@ -47,7 +49,7 @@ pub(super) const COMMANDS: &[Command] = &[
         flags: Flags::of(&[NoScript, Loading, Stale, Fast, AllowBusy]),
         since: "2.2.0",
         summary: "Stops watching all keys.",
-        route: Route::in_place(InPlace::Unwatch),
+        route: Route::immediate(ImmediateCommand::Unwatch),
         ..ROW
     },
     Command {

@@ -40,7 +40,7 @@ fn three_hundred_thousand_keys_fit_into_a_script() {
 
 /// The bounds are part of what an entry of the log means, and `os.clock` shows what is counted.
 #[test]
-fn an_older_program_counts_the_same_while_it_is_a_member() {
+fn step_counts_follow_the_feature_level() {
     let mut node = Node::new();
     let script = "for i = 1, 1000 do redis.call('PING') end return tostring(os.clock())";
     for (level, seconds) in [(State::LONGER_SCRIPTS - 1, "0.00227"), (State::LONGER_SCRIPTS, "0.00077")] {

@@ -3,12 +3,12 @@
 use quorate_commands::State;
 use quorate_keyspace::{DbIndex, Millis};
 
-use crate::waiters::Bench;
+use crate::blocking::Harness;
 
 const OUT_OF_RANGE: &str = "DB index is out of range";
 
 #[track_caller]
-fn check(bench: &mut Bench, cases: &[(&str, &str)]) {
+fn check(bench: &mut Harness, cases: &[(&str, &str)]) {
     for (request, part) in cases {
         let reply = bench.run("", request);
         assert!(reply.contains(part), "{request}: {reply}");
@@ -22,7 +22,7 @@ fn used(state: &State) -> Vec<usize> {
 
 #[test]
 fn commands_accept_exactly_the_configured_databases() {
-    let mut bench = Bench::new();
+    let mut bench = Harness::new();
     for count in [16, 64, 256, 4] {
         check(&mut bench, &[(&format!("CONFIG SET databases {count}"), "OK"), ("MSET a 1 b 2", "OK")]);
         for (db, is_valid) in [(count, false), (count - 1, true)] {
@@ -49,7 +49,7 @@ fn commands_accept_exactly_the_configured_databases() {
 
 #[test]
 fn the_number_is_not_lowered_below_a_database_in_use() {
-    let mut bench = Bench::new();
+    let mut bench = Harness::new();
     bench.state.feature_level = State::MORE_DATABASES - 1;
     check(&mut bench, &[("CONFIG SET databases 32", "every node")]);
     bench.state.feature_level = State::MORE_DATABASES;
@@ -77,18 +77,18 @@ fn the_number_is_not_lowered_below_a_database_in_use() {
 
 #[test]
 fn keys_of_further_databases_expire_and_are_evicted() {
-    let mut bench = Bench::new();
+    let mut bench = Harness::new();
     check(
         &mut bench,
         &[("CONFIG SET databases 64", "OK"), ("SET short 1 PX 10", "OK"), ("MOVE short 40", "1")],
     );
-    let expired = bench.state.keyspace.expire_slice(Millis(10), 10);
+    let expired = bench.state.keyspace.remove_expired_keys(Millis(10), 10);
     assert_eq!(expired.iter().map(|gone| gone.db.index()).collect::<Vec<_>>(), [40]);
     for policy in ["allkeys-lru", "allkeys-random", "volatile-ttl"] {
         check(&mut bench, &[("SET k 1 EX 100", "OK"), ("MOVE k 50", "1")]);
         check(&mut bench, &[(&format!("CONFIG SET maxmemory 1 maxmemory-policy {policy}"), "OK")]);
-        let evicted =
-            bench.service(|service| service.state.evict(0, service.rng, service.version, service.events));
+        let evicted = bench
+            .with_unblocker(|service| service.state.evict(0, service.rng, service.version, service.events));
         assert_eq!((evicted.keys, used(&bench.state)), (1, vec![]), "{policy}");
         check(&mut bench, &[("CONFIG SET maxmemory 0", "OK")]);
     }

@@ -49,7 +49,7 @@ fn hashes() {
 }
 
 #[test]
-fn expired_fields_go_with_their_event_when_they_are_touched() {
+fn touching_expired_fields_emits_hexpired() {
     for (line, expected) in [
         ("HSET h a 2", &["hexpired h", "hset h"][..]),
         ("HSETNX h a 2", &["hexpired h", "hset h"]),
@@ -73,7 +73,7 @@ fn expired_fields_go_with_their_event_when_they_are_touched() {
 }
 
 #[test]
-fn an_expired_key_goes_with_its_event_when_it_is_touched() {
+fn touching_an_expired_key_emits_expired() {
     for (line, expected) in [
         ("DEL a", &["expired a"][..]),
         ("SET a 2", &["expired a", "new a", "set a"]),

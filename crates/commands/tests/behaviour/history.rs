@@ -45,7 +45,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_restored_node_goes_on_alike(
+    fn a_restored_node_behaves_identically(
         before in prop::collection::vec(step(), 0..120),
         after in prop::collection::vec(step(), 1..120),
     ) {
@@ -422,11 +422,11 @@ fn word(word: &'static str) -> BoxedStrategy<Vec<u8>> {
 /// What the property is true of: a command of the table that works on data is among the templates.
 #[test]
 fn every_command_on_data_is_among_the_templates() {
-    let mut asked = std::collections::BTreeSet::new();
+    let mut covered = std::collections::BTreeSet::new();
     for template in TEMPLATES.iter().chain(&["FLUSHDB", "FLUSHALL"]) {
         let request: Vec<&[u8]> = template.split(' ').map(str::as_bytes).collect();
         if let Ok(command) = quorate_commands::resolve(quorate_commands::Args::new(&request)) {
-            asked.insert(command.full_name());
+            covered.insert(command.full_name());
         }
     }
     let all = quorate_commands::commands();
@@ -439,6 +439,6 @@ fn every_command_on_data_is_among_the_templates() {
         _ => false,
     });
     let missing: Vec<String> =
-        on_data.map(quorate_commands::Command::full_name).filter(|name| !asked.contains(name)).collect();
+        on_data.map(quorate_commands::Command::full_name).filter(|name| !covered.contains(name)).collect();
     assert!(missing.is_empty(), "no template of {missing:?}");
 }

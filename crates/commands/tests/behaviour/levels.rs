@@ -30,7 +30,7 @@ fn newer_commands_wait_until_every_node_knows_them() {
 
 /// Its answers are not the same in the next version, and both run the script during an upgrade.
 #[test]
-fn a_script_does_not_write_what_only_this_version_answers() {
+fn a_script_cannot_write_after_a_version_dependent_reply() {
     let asks = [
         "redis.call('COMMAND','COUNT')",
         "redis.call('COMMAND','DOCS','GET')",
@@ -55,7 +55,7 @@ fn a_script_does_not_write_what_only_this_version_answers() {
 
 /// What the requests after it in the same entry draw, as `SPOP` does, is the same however the script goes on.
 #[test]
-fn a_script_that_knows_its_version_leaves_the_random_numbers_as_they_are() {
+fn a_version_dependent_script_does_not_advance_the_rng() {
     let next = |calls: usize| {
         let mut node = Node::new();
         let code = format!(

@@ -1,19 +1,19 @@
 //! What commands do beyond their replies, and what holds over many calls: one file per topic.
 
+mod blocking;
 mod budget;
 mod ceiling;
-mod chance;
 mod charges;
+mod compat;
 mod databases;
+mod deliveries;
 mod events;
-mod hand_overs;
 mod history;
-mod kept;
 mod levels;
 mod node;
 mod operands;
 mod rollback;
+mod sampling;
+mod scan;
 mod script_runtime;
 mod versions;
-mod waiters;
-mod walks;

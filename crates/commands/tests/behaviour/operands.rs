@@ -13,7 +13,7 @@ fn run(node: &mut Node, request: &str, after: &str) -> Value {
 
 /// With a step for each member and repeat, any of these would take minutes.
 #[test]
-fn keys_that_are_given_again_take_no_time() {
+fn repeated_keys_are_processed_once() {
     let mut node = Node::new();
     let members: Vec<String> = (0..5_000).map(|n| format!("m:{n}")).collect();
     node.run(&format!("SADD large {}", members.join(" ")));
@@ -43,7 +43,7 @@ fn keys_that_are_given_again_take_no_time() {
 }
 
 #[test]
-fn sums_over_too_many_repeats_are_refused() {
+fn sums_over_too_many_repeats_are_rejected() {
     let mut node = Node::new();
     let members: Vec<String> = (0..1_000).map(|n| format!("0.1 m:{n}")).collect();
     node.run(&format!("ZADD large {}", members.join(" ")));
@@ -64,7 +64,7 @@ fn sums_over_too_many_repeats_are_refused() {
 
 /// Each element has a copy of what is found for it: these would ask for gigabytes.
 #[test]
-fn sorting_does_not_copy_one_text_without_end() {
+fn sort_lookups_are_bounded() {
     let mut node = Node::new();
     node.run(&format!("RPUSH list{}", " x".repeat(1_000)));
     node.run("SETBIT text:x 8000000 1");

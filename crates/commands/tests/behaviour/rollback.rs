@@ -3,8 +3,8 @@
 //! `QUORATE_SEED` repeats one random history, `QUORATE_LONG=1` runs more of them.
 
 use quorate_commands::{
-    Args, EventClasses, Events, Flag, Group, HandOver, MayWait, MemoryCeiling, Notice, State, Ticket,
-    WriteContext, commands, resolve, write_or_wait,
+    Args, BlockContext, EventClasses, Events, Flag, Group, MemoryCeiling, PendingDelivery, PubsubEvent,
+    State, Ticket, WriteContext, commands, resolve, write_or_block,
 };
 use quorate_conformance::random::{Chance, Generator, Known, Request, values};
 use quorate_keyspace::{Changes, DATABASES, DbIndex, Millis, Rng, Seed, Version};
@@ -51,12 +51,12 @@ struct Observed {
     used_bytes: usize,
     next_expiry: Option<Millis>,
     expiring: Vec<(usize, usize)>,
-    notices: Vec<Notice>,
+    notifications: Vec<PubsubEvent>,
     tracked: Changes,
     followed: Vec<(DbIndex, Changes)>,
     woken: Vec<Vec<std::sync::Arc<[u8]>>>,
     waiters: Vec<Ticket>,
-    hand_overs: Vec<Option<HandOver>>,
+    deliveries: Vec<Option<PendingDelivery>>,
     random: u64,
 }
 
@@ -64,8 +64,8 @@ impl Machine {
     fn new(feature_level: u32) -> Machine {
         let mut state = State::new(Seed([9; 16]));
         state.begin(Millis(1_700_000_000_000), feature_level);
-        state.keyspace.note_changes(true);
-        state.keyspace.follow_changes(true);
+        state.keyspace.track_changes(true);
+        state.keyspace.feed_changes(true);
         let mut events = Events::new(EventClasses::parse(b"KEAn").expect("known letters"));
         events.set_wants_messages(true);
         Machine { state, version: Version(1), rng: Rng::from_u64(1), events }
@@ -78,9 +78,9 @@ impl Machine {
         let Machine { state, version, rng, events } = self;
         let (db, now, version, bytes_max) = (DbIndex::ZERO, state.clock, *version, usize::MAX);
         let context = WriteContext { db, now, version, rng, bytes_max, events, node: None, user: None };
-        let wait = may_wait.then_some(MayWait { node: 1, incarnation: 1, deadline: None });
+        let wait = may_wait.then_some(BlockContext { node: 1, incarnation: 1, deadline: None });
         let mut reply = Reply::new(Protocol::Resp2);
-        write_or_wait(state, context, wait, command, Args::new(&words), &mut reply);
+        write_or_block(state, context, wait, command, Args::new(&words), &mut reply);
         reply.as_bytes().to_vec()
     }
 
@@ -93,12 +93,12 @@ impl Machine {
             used_bytes,
             next_expiry: keyspace.next_expiry(),
             expiring: DbIndex::all().take(DATABASES).map(lens).collect(),
-            notices: self.events.take(),
+            notifications: self.events.take(),
             tracked: keyspace.take_changes(),
-            followed: keyspace.take_followed(),
-            woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_changed()).collect(),
+            followed: keyspace.take_feed_changes(),
+            woken: DbIndex::all().take(DATABASES).map(|db| keyspace.db_mut(db).take_ready_keys()).collect(),
             waiters: waiters.iter().map(|(ticket, _)| ticket).collect(),
-            hand_overs: hand_overs.iter().map(|one| hand_overs.get(one.ticket).cloned()).collect(),
+            deliveries: hand_overs.iter().map(|one| hand_overs.get(one.ticket).cloned()).collect(),
             random: self.rng.next_u64(),
         }
     }
@@ -117,11 +117,11 @@ fn script(end: &str, requests: &[Request]) -> Request {
     script
 }
 
-fn draw(chance: &mut Chance, generator: &mut Generator<'_>, count_max: usize) -> Vec<Request> {
+fn draw(rng: &mut Chance, generator: &mut Generator<'_>, count_max: usize) -> Vec<Request> {
     let mut requests = Vec::new();
-    for _ in 0..chance.below(count_max + 1) {
-        if chance.percent(12) {
-            requests.extend(chance.pick(EXTRA).split(';').map(words));
+    for _ in 0..rng.below(count_max + 1) {
+        if rng.percent(12) {
+            requests.extend(rng.pick(EXTRA).split(';').map(words));
         } else {
             requests.extend(generator.step());
         }
@@ -138,12 +138,12 @@ fn draw(chance: &mut Chance, generator: &mut Generator<'_>, count_max: usize) ->
 /// One machine runs scripts that are aborted at a random step. The other never sees them, and is at a feature level without
 /// a journal. Both run everything else, other scripts included, and must stay equal.
 fn check_history(seed: u64) {
-    let (mut chance, known) = (Chance::new(seed, 0), Known::default());
+    let (mut rng, known) = (Chance::new(seed, 0), Known::default());
     let mut generator = Generator::new(Chance::new(seed, 1), &known, "");
     let mut both = [State::SCRIPT_ROLLBACK, State::SCRIPT_ROLLBACK - 1].map(Machine::new);
     let mut setup =
-        vec![words(&format!("CONFIG SET maxmemory-policy {}", chance.pick(&["noeviction", "allkeys-lfu"])))];
-    if chance.percent(65) {
+        vec![words(&format!("CONFIG SET maxmemory-policy {}", rng.pick(&["noeviction", "allkeys-lfu"])))];
+    if rng.percent(65) {
         let limits = "hash-max-listpack-entries 0 set-max-listpack-entries 0 set-max-intset-entries 0 \
                       zset-max-listpack-entries 0 list-max-listpack-size 2 stream-node-max-entries 2";
         setup.push(words(&format!("CONFIG SET {limits}")));
@@ -155,9 +155,9 @@ fn check_history(seed: u64) {
             setup.extend(values(None));
             setup.push(words("BLPOP l2 0"));
         }
-        let later = [0, 15, 1500][chance.below(3)];
-        let (before, inside) = (draw(&mut chance, &mut generator, 4), draw(&mut chance, &mut generator, 30));
-        let completed = script(OTHER_ENDS[chance.below(3)], &draw(&mut chance, &mut generator, 8));
+        let later = [0, 15, 1500][rng.below(3)];
+        let (before, inside) = (draw(&mut rng, &mut generator, 4), draw(&mut rng, &mut generator, 30));
+        let completed = script(OTHER_ENDS[rng.below(3)], &draw(&mut rng, &mut generator, 8));
         for machine in &mut both {
             for request in &setup {
                 machine.version.0 += 1;
@@ -171,12 +171,12 @@ fn check_history(seed: u64) {
         setup.clear();
 
         let context = format!("QUORATE_SEED={seed}, round {round}");
-        let budget = 1000 + chance.below(inside.len() * 250 + 1);
+        let budget = 1000 + rng.below(inside.len() * 250 + 1);
         both[0].run(&words(&format!("CONFIG SET script-max-steps {budget}")), false);
-        let reply = both[0].run(&script(ABORTING_ENDS[chance.below(3)], &inside), false);
+        let reply = both[0].run(&script(ABORTING_ENDS[rng.below(3)], &inside), false);
         assert!(reply.starts_with(b"-ERR Script aborted"), "{context}: {}", reply.escape_ascii());
         both[0].run(&words("CONFIG SET script-max-steps 100000000"), false);
-        if chance.percent(50) {
+        if rng.percent(50) {
             assert_eq!(both[0].observe(), both[1].observe(), "{context}: after the abort");
         }
         both.iter_mut().for_each(|machine| drop(machine.run(&completed, false)));

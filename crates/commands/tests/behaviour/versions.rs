@@ -81,7 +81,7 @@ fn changes_count() {
 }
 
 #[test]
-fn what_changes_nothing_does_not_count() {
+fn no_ops_do_not_count() {
     for (key, line) in [
         ("s", "TOUCH s"),
         ("s", "EXPIRE s 10 XX"),

@@ -32,7 +32,7 @@ pub(crate) fn compare(reference: Reference, request: &Request, redis: &Answer, o
     if redis.value == ours.value {
         return if same_nulls(redis, ours) { Verdict::Explained("doubles") } else { Verdict::Different };
     }
-    let rules = RULES.iter().filter(|rule| rule.is_about(command, reference));
+    let rules = RULES.iter().filter(|rule| rule.applies_to(command, reference));
     let mut fitting = rules.filter(|rule| (rule.same)(request, &redis.value, &ours.value));
     fitting.next().map_or(Verdict::Different, |rule| Verdict::Explained(rule.reason))
 }
@@ -58,7 +58,7 @@ pub(crate) fn alike(redis: &Value, ours: &Value, leaf: &dyn Fn(&Value, &Value) -
     }
 }
 
-pub(crate) fn same_form(redis: &Value, ours: &Value) -> bool {
+pub(crate) fn same_shape(redis: &Value, ours: &Value) -> bool {
     alike(redis, ours, &|redis, ours| match (redis, ours) {
         (Value::Error(_), _) | (_, Value::Error(_)) => false,
         (redis, ours) => std::mem::discriminant(redis) == std::mem::discriminant(ours),
@@ -161,7 +161,7 @@ pub(crate) fn same_distance(redis: &Value, ours: &Value) -> bool {
 }
 
 /// Coordinates: numbers that are the same but for what is far below a millimetre.
-pub(crate) fn same_place(redis: &Value, ours: &Value) -> bool {
+pub(crate) fn same_coordinate(redis: &Value, ours: &Value) -> bool {
     let number = |value: &Value| match value {
         Value::Double(number) => Some(*number),
         value => value.as_str()?.parse::<f64>().ok(),
@@ -172,7 +172,7 @@ pub(crate) fn same_place(redis: &Value, ours: &Value) -> bool {
     }
 }
 
-pub(crate) fn same_walk(request: &Request, redis: &Value, ours: &Value) -> bool {
+pub(crate) fn same_scan(request: &Request, redis: &Value, ours: &Value) -> bool {
     let (Value::Array(redis), Value::Array(ours)) = (redis, ours) else { return false };
     let ([redis_cursor, redis_items], [our_cursor, our_items]) = (redis.as_slice(), ours.as_slice()) else {
         return false;

@@ -7,8 +7,8 @@ use quorate_conformance::random::{Reference, Request};
 use quorate_resp::Value;
 
 use crate::compare::{
-    alike, close_times, is_sloppy, is_zero, leaves_order_open, len, same_distance, same_form, same_number,
-    same_place, same_walk, sorted, starts_with, without_activity, without_lag,
+    alike, close_times, is_sloppy, is_zero, leaves_order_open, len, same_coordinate, same_distance,
+    same_number, same_scan, same_shape, sorted, starts_with, without_activity, without_lag,
 };
 
 /// A difference that is right.
@@ -43,14 +43,14 @@ pub(crate) const RULES: &[Rule] = &[
         with: ALL,
         commands: &["scan", "hscan", "sscan", "zscan"],
         groups: &[],
-        same: same_walk,
+        same: same_scan,
     },
     Rule {
         reason: "a choice by chance; its form is compared, and what is popped is deleted right after",
         with: ALL,
         commands: &["hrandfield", "randomkey", "spop", "srandmember", "zrandmember"],
         groups: &[],
-        same: |_, redis, ours| same_form(redis, ours),
+        same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "the clocks of the two are read some milliseconds apart",
@@ -103,7 +103,7 @@ pub(crate) const RULES: &[Rule] = &[
         with: ALL,
         commands: &["dump"],
         groups: &[],
-        same: |_, redis, ours| same_form(redis, ours),
+        same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "since 7.2 a list is a listpack while it is small",
@@ -182,14 +182,14 @@ pub(crate) const RULES: &[Rule] = &[
         with: ALL,
         commands: &["object|idletime"],
         groups: &[],
-        same: |_, redis, ours| same_form(redis, ours),
+        same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "which numbers share memory is each server's own",
         with: ALL,
         commands: &["object|refcount"],
         groups: &[],
-        same: |_, redis, ours| same_form(redis, ours),
+        same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "where the count of keys is no small number, Redis takes what its digits come to",
@@ -205,7 +205,7 @@ pub(crate) const RULES: &[Rule] = &[
         with: ALL,
         commands: &["memory|usage"],
         groups: &[],
-        same: |_, redis, ours| same_form(redis, ours),
+        same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
         reason: "newer servers refuse a cursor with a sign, and an empty one",
@@ -222,7 +222,7 @@ pub(crate) const RULES: &[Rule] = &[
         with: NEWER,
         commands: &[],
         groups: &[Group::Geo],
-        same: |_, redis, ours| alike(redis, ours, &same_place),
+        same: |_, redis, ours| alike(redis, ours, &same_coordinate),
     },
     Rule {
         reason: "newer servers name one more id in the error",
@@ -387,7 +387,7 @@ pub(crate) const RULES: &[Rule] = &[
 
 impl Rule {
     /// Whether it holds for a command and a server.
-    pub(crate) fn is_about(&self, command: &Command, reference: Reference) -> bool {
+    pub(crate) fn applies_to(&self, command: &Command, reference: Reference) -> bool {
         self.with.contains(&reference)
             && (self.groups.contains(&command.group) || self.commands.contains(&command.full_name().as_str()))
     }

@@ -3,7 +3,7 @@
 use quorate_conformance::random::{FAMILIES, Step};
 
 /// What shows everything that a key can hold; of all but one type it is an error, which is compared as well.
-const LOOKS: &[&str] = &[
+const INSPECTIONS: &[&str] = &[
     "TYPE k",
     "OBJECT ENCODING k",
     "PEXPIRETIME k",
@@ -23,8 +23,8 @@ pub(crate) fn state() -> Step {
     for db in ["SELECT 1", "SELECT 0"] {
         step.extend([words(db), words("DBSIZE"), words("KEYS *")]);
         for key in FAMILIES.iter().copied().flatten() {
-            for look in LOOKS {
-                let mut request = words(look);
+            for inspection in INSPECTIONS {
+                let mut request = words(inspection);
                 for arg in &mut request {
                     if arg == b"k" {
                         *arg = key.to_vec();

@@ -16,8 +16,8 @@
 //!   --only         draw only commands whose names begin so
 //! ```
 
-mod asking;
 mod compare;
+mod detect;
 mod explained;
 mod inspect;
 mod sides;
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             differences += 1;
             println!("--- difference: seed {} round {round}, protocol {:?}", options.seed, protocol(round));
             println!("{}", difference.text);
-            pair.tell(round, difference.steps);
+            pair.report(round, difference.steps);
         }
         if options.round.is_some() {
             break;
@@ -159,7 +159,7 @@ impl Pair {
             Some(address) => Box::new(Remote::connect(address, None)),
             None => Box::new(Bare::default()),
         };
-        let (reference, known) = asking::ask(&options.redis);
+        let (reference, known) = detect::detect(&options.redis);
         Pair { reference, known, redis: Remote::connect(&options.redis, Some(reference)), ours }
     }
 
@@ -187,7 +187,7 @@ impl Pair {
             .flat_map(|(i, step)| step.iter().map(move |request| (i, request)))
             .collect();
         for chunk in requests.chunks(PIPELINE_REQUESTS) {
-            for (i, request, redis, ours) in self.ask(chunk) {
+            for (i, request, redis, ours) in self.call_both(chunk) {
                 match compare(self.reference, request, &redis, &ours) {
                     Verdict::Same => {}
                     Verdict::Explained(reason) => *outcome.explained.entry(reason).or_default() += 1,
@@ -225,7 +225,7 @@ impl Pair {
         (redis != ours).then_some((redis, ours))
     }
 
-    fn ask<'a>(&mut self, chunk: &[(usize, &'a Request)]) -> Vec<(usize, &'a Request, Answer, Answer)> {
+    fn call_both<'a>(&mut self, chunk: &[(usize, &'a Request)]) -> Vec<(usize, &'a Request, Answer, Answer)> {
         let requests: Vec<&Request> = chunk.iter().map(|(_, request)| *request).collect();
         self.ours.set_time(self.redis.time());
         let redis = self.redis.run(&requests);
@@ -235,7 +235,7 @@ impl Pair {
     }
 
     /// As few of the steps as still differ, if they do so again: drops halves, quarters and so on, as long as it helps.
-    fn shorten(&mut self, round: u64, mut steps: Vec<Step>) -> Option<Vec<Step>> {
+    fn shrink(&mut self, round: u64, mut steps: Vec<Step>) -> Option<Vec<Step>> {
         // Of long steps, where values are made or the state is looked at, each request stands for itself.
         let apart = |step: Step| match step.len() {
             0..=4 => vec![step],
@@ -263,8 +263,8 @@ impl Pair {
     }
 
     /// Prints what is left of the steps when they are shortened, and the answers that differ.
-    fn tell(&mut self, round: u64, steps: Vec<Step>) {
-        let Some(steps) = self.shorten(round, steps) else {
+    fn report(&mut self, round: u64, steps: Vec<Step>) {
+        let Some(steps) = self.shrink(round, steps) else {
             println!("(it did not come again)");
             return;
         };
@@ -272,7 +272,7 @@ impl Pair {
         self.reset(round);
         for request in steps.iter().flatten() {
             println!("> {}", line(request));
-            for (_, request, redis, ours) in self.ask(&[(0, request)]) {
+            for (_, request, redis, ours) in self.call_both(&[(0, request)]) {
                 if matches!(compare(self.reference, request, &redis, &ours), Verdict::Different) {
                     println!("{}", describe(request, &redis, &ours));
                 }
@@ -297,11 +297,11 @@ fn line(request: &Request) -> String {
 }
 
 fn describe(request: &Request, redis: &Answer, ours: &Answer) -> String {
-    let (mut said, mut says) = (render(&redis.value, false), render(&ours.value, false));
-    if said == says {
-        (said, says) = (quote(&redis.raw), quote(&ours.raw));
+    let (mut redis_text, mut our_text) = (render(&redis.value, false), render(&ours.value, false));
+    if redis_text == our_text {
+        (redis_text, our_text) = (quote(&redis.raw), quote(&ours.raw));
     }
-    format!("{}\n  redis   {said}\n  quorate {says}", line(request))
+    format!("{}\n  redis   {redis_text}\n  quorate {our_text}", line(request))
 }
 
 /// The events from the first that differs on.

@@ -72,7 +72,7 @@ impl Side for Bare {
             }
             request => {
                 // Whatever a command does, the run goes on: a panic is one more answer that Redis does not give.
-                let answer = catch_unwind(AssertUnwindSafe(|| self.local.answer(request)));
+                let answer = catch_unwind(AssertUnwindSafe(|| self.local.execute(request)));
                 let (reply, events) = answer.unwrap_or_else(|_| (b"-PANIC\r\n".to_vec(), Vec::new()));
                 self.events.extend(
                     events.iter().map(|event| event_line(&event.db.to_string(), event.name, &event.key)),

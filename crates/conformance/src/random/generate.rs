@@ -32,7 +32,7 @@ const GROUPS: [Group; 10] = [
 ];
 
 /// Commands of those groups that are not drawn, and why.
-const LEFT_OUT: &[(&str, &str)] = &[
+const EXCLUDED: &[(&str, &str)] = &[
     ("help", "prose; 7.2 says more than 7.0"),
     ("pfselftest", "no data, and seconds of work in Redis"),
     ("migrate", "needs a second server"),
@@ -64,7 +64,7 @@ impl<'a> Generator<'a> {
             }
         }
         let commands = all.into_iter().filter(|command| {
-            is_drawn(command) && known.has_command(command) && command.full_name().starts_with(only)
+            is_generated(command) && known.has_command(command) && command.full_name().starts_with(only)
         });
         let mut commands: Vec<_> = commands.collect();
         assert!(!commands.is_empty(), "no command is called {only}");
@@ -100,7 +100,7 @@ impl<'a> Generator<'a> {
         loop {
             let command = *self.chance.pick(&self.commands);
             let request = self.request(command);
-            if !harmless(self.known.reference(), &request) {
+            if !is_harmless(self.known.reference(), &request) {
                 continue;
             }
             if self.chance.below(50) == 0 {
@@ -108,7 +108,7 @@ impl<'a> Generator<'a> {
                 return vec![[vec![b"COMMAND".to_vec(), wrapper.as_bytes().to_vec()], request].concat()];
             }
             let mut step = vec![request];
-            bring_together(command, &mut step);
+            prevent_divergence(command, &mut step);
             return step;
         }
     }
@@ -121,7 +121,7 @@ impl<'a> Generator<'a> {
         request.push(command.name.to_ascii_uppercase().into_bytes());
         self.arguments(command, command.arguments, &mut request);
         if self.chance.percent(7) {
-            self.damage(&mut request);
+            self.corrupt(&mut request);
         }
         request
     }
@@ -215,7 +215,7 @@ impl<'a> Generator<'a> {
     }
 
     /// Makes a request that may be wrong.
-    fn damage(&mut self, request: &mut Request) {
+    fn corrupt(&mut self, request: &mut Request) {
         let chance = &mut self.chance;
         let at = 1 + chance.below(request.len());
         match chance.below(6) {
@@ -240,7 +240,7 @@ fn is_after_keyword(command: &Command) -> bool {
 }
 
 /// Adds requests around one that would leave the two apart.
-fn bring_together(command: &Command, step: &mut Step) {
+fn prevent_divergence(command: &Command, step: &mut Step) {
     let request = step[0].clone();
     let arg = |i: usize| request.get(i).cloned().unwrap_or_default();
     let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Request>();
@@ -248,8 +248,8 @@ fn bring_together(command: &Command, step: &mut Step) {
         step.insert(0, words(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]));
     };
     // SORT of 7.0 takes the error that an earlier command met for its own; this one reads numbers and meets none.
-    let without_error_number = || words(&[b"GEORADIUS_RO", b"missing", b"0", b"0", b"1", b"m"]);
-    let level = |key: &[u8]| words(&[b"ZUNIONSTORE", key, b"1", key, b"WEIGHTS", b"0"]);
+    let reset_errno = || words(&[b"GEORADIUS_RO", b"missing", b"0", b"0", b"1", b"m"]);
+    let zero_scores = |key: &[u8]| words(&[b"ZUNIONSTORE", key, b"1", key, b"WEIGHTS", b"0"]);
     let by_name = request.iter().any(|arg| arg.eq_ignore_ascii_case(b"bylex"));
     match command.name {
         // Since 7.2 a consumer is there once it asks; in 7.0 once it gets something.
@@ -272,16 +272,16 @@ fn bring_together(command: &Command, step: &mut Step) {
                 request.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"store")).map(|pair| &pair[1]);
             step.extend(stored.map(|key| words(&[b"DEL", key])));
             step.push(words(&[b"DEL", &arg(1)]));
-            step.insert(0, without_error_number());
+            step.insert(0, reset_errno());
         }
         "sort_ro" => {
             step.push(words(&[b"DEL", &arg(1)]));
-            step.insert(0, without_error_number());
+            step.insert(0, reset_errno());
         }
         // Between members of different scores, an order by name means nothing: what is found is up to chance.
-        name if name.ends_with("bylex") || name == "zlexcount" => step.insert(0, level(&arg(1))),
-        "zrange" if by_name => step.insert(0, level(&arg(1))),
-        "zrangestore" if by_name => step.insert(0, level(&arg(2))),
+        name if name.ends_with("bylex") || name == "zlexcount" => step.insert(0, zero_scores(&arg(1))),
+        "zrange" if by_name => step.insert(0, zero_scores(&arg(1))),
+        "zrangestore" if by_name => step.insert(0, zero_scores(&arg(2))),
         // The last digit of a distance is the C library's.
         "georadius" | "georadiusbymember" | "geosearchstore" => {
             let stores = |word: &Vec<u8>| word.eq_ignore_ascii_case(b"storedist");
@@ -298,16 +298,16 @@ fn bring_together(command: &Command, step: &mut Step) {
     }
 }
 
-fn is_drawn(command: &Command) -> bool {
+fn is_generated(command: &Command) -> bool {
     let runs = matches!(command.route, Route::Read(_) | Route::Write(_));
     // Who waits cannot be compared in a pipeline; but these are only asked not to.
     let waits = command.flags.has(Flag::Blocking) && !command.name.starts_with("xread");
-    let left_out = LEFT_OUT.iter().any(|(name, _reason)| *name == command.name);
+    let left_out = EXCLUDED.iter().any(|(name, _reason)| *name == command.name);
     runs && !waits && !left_out && GROUPS.contains(&command.group)
 }
 
 /// Whether a server stores something else than Quorate, or nothing.
-fn is_stored_otherwise(reference: Reference, request: &Request) -> bool {
+fn is_stored_differently(reference: Reference, request: &Request) -> bool {
     if reference == Reference::Redis70 {
         // It forgets what an empty stream has deleted.
         return request[0].eq_ignore_ascii_case(b"xsetid");
@@ -326,10 +326,10 @@ fn is_stored_otherwise(reference: Reference, request: &Request) -> bool {
 }
 
 /// False for what would take too long, too much memory, or end at a moment that the two do not share.
-fn harmless(reference: Option<Reference>, request: &Request) -> bool {
+fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
     let name = request[0].to_ascii_lowercase();
     let numbers = || request[1..].iter().filter_map(|arg| std::str::from_utf8(arg).ok());
-    if reference.is_some_and(|reference| is_stored_otherwise(reference, request)) {
+    if reference.is_some_and(|reference| is_stored_differently(reference, request)) {
         return false;
     }
     let has = |word: &str| request.iter().any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));

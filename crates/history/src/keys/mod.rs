@@ -3,16 +3,16 @@
 //! An operation on a key has to take effect at one moment between its call and its reply, so that one Redis that does
 //! them in that order gives these replies. Keys are judged one by one: a history is linearizable if each key's is.
 
+mod minimize;
 mod model;
 mod search;
-mod smallest;
 
 use std::collections::BTreeMap;
 
 use self::model::Value;
 use self::search::{Entry, Outcome, search};
-use crate::verdict::{Kind, Undecided, Verdict};
-use crate::{Action, Ask, Operation, Reply};
+use crate::verdict::{AnomalyKind, Undecided, Verdict};
+use crate::{Action, KeyOp, Operation, Reply};
 
 /// How many steps a search may take for each operation, and at least.
 const STEPS_EACH_MAX: u64 = 2_000;
@@ -23,8 +23,9 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     for (index, operation) in operations.iter().enumerate() {
         let Action::Key { key, ask } = &operation.action else { continue };
         let reply = operation.reply();
-        if !operation.is_refused() && (reply.is_some() || !ask.is_read()) {
-            let entry = Entry { index, ask, reply, called: operation.called, over: operation.over() };
+        if !operation.is_rejected() && (reply.is_some() || !ask.is_read()) {
+            let entry =
+                Entry { index, ask, reply, called: operation.called, completed: operation.completed() };
             keys.entry(key).or_default().push(entry);
         }
     }
@@ -32,23 +33,23 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
         entries.sort_by_key(|entry| entry.called);
         let mut steps = STEPS_MIN.max(STEPS_EACH_MAX * entries.len() as u64);
         match search(&entries, &mut steps) {
-            Outcome::Explained => {}
+            Outcome::Linearizable => {}
             Outcome::Undecided => {
                 verdict.undecided.push(Undecided { about: key.to_owned(), operations: entries.len() });
             }
             // The smallest set costs as much again and again, and only the first ones are shown.
-            Outcome::Stuck(stuck) if verdict.describes(Kind::NotLinearizable) => {
-                let shown = smallest::smallest(entries, &stuck);
+            Outcome::Stuck(stuck) if verdict.describes(AnomalyKind::NotLinearizable) => {
+                let shown = minimize::minimize(entries, &stuck);
                 let text =
                     format!("{key}: no order of these operations produces these replies; {}", stuck.text());
-                verdict.add(Kind::NotLinearizable, key, text, &shown);
+                verdict.add(AnomalyKind::NotLinearizable, key, text, &shown);
             }
-            Outcome::Stuck(_) => verdict.add(Kind::NotLinearizable, key, "", &[]),
+            Outcome::Stuck(_) => verdict.add(AnomalyKind::NotLinearizable, key, "", &[]),
         }
     }
 }
 
-impl Ask {
+impl KeyOp {
     /// Whether it never changes anything.
     fn is_read(&self) -> bool {
         matches!(self, Self::Get | Self::Members | Self::Fields | Self::Ranking)
@@ -71,11 +72,11 @@ impl Ask {
 }
 
 /// A reply that a reader was given, as one Redis would have given it with that value.
-fn fits(reply: Option<&Reply>, would: impl FnOnce() -> Reply) -> bool {
-    reply.is_none_or(|reply| *reply == would())
+fn reply_matches(reply: Option<&Reply>, expected: impl FnOnce() -> Reply) -> bool {
+    reply.is_none_or(|reply| *reply == expected())
 }
 
 /// The value after an operation, if one Redis would have answered as was seen; `None` if not.
-fn step(value: &Value, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
+fn step(value: &Value, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
     value.after(ask, reply)
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::fits;
-use crate::{Ask, Reply};
+use super::reply_matches;
+use crate::{KeyOp, Reply};
 
 /// What a key holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -20,31 +20,31 @@ pub(super) enum Value {
 impl Value {
     /// What it holds after an operation, if that gives the reply that was seen. An operation on a key of another type
     /// is an error, which no history holds.
-    pub(super) fn after(&self, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
+    pub(super) fn after(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         match ask {
-            Ask::Get
-            | Ask::Set(_)
-            | Ask::Swap(_)
-            | Ask::Compare(..)
-            | Ask::Increment(_)
-            | Ask::Append(_)
-            | Ask::Delete => self.text(ask, reply),
-            Ask::Join(_) | Ask::Leave(_) | Ask::Members => self.set(ask, reply),
-            Ask::PutField(..) | Ask::DropField(_) | Ask::IncrementField(..) | Ask::Fields => {
+            KeyOp::Get
+            | KeyOp::Set(_)
+            | KeyOp::Swap(_)
+            | KeyOp::Compare(..)
+            | KeyOp::Increment(_)
+            | KeyOp::Append(_)
+            | KeyOp::Delete => self.text(ask, reply),
+            KeyOp::Join(_) | KeyOp::Leave(_) | KeyOp::Members => self.set(ask, reply),
+            KeyOp::PutField(..) | KeyOp::DropField(_) | KeyOp::IncrementField(..) | KeyOp::Fields => {
                 self.hash(ask, reply)
             }
-            Ask::Score(..) | Ask::Raise(..) | Ask::Unscore(_) | Ask::PopLowest | Ask::Ranking => {
+            KeyOp::Score(..) | KeyOp::Raise(..) | KeyOp::Unscore(_) | KeyOp::PopLowest | KeyOp::Ranking => {
                 self.scores(ask, reply)
             }
         }
     }
 
-    fn text(&self, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
-        if let Ask::Set(value) = ask {
-            return fits(reply, || Reply::text("OK")).then(|| Self::Text(value.clone()));
+    fn text(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
+        if let KeyOp::Set(value) = ask {
+            return reply_matches(reply, || Reply::text("OK")).then(|| Self::Text(value.clone()));
         }
-        if *ask == Ask::Delete {
-            return fits(reply, || (*self != Self::None).into()).then_some(Self::None);
+        if *ask == KeyOp::Delete {
+            return reply_matches(reply, || (*self != Self::None).into()).then_some(Self::None);
         }
         let now = match self {
             Self::None => None,
@@ -53,26 +53,26 @@ impl Value {
         };
         let seen = || now.map_or(Reply::Nil, Reply::text);
         match ask {
-            Ask::Get => fits(reply, seen).then(|| self.clone()),
-            Ask::Swap(value) => fits(reply, seen).then(|| Self::Text(value.clone())),
-            Ask::Compare(old, new) => {
-                let is_so = now == old.as_deref();
-                let after = || if is_so { Self::Text(new.clone()) } else { self.clone() };
-                fits(reply, || is_so.into()).then(after)
+            KeyOp::Get => reply_matches(reply, seen).then(|| self.clone()),
+            KeyOp::Swap(value) => reply_matches(reply, seen).then(|| Self::Text(value.clone())),
+            KeyOp::Compare(old, new) => {
+                let matches = now == old.as_deref();
+                let after = || if matches { Self::Text(new.clone()) } else { self.clone() };
+                reply_matches(reply, || matches.into()).then(after)
             }
-            Ask::Increment(by) => {
+            KeyOp::Increment(by) => {
                 let after = now.unwrap_or("0").parse::<i64>().ok()?.checked_add(*by)?;
-                fits(reply, || Reply::Integer(after)).then(|| Self::Text(after.to_string()))
+                reply_matches(reply, || Reply::Integer(after)).then(|| Self::Text(after.to_string()))
             }
-            Ask::Append(tail) => {
+            KeyOp::Append(tail) => {
                 let after = format!("{}{tail}", now.unwrap_or_default());
-                fits(reply, || Reply::Integer(after.len() as i64)).then(|| Self::Text(after.clone()))
+                reply_matches(reply, || Reply::Integer(after.len() as i64)).then(|| Self::Text(after.clone()))
             }
             _ => None,
         }
     }
 
-    fn set(&self, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
+    fn set(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeSet::new();
         let now = match self {
             Self::None => &empty,
@@ -80,26 +80,26 @@ impl Value {
             _ => return None,
         };
         let changes = match ask {
-            Ask::Join(member) => !now.contains(member),
-            Ask::Leave(member) => now.contains(member),
+            KeyOp::Join(member) => !now.contains(member),
+            KeyOp::Leave(member) => now.contains(member),
             _ => {
-                let is_so = reply.is_none_or(|reply| sorted(reply, 1) == texts(now.iter()));
-                return is_so.then(|| self.clone());
+                let matches = reply.is_none_or(|reply| sorted(reply, 1) == texts(now.iter()));
+                return matches.then(|| self.clone());
             }
         };
-        if !fits(reply, || changes.into()) {
+        if !reply_matches(reply, || changes.into()) {
             return None;
         }
         let mut after = now.clone();
         match ask {
-            Ask::Join(member) => after.insert(member.clone()),
-            Ask::Leave(member) => after.remove(member),
+            KeyOp::Join(member) => after.insert(member.clone()),
+            KeyOp::Leave(member) => after.remove(member),
             _ => false,
         };
         Some(if after.is_empty() { Self::None } else { Self::Set(after) })
     }
 
-    fn hash(&self, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
+    fn hash(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeMap::new();
         let now = match self {
             Self::None => &empty,
@@ -107,25 +107,25 @@ impl Value {
             _ => return None,
         };
         let mut after = now.clone();
-        let would = match ask {
-            Ask::PutField(field, value) => after.insert(field.clone(), value.clone()).is_none().into(),
-            Ask::DropField(field) => after.remove(field).is_some().into(),
-            Ask::IncrementField(field, by) => {
+        let expected = match ask {
+            KeyOp::PutField(field, value) => after.insert(field.clone(), value.clone()).is_none().into(),
+            KeyOp::DropField(field) => after.remove(field).is_some().into(),
+            KeyOp::IncrementField(field, by) => {
                 let sum = now.get(field).map_or("0", String::as_str).parse::<i64>().ok()?.checked_add(*by)?;
                 after.insert(field.clone(), sum.to_string());
                 Reply::Integer(sum)
             }
             _ => {
                 let pairs = now.iter().flat_map(|(field, value)| [field, value]);
-                let is_so = reply.is_none_or(|reply| sorted(reply, 2) == texts(pairs));
-                return is_so.then(|| self.clone());
+                let matches = reply.is_none_or(|reply| sorted(reply, 2) == texts(pairs));
+                return matches.then(|| self.clone());
             }
         };
         let after = || if after.is_empty() { Self::None } else { Self::Hash(after) };
-        fits(reply, || would).then(after)
+        reply_matches(reply, || expected).then(after)
     }
 
-    fn scores(&self, ask: &Ask, reply: Option<&Reply>) -> Option<Value> {
+    fn scores(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         let empty = BTreeMap::new();
         let now = match self {
             Self::None => &empty,
@@ -140,25 +140,25 @@ impl Value {
             Reply::List(ranked.into_iter().take(count).flat_map(both).collect())
         };
         let mut after = now.clone();
-        let would = match ask {
-            Ask::Score(member, score) => after.insert(member.clone(), *score).is_none().into(),
-            Ask::Unscore(member) => after.remove(member).is_some().into(),
-            Ask::Raise(member, by) => {
+        let expected = match ask {
+            KeyOp::Score(member, score) => after.insert(member.clone(), *score).is_none().into(),
+            KeyOp::Unscore(member) => after.remove(member).is_some().into(),
+            KeyOp::Raise(member, by) => {
                 let sum = now.get(member).copied().unwrap_or_default().checked_add(*by)?;
                 after.insert(member.clone(), sum);
                 Reply::text(sum.to_string())
             }
-            Ask::PopLowest => {
+            KeyOp::PopLowest => {
                 let lowest = now.iter().min_by_key(|(member, score)| (**score, *member));
                 if let Some((member, _)) = lowest {
                     after.remove(member);
                 }
                 ranked(1)
             }
-            _ => return fits(reply, || ranked(usize::MAX)).then(|| self.clone()),
+            _ => return reply_matches(reply, || ranked(usize::MAX)).then(|| self.clone()),
         };
         let after = || if after.is_empty() { Self::None } else { Self::Scores(after) };
-        fits(reply, || would).then(after)
+        reply_matches(reply, || expected).then(after)
     }
 }
 

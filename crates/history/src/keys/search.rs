@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 use super::model::Value;
 use super::step;
-use crate::{Ask, Reply};
+use crate::{KeyOp, Reply};
 
 /// Of one key so many clients may wait for an answer at a time.
 const OPEN_MAX: usize = 64;
@@ -23,16 +23,16 @@ const OPEN_MAX: usize = 64;
 pub(super) struct Entry<'a> {
     /// Its place in the history.
     pub(super) index: usize,
-    pub(super) ask: &'a Ask,
+    pub(super) ask: &'a KeyOp,
     /// `None` if its outcome is unknown.
     pub(super) reply: Option<&'a Reply>,
     pub(super) called: u64,
-    pub(super) over: u64,
+    pub(super) completed: u64,
 }
 
 pub(super) enum Outcome {
     /// There is an order.
-    Explained,
+    Linearizable,
     /// There is none.
     Stuck(Stuck),
     /// Nobody knows: it takes too long.
@@ -42,7 +42,7 @@ pub(super) enum Outcome {
 /// Where no order goes on.
 pub(super) struct Stuck {
     /// When the reply came that nothing explains.
-    pub(super) over: u64,
+    pub(super) completed: u64,
     /// What the key may have held before.
     values: Vec<String>,
 }
@@ -62,7 +62,7 @@ impl Stuck {
 struct Case {
     value: Value,
     /// By slot: the answered ones.
-    placed: u64,
+    linearized: u64,
 }
 
 /// How many of each kind of unanswered operations took effect.
@@ -97,16 +97,16 @@ struct Search<'a> {
     /// The entry in each slot.
     open: [Option<usize>; OPEN_MAX],
     /// By slot: those that changed nothing.
-    idle: u64,
+    no_ops: u64,
     /// The kinds of unanswered operations, and how many have been called.
-    unanswered: Vec<(&'a Ask, u16)>,
+    unanswered: Vec<(&'a KeyOp, u16)>,
     cases: Cases,
     steps: &'a mut u64,
 }
 
 /// Looks for an order of the operations, sorted by their calls, in so many steps. Those that it takes are taken off.
 pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
-    let asks = alike(entries);
+    let asks = merge_unobserved(entries);
     let entries: Vec<Entry<'_>> = entries
         .iter()
         .zip(&asks)
@@ -115,30 +115,30 @@ pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
     let mut search = Search {
         entries: &entries,
         open: [None; OPEN_MAX],
-        idle: 0,
+        no_ops: 0,
         unanswered: Vec::new(),
         cases: Cases::default(),
         steps,
     };
-    search.cases.insert(&Case { value: Value::None, placed: 0 }, &Vec::new(), search.steps);
+    search.cases.insert(&Case { value: Value::None, linearized: 0 }, &Vec::new(), search.steps);
     search.run()
 }
 
 /// What nobody has ever seen or compared may as well be the same value: it makes unanswered operations alike.
-fn alike<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a Ask>> {
+fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
     let none = vec![None; entries.len()];
     let mut seen = std::collections::HashSet::new();
     for entry in entries {
         match entry.ask {
-            Ask::Get | Ask::Set(_) | Ask::Delete | Ask::Swap(_) => {}
-            Ask::Compare(old, new) => seen.extend(old.iter().chain([new]).map(String::as_str)),
+            KeyOp::Get | KeyOp::Set(_) | KeyOp::Delete | KeyOp::Swap(_) => {}
+            KeyOp::Compare(old, new) => seen.extend(old.iter().chain([new]).map(String::as_str)),
             _ => return none,
         }
         seen.extend(entry.reply.and_then(Reply::as_text));
     }
     let mut first = None;
     let unseen = |entry: &Entry<'a>| match entry.ask {
-        Ask::Set(value) if entry.reply.is_none() && !seen.contains(value.as_str()) => {
+        KeyOp::Set(value) if entry.reply.is_none() && !seen.contains(value.as_str()) => {
             Some(*first.get_or_insert(entry.ask))
         }
         _ => None,
@@ -150,10 +150,10 @@ impl<'a> Search<'a> {
     fn run(&mut self) -> Outcome {
         let mut replies: Vec<usize> =
             (0..self.entries.len()).filter(|at| self.entries[*at].reply.is_some()).collect();
-        replies.sort_by_key(|at| self.entries[*at].over);
+        replies.sort_by_key(|at| self.entries[*at].completed);
         let mut called = 0;
         for at in replies {
-            let over = self.entries[at].over;
+            let over = self.entries[at].completed;
             while self.entries.get(called).is_some_and(|entry| entry.called <= over) {
                 if !self.call(called) {
                     return Outcome::Undecided;
@@ -161,18 +161,18 @@ impl<'a> Search<'a> {
                 called += 1;
             }
             let slot = self.open.iter().position(|open| *open == Some(at)).expect("it was called");
-            let Some(next) = self.explain(slot) else { return Outcome::Undecided };
+            let Some(next) = self.linearize(slot) else { return Outcome::Undecided };
             if next.0.is_empty() {
                 let mut values: Vec<_> = self.cases.0.keys().map(|case| case.value.to_string()).collect();
                 values.sort_unstable();
                 values.dedup();
-                return Outcome::Stuck(Stuck { over, values });
+                return Outcome::Stuck(Stuck { completed: over, values });
             }
             self.cases = next;
             self.open[slot] = None;
-            self.idle &= !(1 << slot);
+            self.no_ops &= !(1 << slot);
         }
-        Outcome::Explained
+        Outcome::Linearizable
     }
 
     /// An operation begins; `false` if there are too many at a time.
@@ -190,9 +190,9 @@ impl<'a> Search<'a> {
         if !entry.ask.changed_nothing(entry.reply) {
             return true;
         }
-        self.idle |= 1 << slot;
+        self.no_ops |= 1 << slot;
         for (case, useds) in std::mem::take(&mut self.cases).0 {
-            let case = self.settled(case);
+            let case = self.linearize_no_ops(case);
             for used in useds {
                 self.cases.insert(&case, &used, self.steps);
             }
@@ -201,7 +201,7 @@ impl<'a> Search<'a> {
     }
 
     /// All cases in which the operation of a slot has its place; `None` if that takes too long.
-    fn explain(&mut self, slot: usize) -> Option<Cases> {
+    fn linearize(&mut self, slot: usize) -> Option<Cases> {
         let bit = 1 << slot;
         let mut next = Cases::default();
         let mut visited = Cases::default();
@@ -211,17 +211,20 @@ impl<'a> Search<'a> {
             queue.extend(useds.iter().map(|used| (case.clone(), used.clone())));
         }
         while let Some((mut case, used)) = queue.pop_front() {
-            if case.placed & bit != 0 {
-                case.placed &= !bit;
+            if case.linearized & bit != 0 {
+                case.linearized &= !bit;
                 next.insert(&case, &used, self.steps);
                 continue;
             }
             for other in 0..OPEN_MAX {
-                let Some(at) = self.open[other].filter(|_| case.placed >> other & 1 == 0) else { continue };
+                let Some(at) = self.open[other].filter(|_| case.linearized >> other & 1 == 0) else {
+                    continue;
+                };
                 *self.steps = self.steps.checked_sub(1)?;
                 let entry = self.entries[at];
                 if let Some(value) = step(&case.value, entry.ask, entry.reply) {
-                    let case = self.settled(Case { value, placed: case.placed | 1 << other });
+                    let case =
+                        self.linearize_no_ops(Case { value, linearized: case.linearized | 1 << other });
                     if visited.insert(&case, &used, self.steps) {
                         queue.push_back((case, used.clone()));
                     }
@@ -239,7 +242,7 @@ impl<'a> Search<'a> {
                 let mut used = used.clone();
                 used.resize(used.len().max(kind + 1), 0);
                 used[kind] += 1;
-                let case = self.settled(Case { value, placed: case.placed });
+                let case = self.linearize_no_ops(Case { value, linearized: case.linearized });
                 if visited.insert(&case, &used, self.steps) {
                     queue.push_back((case, used));
                 }
@@ -249,14 +252,14 @@ impl<'a> Search<'a> {
     }
 
     /// Gives their places to all open operations that changed nothing and fit.
-    fn settled(&self, mut case: Case) -> Case {
-        let mut left = self.idle & !case.placed;
+    fn linearize_no_ops(&self, mut case: Case) -> Case {
+        let mut left = self.no_ops & !case.linearized;
         while left != 0 {
             let slot = left.trailing_zeros() as usize;
             left &= left - 1;
             let entry = self.open[slot].map(|at| self.entries[at]);
             if entry.is_some_and(|entry| step(&case.value, entry.ask, entry.reply).is_some()) {
-                case.placed |= 1 << slot;
+                case.linearized |= 1 << slot;
             }
         }
         case

@@ -5,12 +5,12 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::{Kind, Operation};
+use crate::{AnomalyKind, Operation};
 
 /// So many edges are followed in the search for short circles, in each group.
 const EDGES_MAX: usize = 2_000_000;
 /// The shortest of so many circles is shown.
-const CIRCLES_MAX: usize = 100;
+const CYCLES_MAX: usize = 100;
 
 /// Why one transaction came before another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,8 +33,8 @@ impl Edge {
 }
 
 /// Transactions in a circle, each before the next.
-pub(super) struct Circle {
-    pub(super) kind: Kind,
+pub(super) struct Cycle {
+    pub(super) kind: AnomalyKind,
     pub(super) members: Vec<usize>,
     /// The edge that leaves each member.
     pub(super) edges: Vec<Edge>,
@@ -47,28 +47,28 @@ pub(super) struct Graph<'a> {
 
 /// What the order of real time adds to a circle.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Time {
+enum RealTimeEdges {
     /// Nothing.
     None,
     /// The way back: the last one was over when the first began.
-    Back,
+    Closing,
     /// Any part of it.
     All,
 }
 
 /// In which order circles are looked for: the edge that gives the kind, and those that lead back.
-const KINDS: [(Kind, Edge, &[Edge], Time); 9] = {
+const KINDS: [(AnomalyKind, Edge, &[Edge], RealTimeEdges); 9] = {
     use Edge::{ReadWrite, RealTime, WriteRead, WriteWrite};
     [
-        (Kind::G0, WriteWrite, &[WriteWrite], Time::None),
-        (Kind::G1c, WriteRead, &[WriteWrite, WriteRead], Time::None),
-        (Kind::GSingle, ReadWrite, &[WriteWrite, WriteRead], Time::None),
-        (Kind::G0, WriteWrite, &[WriteWrite], Time::Back),
-        (Kind::G1c, WriteRead, &[WriteWrite, WriteRead], Time::Back),
-        (Kind::GSingle, ReadWrite, &[WriteWrite, WriteRead], Time::Back),
-        (Kind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite], Time::None),
-        (Kind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite], Time::Back),
-        (Kind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite, RealTime], Time::All),
+        (AnomalyKind::G0, WriteWrite, &[WriteWrite], RealTimeEdges::None),
+        (AnomalyKind::G1c, WriteRead, &[WriteWrite, WriteRead], RealTimeEdges::None),
+        (AnomalyKind::GSingle, ReadWrite, &[WriteWrite, WriteRead], RealTimeEdges::None),
+        (AnomalyKind::G0, WriteWrite, &[WriteWrite], RealTimeEdges::Closing),
+        (AnomalyKind::G1c, WriteRead, &[WriteWrite, WriteRead], RealTimeEdges::Closing),
+        (AnomalyKind::GSingle, ReadWrite, &[WriteWrite, WriteRead], RealTimeEdges::Closing),
+        (AnomalyKind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite], RealTimeEdges::None),
+        (AnomalyKind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite], RealTimeEdges::Closing),
+        (AnomalyKind::G2, ReadWrite, &[WriteWrite, WriteRead, ReadWrite, RealTime], RealTimeEdges::All),
     ]
 };
 
@@ -84,14 +84,14 @@ impl<'a> Graph<'a> {
     }
 
     /// A circle of each group of transactions that lead to each other.
-    pub(super) fn circles(&self) -> Vec<Circle> {
-        self.groups().iter().map(|group| self.circle(group, &mut EDGES_MAX.clone())).collect()
+    pub(super) fn cycles(&self) -> Vec<Cycle> {
+        self.components().iter().map(|group| self.find_cycle(group, &mut EDGES_MAX.clone())).collect()
     }
 
-    fn circle(&self, group: &[usize], edges: &mut usize) -> Circle {
+    fn find_cycle(&self, group: &[usize], edges: &mut usize) -> Cycle {
         let inside: HashMap<usize, usize> = group.iter().enumerate().map(|(i, at)| (*at, i)).collect();
         for (kind, first, back, time) in KINDS {
-            let mut found: Option<Circle> = None;
+            let mut found: Option<Cycle> = None;
             let mut count = 0;
             let starts = group.iter().flat_map(|from| {
                 let starts =
@@ -99,16 +99,17 @@ impl<'a> Graph<'a> {
                 starts.map(move |(to, _)| (*from, *to))
             });
             for (from, to) in starts {
-                let Some((mut members, mut path)) = self.path(to, from, back, time, &inside, edges) else {
+                let Some((mut members, mut path)) = self.shortest_path(to, from, back, time, &inside, edges)
+                else {
                     continue;
                 };
                 if found.as_ref().is_none_or(|found| members.len() < found.members.len()) {
                     members.rotate_right(1);
                     path.insert(0, first);
-                    found = Some(Circle { kind, members, edges: path });
+                    found = Some(Cycle { kind, members, edges: path });
                 }
                 count += 1;
-                if count == CIRCLES_MAX || found.as_ref().is_some_and(|found| found.members.len() == 2) {
+                if count == CYCLES_MAX || found.as_ref().is_some_and(|found| found.members.len() == 2) {
                     break;
                 }
             }
@@ -117,16 +118,16 @@ impl<'a> Graph<'a> {
             }
         }
         // Too many edges: that there is a circle is certain all the same.
-        Circle { kind: Kind::G2, members: group.iter().copied().take(2).collect(), edges: Vec::new() }
+        Cycle { kind: AnomalyKind::G2, members: group.iter().copied().take(2).collect(), edges: Vec::new() }
     }
 
     /// The shortest way over some edges within a group: all on it, both ends included, and the edges.
-    fn path(
+    fn shortest_path(
         &self,
         from: usize,
         to: usize,
-        over: &[Edge],
-        time: Time,
+        allowed: &[Edge],
+        time: RealTimeEdges,
         inside: &HashMap<usize, usize>,
         edges: &mut usize,
     ) -> Option<(Vec<usize>, Vec<Edge>)> {
@@ -134,7 +135,8 @@ impl<'a> Graph<'a> {
         let mut queue = VecDeque::from([from]);
         while let Some(at) = queue.pop_front() {
             // Real time leads there at once, where its edges go from one to the next.
-            let is_back = time == Time::Back && self.operations[at].over() < self.operations[to].called;
+            let is_back = time == RealTimeEdges::Closing
+                && self.operations[at].completed() < self.operations[to].called;
             if is_back {
                 came.insert(to, (at, Edge::RealTime));
             }
@@ -150,7 +152,7 @@ impl<'a> Graph<'a> {
             }
             for (next, edge) in &self.next[at] {
                 *edges = edges.checked_sub(1)?;
-                if over.contains(edge)
+                if allowed.contains(edge)
                     && *next != from
                     && inside.contains_key(next)
                     && !came.contains_key(next)
@@ -164,7 +166,7 @@ impl<'a> Graph<'a> {
     }
 
     /// The groups of two or more that lead to each other. Tarjan's algorithm without recursion.
-    fn groups(&self) -> Vec<Vec<usize>> {
+    fn components(&self) -> Vec<Vec<usize>> {
         const NEW: usize = usize::MAX;
         let len = self.next.len();
         let (mut number, mut low) = (vec![NEW; len], vec![0; len]);

@@ -18,7 +18,7 @@ mod graph;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use self::graph::{Edge, Graph};
-use crate::verdict::{Kind, Verdict};
+use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply, Step};
 
 /// So many reads of a whole list are compared with each append that none of them saw.
@@ -29,7 +29,7 @@ const LAST_READS: usize = 16;
 struct Append {
     writer: usize,
     /// Whether the same transaction appended another one to the same list after it.
-    goes_on: bool,
+    is_intermediate: bool,
 }
 
 /// What a transaction read of a list.
@@ -58,18 +58,18 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     }
     let mut graph = Graph::new(operations);
     for (key, list) in &lists {
-        if list.reads.iter().all(|read| is_sound(operations, key, list, read, verdict)) {
-            relate(operations, key, list, &mut graph, verdict);
+        if list.reads.iter().all(|read| check_read(operations, key, list, read, verdict)) {
+            add_dependencies(operations, key, list, &mut graph, verdict);
         }
     }
-    real_time(operations, &order, &mut graph);
-    for circle in graph.circles() {
-        let names: Vec<_> = circle.edges.iter().map(|edge| edge.text()).collect();
+    add_real_time_edges(operations, &order, &mut graph);
+    for cycle in graph.cycles() {
+        let names: Vec<_> = cycle.edges.iter().map(|edge| edge.text()).collect();
         let why = if names.is_empty() { "too many edges to list".to_owned() } else { names.join(", ") };
         let text = format!("dependency cycle, in which each transaction must precede the next: {why}");
-        let members: Vec<usize> = circle.members;
+        let members: Vec<usize> = cycle.members;
         let about = format!("{} transactions", members.len());
-        verdict.add(circle.kind, &about, text, &members);
+        verdict.add(cycle.kind, &about, text, &members);
     }
 }
 
@@ -88,10 +88,10 @@ fn collect<'a>(
                 let list = lists.entry(key).or_default();
                 let own = own.entry(key).or_default();
                 if let Some(last) = own.last().and_then(|last| list.appends.get_mut(last)) {
-                    last.goes_on = true;
+                    last.is_intermediate = true;
                 }
                 own.push(element);
-                list.appends.insert(element, Append { writer: at, goes_on: false });
+                list.appends.insert(element, Append { writer: at, is_intermediate: false });
                 list.appended.push(element);
             }
             Step::Read(key) => {
@@ -100,7 +100,7 @@ fn collect<'a>(
                 let own = own.get(key.as_str()).map(Vec::as_slice).unwrap_or_default();
                 if !elements.ends_with(own) {
                     let text = format!("{key}: a transaction did not read its own append");
-                    verdict.add(Kind::IncompatibleOrder, key, text, &[at]);
+                    verdict.add(AnomalyKind::IncompatibleOrder, key, text, &[at]);
                     continue;
                 }
                 let before = elements.len() - own.len();
@@ -111,7 +111,7 @@ fn collect<'a>(
 }
 
 /// Whether a read can be compared with others: it holds what was written, each once, and of each transaction all.
-fn is_sound(
+fn check_read(
     operations: &[Operation],
     key: &str,
     list: &List<'_>,
@@ -122,31 +122,31 @@ fn is_sound(
     for element in &read.elements {
         let Some(append) = list.appends.get(element) else {
             let text = format!("{key}: {element} was read but never appended");
-            verdict.add(Kind::NeverWritten, key, text, &[read.reader]);
+            verdict.add(AnomalyKind::NeverWritten, key, text, &[read.reader]);
             return false;
         };
         if !known.insert(element) {
             let text = format!("{key}: {element} was appended once but appears twice");
-            verdict.add(Kind::Duplicate, key, text, &[append.writer, read.reader]);
+            verdict.add(AnomalyKind::Duplicate, key, text, &[append.writer, read.reader]);
             return false;
         }
-        if operations[append.writer].is_refused() {
+        if operations[append.writer].is_rejected() {
             let text =
                 format!("{key}: {element} was read, but the transaction that appended it was rejected");
-            verdict.add(Kind::AbortedRead, key, text, &[append.writer, read.reader]);
+            verdict.add(AnomalyKind::AbortedRead, key, text, &[append.writer, read.reader]);
             return false;
         }
     }
     let last = read.before.checked_sub(1).and_then(|last| list.appends.get(read.elements[last]));
-    if let Some(append) = last.filter(|append| append.goes_on && append.writer != read.reader) {
+    if let Some(append) = last.filter(|append| append.is_intermediate && append.writer != read.reader) {
         let text = format!("{key}: a read saw only part of another transaction's appends");
-        verdict.add(Kind::IntermediateRead, key, text, &[append.writer, read.reader]);
+        verdict.add(AnomalyKind::IntermediateRead, key, text, &[append.writer, read.reader]);
     }
     true
 }
 
 /// The edges that the reads of a list tell.
-fn relate(
+fn add_dependencies(
     operations: &[Operation],
     key: &str,
     list: &List<'_>,
@@ -161,7 +161,7 @@ fn relate(
         let text =
             format!("{key}: one read has {one} where another has {two}: an append was lost or reordered");
         let shown = [longest.reader, other.reader, writer(one), writer(two)];
-        verdict.add(Kind::IncompatibleOrder, key, text, &shown);
+        verdict.add(AnomalyKind::IncompatibleOrder, key, text, &shown);
         return;
     }
     for pair in longest.elements.windows(2) {
@@ -196,21 +196,21 @@ fn relate(
 }
 
 /// Edges from each transaction to those that began after it was over; what others lead to anyway is left out.
-fn real_time(operations: &[Operation], order: &[usize], graph: &mut Graph<'_>) {
-    let mut overs: Vec<usize> =
+fn add_real_time_edges(operations: &[Operation], order: &[usize], graph: &mut Graph<'_>) {
+    let mut completions: Vec<usize> =
         order.iter().copied().filter(|at| operations[*at].reply().is_some()).collect();
-    overs.sort_by_key(|at| operations[*at].over());
-    let mut overs = overs.into_iter().peekable();
+    completions.sort_by_key(|at| operations[*at].completed());
+    let mut completions = completions.into_iter().peekable();
     // Those that were over, and that no later one that was over too had begun after.
-    let mut last: Vec<usize> = Vec::new();
+    let mut frontier: Vec<usize> = Vec::new();
     for at in order {
         let called = operations[*at].called;
-        while let Some(over) = overs.next_if(|over| operations[*over].over() < called) {
-            last.retain(|earlier| operations[*earlier].over() >= operations[over].called);
-            last.push(over);
+        while let Some(over) = completions.next_if(|over| operations[*over].completed() < called) {
+            frontier.retain(|earlier| operations[*earlier].completed() >= operations[over].called);
+            frontier.push(over);
         }
-        if !operations[*at].is_refused() {
-            last.iter().for_each(|earlier| graph.add(*earlier, *at, Edge::RealTime));
+        if !operations[*at].is_rejected() {
+            frontier.iter().for_each(|earlier| graph.add(*earlier, *at, Edge::RealTime));
         }
     }
 }

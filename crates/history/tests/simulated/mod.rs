@@ -8,11 +8,11 @@ pub(crate) mod store;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use quorate_history::{Action, Ask, History, Operation, Outcome, Reply, Step};
+use quorate_history::{Action, History, KeyOp, Operation, Outcome, Reply, Step};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use self::store::{Fault, Store};
+use self::store::{Bug, Store};
 
 const CLIENTS: u32 = 8;
 const NEWS: &str = "news";
@@ -20,7 +20,7 @@ const NEWS: &str = "news";
 const GENERATION: u64 = 400;
 
 struct Run {
-    random: StdRng,
+    rng: StdRng,
     store: Store,
     history: History,
     /// When which operation takes effect, and whether its client hears of it.
@@ -30,28 +30,28 @@ struct Run {
     connections: u32,
     names: u64,
     /// Keys that live for a time.
-    lent: Vec<String>,
+    expiring: Vec<String>,
 }
 
 /// A history of so many operations on a store with a fault, or none.
-pub(crate) fn run(seed: u64, count: u64, fault: Option<Fault>) -> History {
+pub(crate) fn run(seed: u64, count: u64, fault: Option<Bug>) -> History {
     let mut run = Run {
-        random: StdRng::seed_from_u64(seed),
+        rng: StdRng::seed_from_u64(seed),
         store: Store::new(fault),
         history: History { servers: vec!["simulated".into()], ..History::default() },
         effects: BinaryHeap::new(),
         clients: (0..CLIENTS).map(|client| (0, client)).collect(),
         connections: CLIENTS,
         names: 0,
-        lent: Vec::new(),
+        expiring: Vec::new(),
     };
     run.history.operations.push(subscriber(0, Action::Subscribe { channel: NEWS.into() }, Reply::Integer(1)));
     for number in 0..count {
         let action = run.action(number);
-        run.ask(action, true);
+        run.perform(action, true);
     }
     run.settle();
-    run.last_reads();
+    run.final_reads();
     run.settle();
     run.history
 }
@@ -63,20 +63,20 @@ fn subscriber(time: u64, action: Action, reply: Reply) -> Operation {
 }
 
 impl Run {
-    fn ask(&mut self, action: Action, may_fail: bool) {
+    fn perform(&mut self, action: Action, may_fail: bool) {
         let client =
             (0..self.clients.len()).min_by_key(|client| self.clients[*client].0).expect("there are some");
         let (free, connection) = self.clients[client];
-        let called = free + self.random.random_range(1..200);
+        let called = free + self.rng.random_range(1..200);
         self.take_effect(called);
-        let effect = called + self.random.random_range(0..500);
-        let over = effect + self.random.random_range(0..500);
+        let effect = called + self.rng.random_range(0..500);
+        let over = effect + self.rng.random_range(0..500);
         let at = self.history.operations.len();
-        let outcome = match self.random.random_range(0..200) {
+        let outcome = match self.rng.random_range(0..200) {
             0 if may_fail => {
                 // The reply is lost, and the client connects again.
-                let late = called + self.random.random_range(0..20_000);
-                if self.random.random_bool(0.6) {
+                let late = called + self.rng.random_range(0..20_000);
+                if self.rng.random_bool(0.6) {
                     self.effects.push(Reverse((late, at, false)));
                 }
                 self.clients[client].1 = self.connections;
@@ -84,7 +84,7 @@ impl Run {
                 Outcome::Unknown(over)
             }
             1 if may_fail => {
-                if self.store.takes_refused() {
+                if self.store.applies_rejected() {
                     self.effects.push(Reverse((effect, at, false)));
                 }
                 Outcome::Refused(over, "CLUSTERDOWN no leader".into())
@@ -115,7 +115,8 @@ impl Run {
 
     fn settle(&mut self) {
         self.take_effect(u64::MAX);
-        let now = self.history.operations.iter().map(Operation::left).max().unwrap_or_default() + 30_000_000;
+        let now =
+            self.history.operations.iter().map(Operation::returned).max().unwrap_or_default() + 30_000_000;
         self.clients.iter_mut().for_each(|client| client.0 = now);
         for (channel, message, time) in self.store.messages.split_off(0) {
             let receive = Action::Receive { channel };
@@ -132,15 +133,15 @@ impl Run {
         let generation = number / GENERATION;
         let name = |kind: &str| format!("{kind}{generation}");
         let value = self.unique();
-        let ttl_ms = self.random.random_range(2..20);
-        match self.random.random_range(0..32) {
+        let ttl_ms = self.rng.random_range(2..20);
+        match self.rng.random_range(0..32) {
             0..=11 => self.key(generation, value),
             12..=17 => {
                 let lists = ["a", "b", "c"].map(|list| format!("list{generation}{list}"));
-                let count = self.random.random_range(1..5);
+                let count = self.rng.random_range(1..5);
                 let mut step = |number: usize| {
-                    let list = lists[self.random.random_range(0..3)].clone();
-                    match self.random.random_bool(0.5) {
+                    let list = lists[self.rng.random_range(0..3)].clone();
+                    match self.rng.random_bool(0.5) {
                         true => Step::Append(list, format!("{value}.{number}")),
                         false => Step::Read(list),
                     }
@@ -148,17 +149,17 @@ impl Run {
                 Action::Transaction((0..count).map(&mut step).collect())
             }
             18 | 19 => {
-                let elements = (0..self.random.random_range(1..3)).map(|number| format!("{value}.{number}"));
+                let elements = (0..self.rng.random_range(1..3)).map(|number| format!("{value}.{number}"));
                 Action::Push { queue: name("queue"), elements: elements.collect() }
             }
-            20 | 21 => Action::Pop { queue: name("queue"), waits: self.random.random_bool(0.5) },
+            20 | 21 => Action::Pop { queue: name("queue"), waits: self.rng.random_bool(0.5) },
             22 => {
-                self.lent.push(format!("lent{number}"));
+                self.expiring.push(format!("lent{number}"));
                 Action::Lend { key: format!("lent{number}"), ttl_ms }
             }
-            23 | 24 if !self.lent.is_empty() => {
-                let back = self.random.random_range(1..=self.lent.len().min(20));
-                Action::Look { key: self.lent[self.lent.len() - back].clone() }
+            23 | 24 if !self.expiring.is_empty() => {
+                let back = self.rng.random_range(1..=self.expiring.len().min(20));
+                Action::Look { key: self.expiring[self.expiring.len() - back].clone() }
             }
             25 => Action::Acquire { lock: name("lock"), token: value, ttl_ms },
             26 => {
@@ -176,33 +177,33 @@ impl Run {
     }
 
     fn key(&mut self, generation: u64, value: String) -> Action {
-        let some = format!("m{}", self.random.random_range(0..4));
-        let by = self.random.random_range(1..5);
-        let (kind, ask) = match self.random.random_range(0..22) {
-            0..=2 => ("text", Ask::Get),
-            3 | 4 => ("text", Ask::Set(value)),
-            5 => ("text", Ask::Swap(value)),
-            6 => ("text", Ask::Compare(self.store.text(&format!("text{generation}")), value)),
-            7 => ("text", Ask::Delete),
-            8 | 9 => ("count", Ask::Increment(by)),
-            10 => ("tail", Ask::Append("x".into())),
-            11 => ("set", Ask::Join(some)),
-            12 => ("set", Ask::Leave(some)),
-            13 => ("set", Ask::Members),
-            14 => ("hash", Ask::PutField(some, by.to_string())),
-            15 => ("hash", Ask::DropField(some)),
-            16 => ("hash", Ask::IncrementField(some, by)),
-            17 => ("hash", Ask::Fields),
-            18 => ("scores", Ask::Score(some, by)),
-            19 => ("scores", Ask::Raise(some, by)),
-            20 => ("scores", Ask::PopLowest),
-            _ => ("scores", Ask::Ranking),
+        let some = format!("m{}", self.rng.random_range(0..4));
+        let by = self.rng.random_range(1..5);
+        let (kind, ask) = match self.rng.random_range(0..22) {
+            0..=2 => ("text", KeyOp::Get),
+            3 | 4 => ("text", KeyOp::Set(value)),
+            5 => ("text", KeyOp::Swap(value)),
+            6 => ("text", KeyOp::Compare(self.store.text(&format!("text{generation}")), value)),
+            7 => ("text", KeyOp::Delete),
+            8 | 9 => ("count", KeyOp::Increment(by)),
+            10 => ("tail", KeyOp::Append("x".into())),
+            11 => ("set", KeyOp::Join(some)),
+            12 => ("set", KeyOp::Leave(some)),
+            13 => ("set", KeyOp::Members),
+            14 => ("hash", KeyOp::PutField(some, by.to_string())),
+            15 => ("hash", KeyOp::DropField(some)),
+            16 => ("hash", KeyOp::IncrementField(some, by)),
+            17 => ("hash", KeyOp::Fields),
+            18 => ("scores", KeyOp::Score(some, by)),
+            19 => ("scores", KeyOp::Raise(some, by)),
+            20 => ("scores", KeyOp::PopLowest),
+            _ => ("scores", KeyOp::Ranking),
         };
         Action::Key { key: format!("{kind}{generation}"), ask }
     }
 
     /// What a real load does at its end: looks whether all that was acknowledged is there.
-    fn last_reads(&mut self) {
+    fn final_reads(&mut self) {
         let mut last = Vec::new();
         for name in self.store.names("list") {
             last.push(Action::Transaction(vec![Step::Read(name)]));
@@ -222,7 +223,7 @@ impl Run {
             // One after the other.
             let now = self.clients.iter().map(|client| client.0).max().expect("there are some");
             self.clients.iter_mut().for_each(|client| client.0 = now);
-            self.ask(action, false);
+            self.perform(action, false);
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_history::{Action, Ask, Reply, Step};
+use quorate_history::{Action, KeyOp, Reply, Step};
 
 /// What goes wrong, now and then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum Bug {
     StaleRead,
     LostWrite,
     IncrementTwice,
@@ -39,31 +39,31 @@ struct Stream {
 
 #[derive(Default)]
 pub(crate) struct Store {
-    fault: Option<Fault>,
-    chances: u64,
+    bug: Option<Bug>,
+    opportunities: u64,
     texts: BTreeMap<String, (String, String)>,
     sets: BTreeMap<String, BTreeSet<String>>,
     hashes: BTreeMap<String, BTreeMap<String, i64>>,
     lists: BTreeMap<String, Vec<String>>,
     queues: BTreeMap<String, VecDeque<String>>,
     /// Keys and locks that end, with their value and end.
-    lent: BTreeMap<String, (String, u64)>,
+    expiring: BTreeMap<String, (String, u64)>,
     streams: BTreeMap<String, Stream>,
     /// What a subscriber got, and when.
     pub(crate) messages: Vec<(String, String, u64)>,
 }
 
 impl Store {
-    pub(crate) fn new(fault: Option<Fault>) -> Self {
-        Self { fault, ..Self::default() }
+    pub(crate) fn new(fault: Option<Bug>) -> Self {
+        Self { bug: fault, ..Self::default() }
     }
 
-    pub(crate) fn takes_refused(&self) -> bool {
-        self.fault == Some(Fault::RefusedWriteTaken)
+    pub(crate) fn applies_rejected(&self) -> bool {
+        self.bug == Some(Bug::RefusedWriteTaken)
     }
 
     pub(crate) fn holder(&self, lock: &str) -> Option<String> {
-        self.lent.get(lock).map(|(token, _)| token.clone())
+        self.expiring.get(lock).map(|(token, _)| token.clone())
     }
 
     pub(crate) fn text(&self, key: &str) -> Option<String> {
@@ -84,77 +84,77 @@ impl Store {
     }
 
     /// Whether the fault shows now.
-    fn goes_wrong(&mut self, fault: Fault) -> bool {
-        if self.fault != Some(fault) {
+    fn triggers(&mut self, fault: Bug) -> bool {
+        if self.bug != Some(fault) {
             return false;
         }
-        self.chances += 1;
-        self.chances.is_multiple_of(ONE_IN)
+        self.opportunities += 1;
+        self.opportunities.is_multiple_of(ONE_IN)
     }
 
-    pub(crate) fn apply(&mut self, now: u64, action: &Action, is_heard: bool) -> Reply {
+    pub(crate) fn apply(&mut self, now: u64, action: &Action, is_answered: bool) -> Reply {
         match action {
-            Action::Key { key, ask } => self.key(key, ask, is_heard),
+            Action::Key { key, ask } => self.key(key, ask, is_answered),
             Action::Transaction(steps) => self.transaction(steps),
             Action::Push { queue, elements } => {
                 // Nobody misses what nobody was told of.
-                if !is_heard || !self.goes_wrong(Fault::LostElement) {
+                if !is_answered || !self.triggers(Bug::LostElement) {
                     self.queues.entry(queue.clone()).or_default().extend(elements.iter().cloned());
                 }
                 Reply::Integer(1)
             }
-            Action::Pop { queue, .. } => self.pop(queue, is_heard),
+            Action::Pop { queue, .. } => self.pop(queue, is_answered),
             Action::Lend { key, ttl_ms } => {
                 let ttl = match () {
-                    () if self.goes_wrong(Fault::EarlyExpiry) => 0,
-                    () if self.goes_wrong(Fault::LateExpiry) => u64::MAX / 2,
+                    () if self.triggers(Bug::EarlyExpiry) => 0,
+                    () if self.triggers(Bug::LateExpiry) => u64::MAX / 2,
                     () => ttl_ms * 1000,
                 };
-                self.lent.insert(key.clone(), (key.clone(), now + ttl));
+                self.expiring.insert(key.clone(), (key.clone(), now + ttl));
                 Reply::text("OK")
             }
             Action::Look { key } => self
-                .lent
+                .expiring
                 .get(key)
                 .filter(|(_, end)| *end > now)
                 .map_or(Reply::Nil, |(value, _)| Reply::text(value)),
             Action::Acquire { lock, token, ttl_ms } => {
-                let is_held = self.lent.get(lock).is_some_and(|(_, end)| *end > now);
-                if is_held && !self.goes_wrong(Fault::LockForTwo) {
+                let is_held = self.expiring.get(lock).is_some_and(|(_, end)| *end > now);
+                if is_held && !self.triggers(Bug::LockForTwo) {
                     return Reply::Nil;
                 }
-                self.lent.insert(lock.clone(), (token.clone(), now + ttl_ms * 1000));
+                self.expiring.insert(lock.clone(), (token.clone(), now + ttl_ms * 1000));
                 Reply::text("OK")
             }
             Action::Release { lock, token } => {
-                let is_own = self.lent.get(lock).is_some_and(|(held, end)| held == token && *end > now);
+                let is_own = self.expiring.get(lock).is_some_and(|(held, end)| held == token && *end > now);
                 if is_own {
-                    self.lent.remove(lock);
+                    self.expiring.remove(lock);
                 }
                 Reply::Integer(is_own.into())
             }
             Action::Publish { channel, message } => {
-                if !self.goes_wrong(Fault::MessageLost) {
+                if !self.triggers(Bug::MessageLost) {
                     self.messages.push((channel.clone(), message.clone(), now));
                 }
-                if self.goes_wrong(Fault::MessageTwice) {
+                if self.triggers(Bug::MessageTwice) {
                     self.messages.push((channel.clone(), message.clone(), now));
                 }
-                if self.goes_wrong(Fault::MessagesSwapped) && self.messages.len() > 20 {
+                if self.triggers(Bug::MessagesSwapped) && self.messages.len() > 20 {
                     let last = self.messages.len() - 1;
                     let early = self.messages[last - 20].1.clone();
                     self.messages[last - 20].1 = std::mem::replace(&mut self.messages[last].1, early);
                 }
                 Reply::Integer(1)
             }
-            _ => self.stream(action, is_heard),
+            _ => self.stream(action, is_answered),
         }
     }
 
-    fn pop(&mut self, queue: &str, is_heard: bool) -> Reply {
+    fn pop(&mut self, queue: &str, is_answered: bool) -> Reply {
         // Those who hear nothing may well have one taken from them.
         let [twice, overtaken] =
-            [Fault::ElementTwice, Fault::ElementOvertaken].map(|fault| is_heard && self.goes_wrong(fault));
+            [Bug::ElementTwice, Bug::ElementOvertaken].map(|fault| is_answered && self.triggers(fault));
         let queue = self.queues.entry(queue.to_owned()).or_default();
         if overtaken && let Some(last) = queue.pop_back() {
             return Reply::text(last);
@@ -167,12 +167,12 @@ impl Store {
     }
 
     fn transaction(&mut self, steps: &[Step]) -> Reply {
-        let half = self.goes_wrong(Fault::HalfTransaction);
+        let half = self.triggers(Bug::HalfTransaction);
         let mut replies = Vec::new();
         for (number, step) in steps.iter().enumerate() {
             replies.push(match step {
                 Step::Append(key, element) => {
-                    let is_lost = half && number > 0 || self.goes_wrong(Fault::LostAppend);
+                    let is_lost = half && number > 0 || self.triggers(Bug::LostAppend);
                     let list = self.lists.entry(key.clone()).or_default();
                     list.extend((!is_lost).then(|| element.clone()));
                     Reply::Integer(1)
@@ -185,9 +185,9 @@ impl Store {
         Reply::List(replies)
     }
 
-    fn stream(&mut self, action: &Action, is_heard: bool) -> Reply {
-        let [lost, twice, again] = [Fault::LostEntry, Fault::EntryTwice, Fault::ConfirmationLost]
-            .map(|fault| is_heard && self.goes_wrong(fault));
+    fn stream(&mut self, action: &Action, is_answered: bool) -> Reply {
+        let [lost, twice, again] = [Bug::LostEntry, Bug::EntryTwice, Bug::ConfirmationLost]
+            .map(|fault| is_answered && self.triggers(fault));
         let pairs = |entries: &[(String, String)]| {
             let pair =
                 |(id, value): &(String, String)| Reply::List(vec![Reply::text(id), Reply::text(value)]);
@@ -227,9 +227,9 @@ impl Store {
         }
     }
 
-    fn key(&mut self, key: &str, ask: &Ask, is_heard: bool) -> Reply {
-        let [stale, lost, twice] = [Fault::StaleRead, Fault::LostWrite, Fault::IncrementTwice]
-            .map(|fault| is_heard && self.goes_wrong(fault));
+    fn key(&mut self, key: &str, ask: &KeyOp, is_answered: bool) -> Reply {
+        let [stale, lost, twice] = [Bug::StaleRead, Bug::LostWrite, Bug::IncrementTwice]
+            .map(|fault| is_answered && self.triggers(fault));
         let now = self.texts.get(key).cloned();
         let seen = now.as_ref().map_or(Reply::Nil, |(now, _)| Reply::text(now));
         let before = now.as_ref().map(|(now, _)| now.clone()).unwrap_or_default();
@@ -241,55 +241,57 @@ impl Store {
         let members = self.sets.entry(key.to_owned()).or_default();
         let fields = self.hashes.entry(key.to_owned()).or_default();
         match ask {
-            Ask::Get if stale => now.map_or(Reply::Nil, |(_, before)| Reply::text(before)),
-            Ask::Get => seen,
-            Ask::Set(value) => {
+            KeyOp::Get if stale => now.map_or(Reply::Nil, |(_, before)| Reply::text(before)),
+            KeyOp::Get => seen,
+            KeyOp::Set(value) => {
                 put(value);
                 Reply::text("OK")
             }
-            Ask::Swap(value) => {
+            KeyOp::Swap(value) => {
                 put(value);
                 seen
             }
-            Ask::Compare(old, new) => {
+            KeyOp::Compare(old, new) => {
                 let is_so = now.map(|(now, _)| now) == *old;
                 if is_so {
                     put(new);
                 }
                 Reply::Integer(is_so.into())
             }
-            Ask::Delete => Reply::Integer(self.texts.remove(key).is_some().into()),
-            Ask::Increment(by) => {
+            KeyOp::Delete => Reply::Integer(self.texts.remove(key).is_some().into()),
+            KeyOp::Increment(by) => {
                 let sum = before.parse().unwrap_or(0) + by * if twice { 2 } else { 1 };
                 put(&sum.to_string());
                 Reply::Integer(sum)
             }
-            Ask::Append(tail) => {
+            KeyOp::Append(tail) => {
                 let all = format!("{before}{tail}");
                 put(&all);
                 Reply::Integer(all.len() as i64)
             }
-            Ask::Join(member) => Reply::Integer(members.insert(member.clone()).into()),
-            Ask::Leave(member) => Reply::Integer(members.remove(member).into()),
+            KeyOp::Join(member) => Reply::Integer(members.insert(member.clone()).into()),
+            KeyOp::Leave(member) => Reply::Integer(members.remove(member).into()),
             // In no order that means anything.
-            Ask::Members => Reply::List(members.iter().rev().map(Reply::text).collect()),
-            Ask::PutField(field, value) => {
+            KeyOp::Members => Reply::List(members.iter().rev().map(Reply::text).collect()),
+            KeyOp::PutField(field, value) => {
                 let value = value.parse().expect("a number");
                 Reply::Integer(fields.insert(field.clone(), value).is_none().into())
             }
-            Ask::Score(member, score) => {
+            KeyOp::Score(member, score) => {
                 Reply::Integer(fields.insert(member.clone(), *score).is_none().into())
             }
-            Ask::DropField(name) | Ask::Unscore(name) => Reply::Integer(fields.remove(name).is_some().into()),
-            Ask::IncrementField(name, by) | Ask::Raise(name, by) => {
+            KeyOp::DropField(name) | KeyOp::Unscore(name) => {
+                Reply::Integer(fields.remove(name).is_some().into())
+            }
+            KeyOp::IncrementField(name, by) | KeyOp::Raise(name, by) => {
                 let sum = fields.entry(name.clone()).or_default();
                 *sum += by;
                 match ask {
-                    Ask::Raise(..) => Reply::text(sum.to_string()),
+                    KeyOp::Raise(..) => Reply::text(sum.to_string()),
                     _ => Reply::Integer(*sum),
                 }
             }
-            Ask::Fields => {
+            KeyOp::Fields => {
                 let pairs = fields.iter().rev();
                 Reply::List(
                     pairs
@@ -298,10 +300,10 @@ impl Store {
                         .collect(),
                 )
             }
-            Ask::PopLowest | Ask::Ranking => {
+            KeyOp::PopLowest | KeyOp::Ranking => {
                 let mut ranked: Vec<_> = fields.iter().map(|(name, score)| (*score, name.clone())).collect();
                 ranked.sort();
-                if *ask == Ask::PopLowest {
+                if *ask == KeyOp::PopLowest {
                     ranked.truncate(1);
                     fields.retain(|name, _| ranked.iter().all(|(_, lowest)| lowest != name));
                 }

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 
-use crate::{Blob, slots};
+use crate::{Blob, size_class};
 
 /// Most pairs in a bucket, unless their hashes cannot be told apart.
 pub(super) const LEN_MAX: usize = 64;
@@ -79,7 +79,7 @@ impl<V> Bucket<V> {
     pub(super) fn insert_at(&mut self, index: usize, hash: u64, key: Blob, value: V) {
         if self.records.len() == self.records.capacity() {
             let len = self.records.len();
-            self.records.reserve_exact(slots::fitting(len + 1, size_of::<Record<V>>()) - len);
+            self.records.reserve_exact(size_class::capacity_for(len + 1, size_of::<Record<V>>()) - len);
         }
         self.records.insert(index, Record { hash, key, value });
     }

@@ -21,28 +21,28 @@ const SHORT_BITS_MAX: u32 = 20;
 const SHORT_END: u64 = 1 << (SHORT_BITS_MAX + 1);
 /// With more pairs than this beyond its share a call ends at a long cursor. It takes tens of billions of pairs, or hashes
 /// that are not random.
-const CROWD: usize = 1 << 14;
+const SURPLUS_MAX: usize = 1 << 14;
 
 /// Which cursors a walk over a map gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cursors {
+pub enum CursorFormat {
     /// 48 bits, as all programs understand them.
     Long,
     /// Below twice the number of pairs, rounded up to a power of two. Long ones are understood as well.
     Short,
 }
 
-impl Cursors {
+impl CursorFormat {
     /// The least hash that is still to be visited; nothing if there is none.
     pub(super) fn position(self, cursor: u64) -> Option<u64> {
         match self {
-            Cursors::Short if cursor < SHORT_END => {
+            CursorFormat::Short if cursor < SHORT_END => {
                 // The mark goes out at the left. Without any bit behind it, it stands for the beginning, as 0 does.
                 let bits = cursor.checked_ilog2().unwrap_or(0);
                 Some(cursor.checked_shl(u64::BITS - bits).unwrap_or(0))
             }
-            Cursors::Long | Cursors::Short if cursor >> LONG_BITS != 0 => None,
-            Cursors::Long | Cursors::Short => Some(cursor << (u64::BITS - LONG_BITS)),
+            CursorFormat::Long | CursorFormat::Short if cursor >> LONG_BITS != 0 => None,
+            CursorFormat::Long | CursorFormat::Short => Some(cursor << (u64::BITS - LONG_BITS)),
         }
     }
 
@@ -53,12 +53,12 @@ impl Cursors {
             let prefix = next >> (u64::BITS - bits);
             (prefix != last >> (u64::BITS - bits)).then_some(prefix)
         };
-        if self == Cursors::Long {
+        if self == CursorFormat::Long {
             return prefix(LONG_BITS);
         }
         let bits = len.next_power_of_two().ilog2().clamp(1, SHORT_BITS_MAX);
         let short = prefix(bits).map(|prefix| 1 << bits | prefix);
-        short.or_else(|| prefix(LONG_BITS).filter(|long| surplus >= CROWD && *long >= SHORT_END))
+        short.or_else(|| prefix(LONG_BITS).filter(|long| surplus >= SURPLUS_MAX && *long >= SHORT_END))
     }
 }
 
@@ -67,35 +67,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_leads_to_the_pair_that_it_was_made_for() {
+    fn cursors_decode_to_their_position() {
         let hash = 0xabcd_ef01_2345_6789;
         for (cursors, len, cursor, position) in [
-            (Cursors::Long, 1000, 0xabcd_ef01_2345, 0xabcd_ef01_2345_0000),
-            (Cursors::Short, 2, 0b11, 1 << 63),
-            (Cursors::Short, 16, 0x1a, 0xa000_0000_0000_0000),
-            (Cursors::Short, 17, 0b11_0101, 0b1010_1000 << 56),
-            (Cursors::Short, 1 << 20, 0x1a_bcde, 0xabcd_e000_0000_0000),
-            (Cursors::Short, 1 << 40, 0x1a_bcde, 0xabcd_e000_0000_0000),
+            (CursorFormat::Long, 1000, 0xabcd_ef01_2345, 0xabcd_ef01_2345_0000),
+            (CursorFormat::Short, 2, 0b11, 1 << 63),
+            (CursorFormat::Short, 16, 0x1a, 0xa000_0000_0000_0000),
+            (CursorFormat::Short, 17, 0b11_0101, 0b1010_1000 << 56),
+            (CursorFormat::Short, 1 << 20, 0x1a_bcde, 0xabcd_e000_0000_0000),
+            (CursorFormat::Short, 1 << 40, 0x1a_bcde, 0xabcd_e000_0000_0000),
         ] {
             assert_eq!(cursors.between(1, hash, len, 0), Some(cursor), "{cursors:?} {len}");
             assert_eq!(cursors.position(cursor), Some(position), "{cursors:?} {len}");
         }
         // What older programs gave.
-        assert_eq!(Cursors::Short.position(0xabcd_ef01_2345), Some(0xabcd_ef01_2345_0000));
+        assert_eq!(CursorFormat::Short.position(0xabcd_ef01_2345), Some(0xabcd_ef01_2345_0000));
         // What nobody gave.
         for (cursor, position) in [(1, Some(0)), (2, Some(0)), (1 << LONG_BITS, None), (u64::MAX, None)] {
-            assert_eq!(Cursors::Short.position(cursor), position, "{cursor}");
+            assert_eq!(CursorFormat::Short.position(cursor), position, "{cursor}");
         }
     }
 
     #[test]
-    fn pairs_that_share_their_bits_are_visited_together_unless_they_are_a_crowd() {
+    fn a_shared_prefix_is_split_only_after_a_large_surplus() {
         let (last, next) = (0xabcd_ef01_2345_6789, 0xabcd_ef01_2346_6789);
-        assert_eq!(Cursors::Short.between(last, next, 1000, 0), None);
-        assert_eq!(Cursors::Short.between(last, next, 1000, CROWD), Some(0xabcd_ef01_2346));
-        assert_eq!(Cursors::Short.between(last, last + 1, 1000, CROWD), None);
+        assert_eq!(CursorFormat::Short.between(last, next, 1000, 0), None);
+        assert_eq!(CursorFormat::Short.between(last, next, 1000, SURPLUS_MAX), Some(0xabcd_ef01_2346));
+        assert_eq!(CursorFormat::Short.between(last, last + 1, 1000, SURPLUS_MAX), None);
         assert_eq!(
-            Cursors::Short.between(0, 1 << 20, 1000, CROWD),
+            CursorFormat::Short.between(0, 1 << 20, 1000, SURPLUS_MAX),
             None,
             "it would be taken for a short one"
         );

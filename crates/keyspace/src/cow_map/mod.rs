@@ -27,7 +27,7 @@ mod node;
 mod tests;
 
 use crate::{Blob, Seed};
-pub use cursor::Cursors;
+pub use cursor::CursorFormat;
 pub use iter::Iter;
 use node::{Child, MapKey};
 
@@ -110,8 +110,14 @@ impl<V: Clone> CowMap<V> {
     ///
     /// A cursor is the first bits of the next hash to visit, so it is valid on every clone and
     /// after any change; a key that is there from the first call to the last is visited once. Keys
-    /// that share these bits are visited together. How many bits they are, [`Cursors`] says.
-    pub fn scan(&self, cursor: u64, count: usize, cursors: Cursors, mut visit: impl FnMut(&Blob, &V)) -> u64 {
+    /// that share these bits are visited together. How many bits they are, [`CursorFormat`] says.
+    pub fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        cursors: CursorFormat,
+        mut visit: impl FnMut(&Blob, &V),
+    ) -> u64 {
         let Some(start) = cursors.position(cursor) else { return 0 };
         let mut pairs = self.iter_from(start);
         let mut last = 0;

@@ -246,7 +246,7 @@ impl<V: Clone> Child<V> {
                 let old = child.insert(level + 1, span.consumed(level), hash, key, value);
                 if old.is_none() {
                     *count = Count::new(count.get() + 1);
-                    node.divide(level, span);
+                    node.split_bucket(level, span);
                 }
                 old
             }
@@ -255,7 +255,7 @@ impl<V: Clone> Child<V> {
 
     /// Puts a node above the root's bucket once that is too long.
     pub(super) fn grow_root(&mut self) {
-        if self.is_long_bucket() {
+        if self.is_overfull_bucket() {
             self.deepen(0);
         }
     }
@@ -298,7 +298,7 @@ impl<V: Clone> Child<V> {
         }
     }
 
-    fn is_long_bucket(&self) -> bool {
+    fn is_overfull_bucket(&self) -> bool {
         matches!(self, Child::Bucket(count, _) if count.get() > LEN_MAX)
     }
 
@@ -307,7 +307,7 @@ impl<V: Clone> Child<V> {
         let count = Count::new(self.len());
         let bucket = std::mem::replace(self, Child::empty());
         let mut node = Node { starts: 1, children: smallvec![bucket] };
-        node.divide(level, Span { index: 0, start: 0, width: SLOTS });
+        node.split_bucket(level, Span { index: 0, start: 0, width: SLOTS });
         *self = Child::Node(count, Arc::new(node));
     }
 }
@@ -315,9 +315,9 @@ impl<V: Clone> Child<V> {
 impl<V: Clone> Node<V> {
     /// Divides the bucket of this span, if it is too long, until none is: in halves by the next
     /// bit, or by a level of its own where it has one slot left.
-    fn divide(&mut self, level: u32, span: Span) {
+    fn split_bucket(&mut self, level: u32, span: Span) {
         let Span { index, start, width } = span;
-        if !self.children[index].is_long_bucket() {
+        if !self.children[index].is_overfull_bucket() {
             return;
         }
         if width == 1 {
@@ -339,8 +339,8 @@ impl<V: Clone> Node<V> {
         }
         self.children.insert(index + 1, Child::of(upper));
         // With hashes that are not random all pairs may have gone to one side.
-        self.divide(level, Span { index: index + 1, start: middle, width: width / 2 });
-        self.divide(level, Span { index, start, width: width / 2 });
+        self.split_bucket(level, Span { index: index + 1, start: middle, width: width / 2 });
+        self.split_bucket(level, Span { index, start, width: width / 2 });
     }
 
     /// Merges the bucket of this span with its buddy while both are small.

@@ -137,7 +137,7 @@ proptest! {
     fn a_scan_visits_once_what_stays(
         hashing in hashing(),
         count in 1usize..40,
-        cursors in prop_oneof![Just(Cursors::Long), Just(Cursors::Short)],
+        cursors in prop_oneof![Just(CursorFormat::Long), Just(CursorFormat::Short)],
         seed in any::<u64>(),
     ) {
         let mut rng = Rng::from_u64(seed);
@@ -178,10 +178,10 @@ proptest! {
         let mut seen = BTreeSet::new();
         let mut cursor = 0;
         for call in 0..1000 {
-            let cursors = if call < long_calls { Cursors::Long } else { Cursors::Short };
+            let cursors = if call < long_calls { CursorFormat::Long } else { CursorFormat::Short };
             cursor = map.scan(cursor, count, cursors, |_, n| assert!(seen.insert(*n) || *n >= 200, "{n} twice"));
             if cursor == 0 { break }
-            if cursors == Cursors::Short {
+            if cursors == CursorFormat::Short {
                 assert!(cursor < 2 * map.len().next_power_of_two() as u64, "{cursor} of {}", map.len());
             }
             // The first 200 stay; how many there are beside them changes with every call.
@@ -205,14 +205,14 @@ proptest! {
         }
         prop_assert!(a.iter().eq(b.iter()));
         prop_assert!((0..300).all(|rank| a.nth(rank) == b.nth(rank)));
-        for cursors in [Cursors::Long, Cursors::Short] {
+        for cursors in [CursorFormat::Long, CursorFormat::Short] {
             prop_assert_eq!(a.scan(0, 10, cursors, |_, _| ()), b.scan(0, 10, cursors, |_, _| ()));
         }
     }
 }
 
 #[test]
-fn memory_goes_back_when_a_map_shrinks() {
+fn shrinking_releases_memory() {
     let mut map = CowMap::new(SEED);
     for n in 0..20_000u32 {
         map.insert(&key_of(n), n);
@@ -234,15 +234,15 @@ fn memory_goes_back_when_a_map_shrinks() {
 }
 
 #[test]
-fn odd_cursors_end_the_scan() {
+fn invalid_cursors_end_the_scan() {
     let mut map = CowMap::new(SEED);
     map.insert(b"a", 1);
     for cursor in [1 << 48, u64::MAX] {
-        for cursors in [Cursors::Long, Cursors::Short] {
+        for cursors in [CursorFormat::Long, CursorFormat::Short] {
             assert_eq!(map.scan(cursor, 10, cursors, |_, _| panic!("nothing is there")), 0);
         }
     }
     let mut seen = 0;
-    assert_eq!(map.scan(0, 0, Cursors::Short, |_, _| seen += 1), 0);
+    assert_eq!(map.scan(0, 0, CursorFormat::Short, |_, _| seen += 1), 0);
     assert_eq!(seen, 1);
 }

@@ -109,7 +109,7 @@ impl<T: TreeItem> CowTree<T> {
             None => self.root = Some(Child::new(Node::Leaf(vec![item]))),
             Some(root) => {
                 if let Some(sibling) = root.insert(index, item) {
-                    root.raise(sibling);
+                    root.grow_root(sibling);
                 }
             }
         }
@@ -131,7 +131,7 @@ impl<T: TreeItem> CowTree<T> {
             return None;
         }
         let item = self.root.as_mut()?.remove(index);
-        self.trim();
+        self.collapse_root();
         Some(item)
     }
 
@@ -158,8 +158,8 @@ impl<T: TreeItem> CowTree<T> {
             return CowTree::new();
         }
         let mut upper = CowTree { root: self.root.as_mut().map(|root| root.split(at)) };
-        self.trim();
-        upper.trim();
+        self.collapse_root();
+        upper.collapse_root();
         upper
     }
 
@@ -169,7 +169,7 @@ impl<T: TreeItem> CowTree<T> {
             (Some(lower), Some(upper)) => Some(Child::join(lower, upper)),
             (lower, upper) => lower.or(upper),
         };
-        self.trim();
+        self.collapse_root();
     }
 
     /// Takes a range out, in the time of a look-up. What is taken may be slow to free.
@@ -226,11 +226,11 @@ impl<T: TreeItem> CowTree<T> {
     }
 
     /// Takes away what a removal has left above the items.
-    fn trim(&mut self) {
+    fn collapse_root(&mut self) {
         if self.root.as_ref().is_some_and(|root| root.len() == 0) {
             self.root = None;
         }
-        while let Some(child) = self.root.as_ref().and_then(Child::lone_child) {
+        while let Some(child) = self.root.as_ref().and_then(Child::only_child) {
             self.root = Some(child);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::TreeItem;
-use crate::slots;
+use crate::size_class;
 
 /// Most items in a leaf, and most children of an inner node.
 pub(super) const SLOTS_MAX: usize = 64;
@@ -77,7 +77,7 @@ impl<T: TreeItem> Child<T> {
     }
 
     /// The only child, where an inner node has no other.
-    pub(super) fn lone_child(&self) -> Option<Child<T>> {
+    pub(super) fn only_child(&self) -> Option<Child<T>> {
         match &*self.node {
             Node::Inner(children) if children.len() == 1 => Some(children[0].clone()),
             _ => None,
@@ -101,7 +101,7 @@ impl<T: TreeItem> Child<T> {
             match &*child.node {
                 Node::Leaf(items) => return (items, index),
                 Node::Inner(children) => {
-                    let (at, rest) = place(children, index, |child| child.len);
+                    let (at, rest) = locate(children, index, |child| child.len);
                     (child, index) = (&children[at], rest);
                 }
             }
@@ -128,11 +128,11 @@ impl<T: TreeItem> Child<T> {
         loop {
             match &*child.node {
                 Node::Leaf(items) => {
-                    let (at, rest) = place(items, unit, T::weight);
+                    let (at, rest) = locate(items, unit, T::weight);
                     return (before + at, rest);
                 }
                 Node::Inner(children) => {
-                    let (at, rest) = place(children, unit, |child| child.weight);
+                    let (at, rest) = locate(children, unit, |child| child.weight);
                     before += children[..at].iter().map(|child| child.len).sum::<usize>();
                     (child, unit) = (&children[at], rest);
                 }
@@ -147,7 +147,7 @@ impl<T: TreeItem> Child<T> {
             match &*child.node {
                 Node::Leaf(items) => return before + items[..index].iter().map(T::weight).sum::<usize>(),
                 Node::Inner(children) => {
-                    let (at, rest) = place(children, index, |child| child.len);
+                    let (at, rest) = locate(children, index, |child| child.len);
                     before += children[..at].iter().map(|child| child.weight).sum::<usize>();
                     (child, index) = (&children[at], rest);
                 }
@@ -161,7 +161,7 @@ impl<T: TreeItem> Child<T> {
             match Arc::make_mut(&mut child.node) {
                 Node::Leaf(items) => return &mut items[index],
                 Node::Inner(children) => {
-                    let (at, rest) = place(children, index, |child| child.len);
+                    let (at, rest) = locate(children, index, |child| child.len);
                     (child, index) = (&mut children[at], rest);
                 }
             }
@@ -178,7 +178,7 @@ impl<T: TreeItem> Child<T> {
                 (result, old, item.weight())
             }
             Node::Inner(children) => {
-                let (at, rest) = place(children, index, |child| child.len);
+                let (at, rest) = locate(children, index, |child| child.len);
                 children[at].update(rest, change)
             }
         };
@@ -190,16 +190,16 @@ impl<T: TreeItem> Child<T> {
     pub(super) fn insert(&mut self, index: usize, item: T) -> Option<Child<T>> {
         let weight = item.weight();
         let sibling = match Arc::make_mut(&mut self.node) {
-            Node::Leaf(items) => put(items, index, item).map(Node::Leaf),
+            Node::Leaf(items) => insert_or_split(items, index, item).map(Node::Leaf),
             Node::Inner(children) => {
                 // At a border the item goes to the end of the child before it.
                 let (at, rest) = match index.checked_sub(1) {
-                    Some(before) => place(children, before, |child| child.len),
+                    Some(before) => locate(children, before, |child| child.len),
                     None => (0, 0),
                 };
                 let rest = if index == 0 { 0 } else { rest + 1 };
                 let sibling = children[at].insert(rest, item);
-                sibling.and_then(|sibling| put(children, at + 1, sibling)).map(Node::Inner)
+                sibling.and_then(|sibling| insert_or_split(children, at + 1, sibling)).map(Node::Inner)
             }
         };
         match sibling {
@@ -216,7 +216,7 @@ impl<T: TreeItem> Child<T> {
     }
 
     /// Puts a node above this one and its sibling.
-    pub(super) fn raise(&mut self, sibling: Child<T>) {
+    pub(super) fn grow_root(&mut self, sibling: Child<T>) {
         let (len, weight) = (self.len + sibling.len, self.weight + sibling.weight);
         let children = vec![self.clone(), sibling];
         *self = Child { len, weight, node: Arc::new(Node::Inner(children)) };
@@ -227,13 +227,13 @@ impl<T: TreeItem> Child<T> {
         let item = match Arc::make_mut(&mut self.node) {
             Node::Leaf(items) => {
                 let item = items.remove(index);
-                give_back(items);
+                shrink_excess(items);
                 item
             }
             Node::Inner(children) => {
-                let (at, rest) = place(children, index, |child| child.len);
+                let (at, rest) = locate(children, index, |child| child.len);
                 let item = children[at].remove(rest);
-                mend(children, at);
+                rebalance(children, at);
                 item
             }
         };
@@ -255,7 +255,7 @@ impl<T: TreeItem> Child<T> {
                 let seam = lower.len();
                 lower.reserve_exact(upper.len());
                 lower.append(&mut upper);
-                mend(lower, seam - 1);
+                rebalance(lower, seam - 1);
             }
             _ => unreachable!("siblings have one height"),
         }
@@ -263,10 +263,10 @@ impl<T: TreeItem> Child<T> {
 }
 
 /// Takes away a child that is empty, and merges one that is small with a neighbour.
-pub(super) fn mend<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
+pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     if children[at].len == 0 {
         children.remove(at);
-        give_back(children);
+        shrink_excess(children);
         return;
     }
     if children[at].node.slots() > SMALL_SLOTS_MAX {
@@ -280,16 +280,16 @@ pub(super) fn mend<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     if fits(lower) {
         let upper = children.remove(lower + 1);
         children[lower].absorb(upper);
-        give_back(children);
+        shrink_excess(children);
     }
 }
 
 /// Puts an entry into a node's slots; returns the upper part where they are too many then.
-pub(super) fn put<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
+pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
     if slots.len() < SLOTS_MAX {
         if slots.len() == slots.capacity() {
             let len = slots.len();
-            slots.reserve_exact(slots::fitting(len + 1, size_of::<E>()) - len);
+            slots.reserve_exact(size_class::capacity_for(len + 1, size_of::<E>()) - len);
         }
         slots.insert(at, entry);
         return None;
@@ -302,29 +302,29 @@ pub(super) fn put<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> 
         return Some(std::mem::replace(slots, vec![entry]));
     }
     let mut upper = slots.split_off(SLOTS_MAX / 2);
-    slots.shrink_to(slots::fitting(SLOTS_MAX / 2 + 1, size_of::<E>()));
+    slots.shrink_to(size_class::capacity_for(SLOTS_MAX / 2 + 1, size_of::<E>()));
     let (half, at) = match at.checked_sub(slots.len()) {
         Some(rest) if rest > 0 => (&mut upper, rest),
         _ => (slots, at),
     };
-    half.reserve_exact(slots::fitting(half.len() + 1, size_of::<E>()) - half.len());
+    half.reserve_exact(size_class::capacity_for(half.len() + 1, size_of::<E>()) - half.len());
     half.insert(at, entry);
     Some(upper)
 }
 
 /// Returns memory that a node's slots no longer need.
-pub(super) fn give_back<E>(slots: &mut Vec<E>) {
+pub(super) fn shrink_excess<E>(slots: &mut Vec<E>) {
     if slots.capacity() > 2 * slots.len() + 4 {
         slots.shrink_to_fit();
     }
 }
 
 /// The slot in which a number falls when each covers `size` of them, and the rest.
-pub(super) fn place<E>(slots: &[E], mut number: usize, size: impl Fn(&E) -> usize) -> (usize, usize) {
+pub(super) fn locate<E>(slots: &[E], mut offset: usize, size: impl Fn(&E) -> usize) -> (usize, usize) {
     for (at, slot) in slots.iter().enumerate() {
-        match number.checked_sub(size(slot)) {
-            Some(rest) => number = rest,
-            None => return (at, number),
+        match offset.checked_sub(size(slot)) {
+            Some(rest) => offset = rest,
+            None => return (at, offset),
         }
     }
     unreachable!("a tree node holds as many items as its parent records")

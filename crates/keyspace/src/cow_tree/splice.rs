@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::TreeItem;
-use super::node::{Child, Node, mend, place, put};
+use super::node::{Child, Node, insert_or_split, locate, rebalance};
 
 impl<T: TreeItem> Child<T> {
     /// Cuts before an index, which is neither 0 nor the end; returns the upper part, of the same
@@ -16,15 +16,15 @@ impl<T: TreeItem> Child<T> {
                 Node::Leaf(upper)
             }
             Node::Inner(children) => {
-                let (slot, rest) = place(children, at, Child::len);
+                let (slot, rest) = locate(children, at, Child::len);
                 let mut upper = Vec::new();
                 if rest > 0 {
                     upper.push(children[slot].split(rest));
                 }
                 upper.extend(children.drain(slot + usize::from(rest > 0)..));
                 children.shrink_to_fit();
-                mend(children, children.len() - 1);
-                mend(&mut upper, 0);
+                rebalance(children, children.len() - 1);
+                rebalance(&mut upper, 0);
                 Node::Inner(upper)
             }
         };
@@ -42,10 +42,10 @@ impl<T: TreeItem> Child<T> {
             lower.graft(upper_height, upper, lower_height, End::Lower)
         };
         if let Some(sibling) = sibling {
-            lower.raise(sibling);
+            lower.grow_root(sibling);
             if let Node::Inner(children) = Arc::make_mut(&mut lower.node) {
-                mend(children, 1);
-                mend(children, 0);
+                rebalance(children, 1);
+                rebalance(children, 0);
             }
         }
         lower
@@ -68,11 +68,11 @@ impl<T: TreeItem> Child<T> {
             End::Lower => 0,
         };
         let sibling = children[at].graft(height - 1, other, other_height, end);
-        let over = sibling.and_then(|sibling| put(children, at + 1, sibling));
+        let over = sibling.and_then(|sibling| insert_or_split(children, at + 1, sibling));
         if over.is_none() {
             match end {
-                End::Upper => mend(children, children.len() - 1),
-                End::Lower => mend(children, 0),
+                End::Upper => rebalance(children, children.len() - 1),
+                End::Lower => rebalance(children, 0),
             }
         }
         self.recount();

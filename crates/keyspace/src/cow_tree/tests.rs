@@ -9,18 +9,18 @@ use super::*;
 
 /// Weighs what its number says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Heavy(usize);
+struct Weighted(usize);
 
-impl TreeItem for Heavy {
+impl TreeItem for Weighted {
     fn weight(&self) -> usize {
         self.0 % 7
     }
 }
 
-type Tree = CowTree<Heavy>;
+type Tree = CowTree<Weighted>;
 
 /// Contents by every way to read them, and the invariants of the shape.
-fn check_equal(tree: &Tree, model: &[Heavy]) {
+fn check_equal(tree: &Tree, model: &[Weighted]) {
     assert_eq!((tree.len(), tree.is_empty()), (model.len(), model.is_empty()));
     assert!(tree.iter().eq(model));
     assert!(tree.iter().rev().eq(model.iter().rev()));
@@ -40,12 +40,12 @@ fn check_equal(tree: &Tree, model: &[Heavy]) {
     assert_eq!((tree.weight(), tree.weight_before(model.len())), (before, before));
     assert_eq!(tree.find_weight(before), None);
     if let Some(root) = &tree.root {
-        assert!(root.lone_child().is_none(), "a root above one child");
+        assert!(root.only_child().is_none(), "a root above one child");
         check_shape(root, root.height());
     }
 }
 
-fn check_shape(child: &Child<Heavy>, height: u32) {
+fn check_shape(child: &Child<Weighted>, height: u32) {
     assert!((1..=SLOTS_MAX).contains(&child.node.slots()));
     let mut counted = child.clone();
     counted.recount();
@@ -56,7 +56,7 @@ fn check_shape(child: &Child<Heavy>, height: u32) {
     }
 }
 
-fn nodes(child: &Child<Heavy>, out: &mut Vec<*const Node<Heavy>>) {
+fn nodes(child: &Child<Weighted>, out: &mut Vec<*const Node<Weighted>>) {
     out.push(Arc::as_ptr(&child.node));
     if let Node::Inner(children) = &*child.node {
         children.iter().for_each(|child| nodes(child, out));
@@ -112,10 +112,10 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Makes the step on both; `next` numbers the new items.
-fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Heavy>, next: &mut usize) {
+fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Weighted>, next: &mut usize) {
     let mut new = || {
         *next += 1;
-        Heavy(*next)
+        Weighted(*next)
     };
     let len = model.len();
     match *step {
@@ -158,17 +158,17 @@ fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Heavy>, next: &mut usize)
             }
         }
         Step::Change(at) => {
-            let change = |item: &mut Heavy| item.0 += 7;
+            let change = |item: &mut Weighted| item.0 += 7;
             assert_eq!(tree.get_mut(at % (len + 1)).map(change), model.get_mut(at % (len + 1)).map(change));
         }
         Step::Update(at) => {
-            let change = |item: &mut Heavy| item.0 += 3;
+            let change = |item: &mut Weighted| item.0 += 3;
             assert_eq!(tree.update(at % (len + 1), change), model.get_mut(at % (len + 1)).map(change));
         }
         Step::Drain(a, b) => {
             let (a, b) = (a % (len + 1), b % (len + 1));
             let range = a.min(b)..a.max(b).min(a.min(b) + 400);
-            let taken: Vec<Heavy> = model.drain(range.clone()).collect();
+            let taken: Vec<Weighted> = model.drain(range.clone()).collect();
             check_equal(&tree.drain(range), &taken);
         }
         Step::Rotate(at) => {
@@ -216,7 +216,7 @@ proptest! {
         (a, b) in (0usize..1100, 0usize..1100),
         ends in prop::collection::vec(0u8..8, 0..400),
     ) {
-        let model: Vec<Heavy> = (0..len).map(Heavy).collect();
+        let model: Vec<Weighted> = (0..len).map(Weighted).collect();
         let tree: Tree = model.iter().cloned().collect();
         let mut expected = model[a.min(len)..b.min(len).max(a.min(len))].iter();
         let mut items = tree.range(a..b);
@@ -233,7 +233,7 @@ proptest! {
 
     #[test]
     fn the_partition_point_is_that_of_a_slice(len in 0usize..5000, bound in 0usize..5500) {
-        let tree: Tree = (0..len).map(Heavy).collect();
+        let tree: Tree = (0..len).map(Weighted).collect();
         prop_assert_eq!(tree.partition_point(|item| item.0 < bound), bound.min(len));
     }
 }
@@ -241,7 +241,7 @@ proptest! {
 #[test]
 fn a_write_after_a_clone_copies_one_node_per_level() {
     for at in [0, 31_234, 99_999] {
-        let mut tree: Tree = (0..100_000).map(Heavy).collect();
+        let mut tree: Tree = (0..100_000).map(Weighted).collect();
         assert_eq!(height(&tree), 3);
         let shared = tree.clone();
         assert_eq!(tree.get_mut(200_000), None);
@@ -250,7 +250,7 @@ fn a_write_after_a_clone_copies_one_node_per_level() {
         tree.update(at, |item| item.0 += 1);
         assert_eq!(own_nodes(&tree, &shared), height(&tree), "a change at {at}");
         let shared = tree.clone();
-        tree.insert(at, Heavy(1));
+        tree.insert(at, Weighted(1));
         assert!(own_nodes(&tree, &shared) <= 2 * height(&tree), "an insertion at {at}");
         let shared = tree.clone();
         tree.remove(at);
@@ -262,18 +262,18 @@ fn a_write_after_a_clone_copies_one_node_per_level() {
 }
 
 #[test]
-fn what_grows_at_an_end_fills_its_nodes() {
+fn appending_fills_nodes() {
     let mut tree = Tree::new();
-    (0..64 * 64).for_each(|n| tree.push_back(Heavy(n)));
+    (0..64 * 64).for_each(|n| tree.push_back(Weighted(n)));
     let mut all = Vec::new();
     tree.root.iter().for_each(|root| nodes(root, &mut all));
     assert_eq!(all.len(), 65, "64 full leaves below a full node");
 }
 
 #[test]
-fn memory_goes_back_when_a_tree_shrinks() {
+fn shrinking_releases_memory() {
     // Every tenth stays: neighbours of few items must find each other.
-    let mut tree: Tree = (0..100_000).map(Heavy).collect();
+    let mut tree: Tree = (0..100_000).map(Weighted).collect();
     for at in 0..10_000 {
         (0..9).for_each(|_| {
             tree.remove(at);

@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::move_place;
+use super::update_expiry_index;
 use crate::garbage::GarbageBin;
 use crate::keyspace::Garbage;
 use crate::{Blob, CowTree, Entry, Millis, Value};
@@ -30,7 +30,7 @@ impl EntryMut<'_> {
 
     /// Takes what a change has left over, to be freed elsewhere if that is slow.
     pub fn discard(&mut self, rest: Value) {
-        if rest.is_heavy() {
+        if rest.is_slow_to_free() {
             let others_bytes = *self.accounted_bytes - self.before_bytes;
             let stored_bytes = others_bytes + self.entry.accounted_bytes(self.key.len());
             self.garbage.keep(stored_bytes, rest.heap_bytes(), || Garbage::Value(rest));
@@ -54,8 +54,10 @@ impl DerefMut for EntryMut<'_> {
 
 impl Drop for EntryMut<'_> {
     fn drop(&mut self) {
-        let fields = self.entry.note_field_expiry();
-        move_place(self.field_expiries, self.key, self.fields_before, fields, || Blob::new(self.key));
+        let fields = self.entry.refresh_field_expiry();
+        update_expiry_index(self.field_expiries, self.key, self.fields_before, fields, || {
+            Blob::new(self.key)
+        });
         *self.accounted_bytes -= self.before_bytes;
         let bytes = self.entry.accounted_bytes(self.key.len());
         *self.accounted_bytes += bytes;

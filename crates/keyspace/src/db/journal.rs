@@ -15,7 +15,7 @@
 use std::ops::Range;
 
 use super::{Db, Keys};
-use crate::changed_keys::Noted;
+use crate::changed_keys::SavedChanges;
 use crate::hash::HashContents;
 use crate::removals::Removals;
 use crate::set::SetContents;
@@ -51,7 +51,7 @@ pub(super) struct Journal {
     all: Option<SavedDb>,
     /// The old values of the changed slots of [`Removals`], oldest first.
     removals: Vec<(u64, Version)>,
-    changed_keys: Noted,
+    changed_keys: SavedChanges,
     /// How many awaited keys had changed.
     awaited_changes: usize,
     usage: Usage,
@@ -131,7 +131,7 @@ impl Db {
                 keys: CowMap::new(self.map.seed()),
                 all: None,
                 removals: Vec::new(),
-                changed_keys: self.changed_keys.set_aside(),
+                changed_keys: self.changed_keys.save(),
                 awaited_changes: self.awaited_keys.changed_len(),
                 usage: Usage::default(),
             })
@@ -169,7 +169,7 @@ impl Db {
                 self.put_hashed(hash, key, saved.restore(current, seed));
             }
         }
-        self.changed_keys.reset(changed_keys);
+        self.changed_keys.restore(changed_keys);
         self.awaited_keys.truncate_changed(awaited_changes);
     }
 
@@ -224,14 +224,14 @@ impl Db {
     }
 
     /// Notes the removal of a key for `WATCH`.
-    pub(super) fn note_removal(&mut self, hash: u64, version: Version) {
+    pub(super) fn record_removal(&mut self, hash: u64, version: Version) {
         if let Some(journal) = self.journal.as_mut().filter(|journal| journal.all.is_none()) {
             let old = self.removals.get(hash);
             if old < version {
                 journal.removals.push((hash, old));
             }
         }
-        self.removals.note(hash, version);
+        self.removals.record(hash, version);
     }
 }
 

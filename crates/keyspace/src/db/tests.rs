@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use crate::{
-    Cursors, Db, DbIndex, ExpiredFields, Garbage, HashLimits, HashValue, Keyspace, Millis, Rng, Seed, Value,
-    Version,
+    CursorFormat, Db, DbIndex, ExpiredFields, Garbage, HashLimits, HashValue, Keyspace, Millis, Rng, Seed,
+    Value, Version,
 };
 
 const SEED: Seed = Seed([3; 16]);
@@ -30,7 +30,7 @@ fn an_expired_key_does_not_exist() {
     assert!(!db.contains(b"k", Millis(100)), "the expiry itself is past it");
     assert_eq!(db.expires(b"k", Millis(100)), None);
     assert_eq!((db.len(), db.iter(Millis(100)).count()), (1, 0));
-    assert_eq!(db.scan(0, 10, Cursors::Short, Millis(100), |_, _| panic!("expired")), 0);
+    assert_eq!(db.scan(0, 10, CursorFormat::Short, Millis(100), |_, _| panic!("expired")), 0);
     assert!(db.random(&mut Rng::from_u64(1), Millis(100)).is_none());
     assert!(!db.set_expiry(b"k", None, Millis(100), Version(2)));
     assert_eq!((db.len(), db.expiring_len()), (0, 0), "a write that found it removed it");
@@ -45,9 +45,9 @@ fn a_slice_removes_in_order_of_expiry_database_and_key() {
         keyspace.db_mut(db).set(key.as_bytes(), Value::integer(1), Some(Millis(at)), Version(1));
     }
     assert_eq!(keyspace.next_expiry(), Some(Millis(5)));
-    let mut removed = keyspace.expire_slice(Millis(10), 2);
+    let mut removed = keyspace.remove_expired_keys(Millis(10), 2);
     assert_eq!(removed.len(), 2, "bounded");
-    removed.extend(keyspace.expire_slice(Millis(10), 100));
+    removed.extend(keyspace.remove_expired_keys(Millis(10), 100));
     let names: Vec<_> = removed.iter().map(|e| (e.at.0, e.db.index(), e.key.to_vec())).collect();
     assert_eq!(
         names,
@@ -77,7 +77,7 @@ fn watch_sees_what_redis_sees() {
     let live = version(&keyspace, "ttl", T);
     let expired = version(&keyspace, "ttl", late);
     assert_ne!(live, expired, "expired between WATCH and EXEC");
-    assert_eq!(keyspace.expire_slice(late, 10).len(), 1);
+    assert_eq!(keyspace.remove_expired_keys(late, 10).len(), 1);
     assert_eq!(version(&keyspace, "ttl", late), expired, "already expired at WATCH");
 
     set(&mut keyspace, "a", None, 5);
@@ -107,7 +107,7 @@ fn flushing_and_swapping_change_the_keys_that_exist() {
         keyspace.flush_all(T, Version(9));
     };
     let swap: Change = |keyspace, other| {
-        keyspace.expire_slice(T, 10);
+        keyspace.remove_expired_keys(T, 10);
         keyspace.swap(DB, other, T, Version(9));
     };
     let swap_twice: Change = |keyspace, other| {
@@ -158,7 +158,7 @@ fn flushing_and_swapping_change_the_keys_that_exist() {
 }
 
 #[test]
-fn where_much_goes_at_once_every_missing_key_may_count() {
+fn a_large_flush_changes_the_version_of_all_missing_keys() {
     let mut keyspace = keyspace();
     (0..5000).for_each(|n| set(&mut keyspace, &n.to_string(), None, 1));
     let watched = keyspace.db(DB).key_version(b"7", Millis(0));
@@ -169,7 +169,7 @@ fn where_much_goes_at_once_every_missing_key_may_count() {
 }
 
 #[test]
-fn what_is_slow_to_free_goes_to_the_garbage() {
+fn large_values_are_freed_lazily() {
     let mut keyspace = keyspace();
     let hash = |len: usize| {
         let mut hash = HashValue::new();
@@ -198,7 +198,7 @@ fn what_is_slow_to_free_goes_to_the_garbage() {
 
 /// The account of memory does not know of them: an entry could allocate any multiple of what the limit allows.
 #[test]
-fn values_that_come_and_go_do_not_pile_up_as_garbage() {
+fn temporary_values_do_not_pile_up_as_garbage() {
     const LARGE: usize = 16 << 20;
     let mut keyspace = keyspace();
     let set = |db: &mut Db, key: usize| {
@@ -315,7 +315,7 @@ proptest! {
                         model.0.entry(key.clone()).and_modify(|(bytes, _)| bytes.extend_from_slice(b"more"));
                     }
                 }
-                5 => { keyspace.expire_slice(now, number as usize); }
+                5 => { keyspace.remove_expired_keys(now, number as usize); }
                 6 => captured = Some((keyspace.capture(), keyspace.digest())),
                 _ => {
                     let to = vec![b'k'; number as usize];
@@ -364,7 +364,7 @@ fn fields_expire_in_order_and_in_slices() {
     assert_eq!(keyspace.next_expiry(), Some(Millis(5)));
     assert_eq!(keyspace.db(DB).expiring_fields_len(), 2);
     let mut expire = |now, max| -> Vec<(String, usize, bool)> {
-        let expired = keyspace.expire_fields(Millis(now), Version(9), max);
+        let expired = keyspace.remove_expired_fields(Millis(now), Version(9), max);
         let show = |gone: &ExpiredFields| (format!("{:?}", gone.key), gone.fields, gone.is_emptied);
         expired.iter().map(show).collect()
     };
@@ -378,7 +378,7 @@ fn fields_expire_in_order_and_in_slices() {
     let many: Vec<String> = (0..200).map(|n| n.to_string()).collect();
     let many: Vec<(&str, Option<i64>)> = many.iter().map(|field| (field.as_str(), Some(8))).collect();
     keyspace.db_mut(DB).set(b"many", timed_hash(&many), None, Version(9));
-    assert_eq!(keyspace.expire_fields(Millis(8), Version(9), 1).len(), 1);
+    assert_eq!(keyspace.remove_expired_fields(Millis(8), Version(9), 1).len(), 1);
     assert_eq!((keyspace.db(DB).len(), keyspace.take_garbage().len()), (1, 1));
     keyspace.flush_all(Millis(8), Version(10));
     assert_eq!((keyspace.next_expiry(), keyspace.memory_bytes()), (None, 0));
@@ -394,7 +394,7 @@ fn a_hash_without_live_fields_does_not_exist() {
         assert_eq!(db.contains(b"h", now), exists);
         assert_eq!(db.iter(now).count(), usize::from(exists));
         let mut seen = 0;
-        db.scan(0, 10, Cursors::Short, now, |_, _| seen += 1);
+        db.scan(0, 10, CursorFormat::Short, now, |_, _| seen += 1);
         assert_eq!(seen, usize::from(exists));
     }
     assert!(db.get_mut(b"h", Millis(7), Version(2)).is_none());
@@ -413,7 +413,7 @@ fn watch_sees_each_field_expire() {
         seen.push(version(&keyspace, now));
     }
     assert_eq!(version(&keyspace, 8), seen[2], "nothing expired since");
-    keyspace.expire_fields(Millis(9), Version(2), 9);
+    keyspace.remove_expired_fields(Millis(9), Version(2), 9);
     seen.push(version(&keyspace, 9));
     let distinct: std::collections::BTreeSet<_> = seen.iter().collect();
     assert_eq!(distinct.len(), seen.len(), "{seen:?}");
@@ -421,7 +421,7 @@ fn watch_sees_each_field_expire() {
     keyspace.db_mut(DB).set(b"h", timed_hash(&fields[..1]), None, Version(3));
     let (before, gone) = (version(&keyspace, 4), version(&keyspace, 5));
     assert_ne!(before, gone);
-    keyspace.expire_fields(Millis(5), Version(4), 9);
+    keyspace.remove_expired_fields(Millis(5), Version(4), 9);
     assert_eq!(version(&keyspace, 5), gone, "its removal shows nothing");
 }
 
@@ -451,13 +451,13 @@ proptest! {
                     if !db.contains(&name, at) {
                         db.set(&name, Value::hash(HashValue::new()), None, version);
                     }
-                    let mut entry = db.get_mut_unnoticed(&name, at, version);
+                    let mut entry = db.get_mut_without_wakeup(&name, at, version);
                     let hash = entry.as_mut().and_then(|entry| entry.value_mut().as_hash_mut()).expect("a hash");
                     hash.insert(&field, b"v", HashLimits::default(), SEED);
                     hash.set_expires(&field, expires.map(Millis));
                     model.entry(key).or_default().insert(field, expires);
                 }
-                4 => { keyspace.expire_fields(at, version, later as usize); }
+                4 => { keyspace.remove_expired_fields(at, version, later as usize); }
                 5 => captured = Some((keyspace.capture(), keyspace.digest())),
                 6 => prop_assert_eq!(db.remove(&name, at, version).is_some(), model.remove(&key).is_some()),
                 _ => {
@@ -485,7 +485,7 @@ proptest! {
         let loaded = Keyspace::decode(keyspace.capture().encode()).expect("a round trip");
         prop_assert_eq!(loaded.digest(), keyspace.digest());
         prop_assert_eq!(loaded.next_expiry(), keyspace.next_expiry());
-        keyspace.expire_fields(Millis(i64::MAX), Version(u64::MAX / 4), usize::MAX);
+        keyspace.remove_expired_fields(Millis(i64::MAX), Version(u64::MAX / 4), usize::MAX);
         prop_assert_eq!(keyspace.next_expiry(), None);
     }
 }

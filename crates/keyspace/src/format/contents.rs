@@ -9,7 +9,7 @@ use crate::hash::{HashContents, TimedTable};
 use crate::list::{Block, ListContents};
 use crate::set::SetContents;
 use crate::sorted_set::{Scored, SortedSetContents, push_scored};
-use crate::stream::{StreamPlace, StreamWalk};
+use crate::stream::{StreamPosition, StreamWalk};
 use crate::{Blob, CowMap, StringValue, Value, packed};
 
 use super::{
@@ -29,7 +29,7 @@ pub(crate) enum Contents<'a> {
 
 /// Between two pieces of a value.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum WalkPosition {
     /// Before the first.
     Start,
     /// After this key of a map.
@@ -37,7 +37,7 @@ pub(crate) enum Place {
     /// Before this index of a sequence.
     At(usize),
     /// Before this piece of a stream.
-    Stream(StreamPlace),
+    Stream(StreamPosition),
 }
 
 /// The pieces of a value from some place on.
@@ -94,7 +94,7 @@ impl Value {
     }
 
     /// What is in the value, from a place on if it has pieces.
-    pub(crate) fn contents(&self, from: &Place) -> Contents<'_> {
+    pub(crate) fn contents(&self, from: &WalkPosition) -> Contents<'_> {
         match self {
             Value::String(StringValue::Int(number)) => Contents::Number(number.to_le_bytes()),
             Value::String(StringValue::Bytes(blob)) => Contents::Bytes(blob),
@@ -128,8 +128,8 @@ impl Value {
             },
             Value::Stream(stream) => {
                 let place = match from {
-                    Place::Start => StreamPlace::default(),
-                    Place::Stream(place) => *place,
+                    WalkPosition::Start => StreamPosition::default(),
+                    WalkPosition::Stream(place) => *place,
                     _ => unreachable!("a position belongs to exactly one value"),
                 };
                 let walk = StreamWalk::new(stream, place);
@@ -140,7 +140,7 @@ impl Value {
 
     /// The value's length in a snapshot.
     pub(crate) fn encoded_bytes(&self) -> u64 {
-        match self.contents(&Place::Start) {
+        match self.contents(&WalkPosition::Start) {
             Contents::Number(bytes) => bytes.len() as u64,
             Contents::Bytes(bytes) => bytes.len() as u64,
             Contents::Pieces(_, encoded_bytes) => encoded_bytes as u64,
@@ -169,22 +169,22 @@ impl Walk<'_> {
     }
 
     /// Where a walk begins that goes on after the last piece; `None` if there was none.
-    pub(crate) fn place(&self) -> Option<Place> {
+    pub(crate) fn position(&self) -> Option<WalkPosition> {
         match self {
-            Walk::Pairs(walk) | Walk::Records(walk, _) => walk.place(),
-            Walk::Members(walk) => walk.place(),
-            Walk::Blocks(walk) => Some(walk.place()),
-            Walk::Scored(walk) => Some(walk.place()),
-            Walk::Stream(walk) => Some(Place::Stream(walk.place())),
+            Walk::Pairs(walk) | Walk::Records(walk, _) => walk.position(),
+            Walk::Members(walk) => walk.position(),
+            Walk::Blocks(walk) => Some(walk.position()),
+            Walk::Scored(walk) => Some(walk.position()),
+            Walk::Stream(walk) => Some(WalkPosition::Stream(walk.position())),
         }
     }
 }
 
 impl<'a, V: Clone> MapWalk<'a, V> {
-    fn new(map: &'a CowMap<V>, from: &Place) -> MapWalk<'a, V> {
+    fn new(map: &'a CowMap<V>, from: &WalkPosition) -> MapWalk<'a, V> {
         let rest = match from {
-            Place::After(hash, key) => map.iter_after(*hash, key),
-            Place::Start => map.iter(),
+            WalkPosition::After(hash, key) => map.iter_after(*hash, key),
+            WalkPosition::Start => map.iter(),
             _ => unreachable!("a position belongs to exactly one value"),
         };
         MapWalk { rest, last: None }
@@ -197,16 +197,16 @@ impl<'a, V: Clone> MapWalk<'a, V> {
         true
     }
 
-    fn place(&self) -> Option<Place> {
-        self.last.map(|(hash, key)| Place::After(hash, key.clone()))
+    fn position(&self) -> Option<WalkPosition> {
+        self.last.map(|(hash, key)| WalkPosition::After(hash, key.clone()))
     }
 }
 
 impl<'a, T: TreeItem> TreeWalk<'a, T> {
-    fn new(tree: &'a CowTree<T>, from: &Place) -> TreeWalk<'a, T> {
+    fn new(tree: &'a CowTree<T>, from: &WalkPosition) -> TreeWalk<'a, T> {
         let next = match from {
-            Place::Start => 0,
-            Place::At(index) => *index,
+            WalkPosition::Start => 0,
+            WalkPosition::At(index) => *index,
             _ => unreachable!("a position belongs to exactly one value"),
         };
         TreeWalk { rest: tree.range(next..tree.len()), next }
@@ -219,7 +219,7 @@ impl<'a, T: TreeItem> TreeWalk<'a, T> {
         true
     }
 
-    fn place(&self) -> Place {
-        Place::At(self.next)
+    fn position(&self) -> WalkPosition {
+        WalkPosition::At(self.next)
     }
 }

@@ -10,7 +10,7 @@ use crate::list::Blocks;
 use crate::listpack::Listpack;
 use crate::removals::SLOTS;
 use crate::sorted_set::split_scored;
-use crate::stream::StreamBuild;
+use crate::stream::StreamDecoder;
 use crate::{
     Blob, CowMap, DATABASES, DbIndex, Entry, Error, HashValue, Keyspace, ListValue, Millis, Seed, SetValue,
     SortedSetValue, StringValue, Value, packed,
@@ -45,16 +45,16 @@ impl Decoder {
 
     /// Takes the next block. After an error the decoder is of no use.
     pub fn push(&mut self, block: &[u8]) -> Result<(), Error> {
-        let mut bytes = Bytes(block);
+        let mut bytes = BlockReader(block);
         while let Some(kind) = bytes.next_kind() {
             if self.ended {
-                return Err(Error::Damaged("data after the end marker"));
+                return Err(Error::Corrupt("data after the end marker"));
             }
             match (kind, self.keyspace.is_some(), self.partial.is_some()) {
                 (HEADER, false, _) => self.header(&mut bytes)?,
                 (_, false, _) => return Err(Error::Magic),
                 (MORE, _, true) => self.piece(&mut bytes)?,
-                (_, _, true) => return Err(Error::Damaged("an incomplete entry")),
+                (_, _, true) => return Err(Error::Corrupt("an incomplete entry")),
                 (DATABASE, ..) => self.database(&mut bytes)?,
                 (SWAPPED, ..) => self.swapped(&mut bytes)?,
                 (REMOVALS, ..) => self.removals(&mut bytes)?,
@@ -79,7 +79,7 @@ impl Decoder {
         self.keys
     }
 
-    fn header(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn header(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         if bytes.array::<4>("the header")? != *MAGIC {
             return Err(Error::Magic);
         }
@@ -90,57 +90,57 @@ impl Decoder {
         let seed = Seed(bytes.array("the header")?);
         let [databases] = bytes.array("the header")?;
         if usize::from(databases) != DATABASES {
-            return Err(Error::Damaged("the database count does not match"));
+            return Err(Error::Corrupt("the database count does not match"));
         }
         (self.keyspace, self.version) = (Some(Keyspace::new(seed)), version);
         Ok(())
     }
 
-    fn database(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn database(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         let [index] = bytes.array("a database")?;
         let index = DbIndex::new(i64::from(index))
             .filter(|index| index.index() < DATABASES || self.version > VERSION_WITH_DEFAULT_DATABASES)
-            .ok_or(Error::Damaged("a database index out of range"))?;
+            .ok_or(Error::Corrupt("a database index out of range"))?;
         if self.db.is_some_and(|before| before >= index) {
-            return Err(Error::Damaged("databases out of order"));
+            return Err(Error::Corrupt("databases out of order"));
         }
         self.db = Some(index);
         let floor = u64::from_le_bytes(bytes.array("a database")?);
-        let (keyspace, db) = self.place()?;
-        keyspace.db_mut(db).removals.raise(crate::Version(floor));
+        let (keyspace, db) = self.current_db()?;
+        keyspace.db_mut(db).removals.raise_floor(crate::Version(floor));
         Ok(())
     }
 
-    fn swapped(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn swapped(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         let version = u64::from_le_bytes(bytes.array("a database swap")?);
-        let (keyspace, db) = self.place()?;
-        keyspace.db_mut(db).removals.note_swap(crate::Version(version));
+        let (keyspace, db) = self.current_db()?;
+        keyspace.db_mut(db).removals.record_swap(crate::Version(version));
         Ok(())
     }
 
-    fn removals(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn removals(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         let count = u16::from_le_bytes(bytes.array("removals")?);
-        let (keyspace, db) = self.place()?;
+        let (keyspace, db) = self.current_db()?;
         for _ in 0..count {
             let slot = u16::from_le_bytes(bytes.array("removals")?);
             let version = u64::from_le_bytes(bytes.array("removals")?);
             if usize::from(slot) >= SLOTS {
-                return Err(Error::Damaged("a removal out of range"));
+                return Err(Error::Corrupt("a removal out of range"));
             }
-            keyspace.db_mut(db).removals.note_slot(usize::from(slot), crate::Version(version));
+            keyspace.db_mut(db).removals.record_slot(usize::from(slot), crate::Version(version));
         }
         Ok(())
     }
 
-    fn entry(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
-        self.place()?;
+    fn entry(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
+        self.current_db()?;
         let [tag] = bytes.array("an entry")?;
         let expires = match tag & EXPIRES {
             0 => None,
             _ => Some(Millis(i64::from_le_bytes(bytes.array("an entry")?))),
         };
         if expires == Some(Millis(i64::MIN)) {
-            return Err(Error::Damaged("an expiry with the reserved value for none"));
+            return Err(Error::Corrupt("an expiry with the reserved value for none"));
         }
         let accessed = match tag & ACCESSED {
             0 => 0,
@@ -149,13 +149,13 @@ impl Decoder {
         let version = crate::Version(bytes.varint("an entry")?);
         let key_left = bytes.varint("an entry")?;
         let value_left = bytes.varint("an entry")?;
-        let value = Build::new(tag & !(EXPIRES | ACCESSED), self.place()?.0.seed())?;
+        let value = ValueDecoder::new(tag & !(EXPIRES | ACCESSED), self.current_db()?.0.seed())?;
         self.partial =
             Some(Partial { expires, accessed, version, key_left, key: Vec::new(), value_left, value });
         self.piece(bytes)
     }
 
-    fn piece(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn piece(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         let Some(mut partial) = self.partial.take() else { return Ok(()) };
         partial.key.extend_from_slice(bytes.up_to(&mut partial.key_left));
         if partial.key_left == 0 {
@@ -167,28 +167,28 @@ impl Decoder {
             return Ok(());
         }
         let value = partial.value.finish()?;
-        let (keyspace, db) = self.place()?;
+        let (keyspace, db) = self.current_db()?;
         let entry = Entry::new(value, partial.expires, partial.version, partial.accessed);
         if keyspace.db_mut(db).put(&partial.key, entry).is_some() {
-            return Err(Error::Damaged("a duplicate key"));
+            return Err(Error::Corrupt("a duplicate key"));
         }
         self.keys += 1;
         Ok(())
     }
 
-    fn end(&mut self, bytes: &mut Bytes<'_>) -> Result<(), Error> {
+    fn end(&mut self, bytes: &mut BlockReader<'_>) -> Result<(), Error> {
         if u64::from_le_bytes(bytes.array("the end")?) != self.keys {
-            return Err(Error::Damaged("the key count does not match"));
+            return Err(Error::Corrupt("the key count does not match"));
         }
         self.ended = true;
         Ok(())
     }
 
     /// Where entries go.
-    fn place(&mut self) -> Result<(&mut Keyspace, DbIndex), Error> {
+    fn current_db(&mut self) -> Result<(&mut Keyspace, DbIndex), Error> {
         match (&mut self.keyspace, self.db) {
             (Some(keyspace), Some(db)) => Ok((keyspace, db)),
-            _ => Err(Error::Damaged("an entry outside of a database")),
+            _ => Err(Error::Corrupt("an entry outside of a database")),
         }
     }
 }
@@ -202,7 +202,7 @@ struct Partial {
     key_left: u64,
     key: Vec<u8>,
     value_left: u64,
-    value: Build,
+    value: ValueDecoder,
 }
 
 /// The announced length of a value is believed once this much of it has arrived.
@@ -212,7 +212,7 @@ const RESERVED_BYTES_MAX: u64 = 512 << 20;
 
 /// A value in the making. Up to [`PROVEN_BYTES_MIN`] it grows with the bytes that came, not with what a length announced.
 #[derive(Debug)]
-struct Build {
+struct ValueDecoder {
     tag: u8,
     parts: Parts,
     /// Bytes that are not among the parts yet.
@@ -230,11 +230,11 @@ enum Parts {
     Members(CowMap<()>),
     Blocks(Blocks),
     Scored(SortedSetValue),
-    Stream(Box<StreamBuild>),
+    Stream(Box<StreamDecoder>),
 }
 
-impl Build {
-    fn new(tag: u8, seed: Seed) -> Result<Build, Error> {
+impl ValueDecoder {
+    fn new(tag: u8, seed: Seed) -> Result<ValueDecoder, Error> {
         let parts = match tag {
             INTEGER | BYTES | RAW | PACKED | LIST_PACKED | SET_INTS | SET_PACKED | PACKED_SCORES
             | TIMED_PACK => Parts::None,
@@ -246,7 +246,7 @@ impl Build {
             STREAM => Parts::Stream(Box::default()),
             tag => return Err(Error::Unknown { what: "type of value", tag }),
         };
-        Ok(Build { tag, parts, rest: Vec::new() })
+        Ok(ValueDecoder { tag, parts, rest: Vec::new() })
     }
 
     fn push(&mut self, bytes: &[u8]) -> Result<(), Error> {
@@ -267,31 +267,31 @@ impl Build {
     }
 
     fn finish(self) -> Result<Value, Error> {
-        let Build { tag, parts, rest } = self;
+        let ValueDecoder { tag, parts, rest } = self;
         match parts {
-            Parts::None => whole(tag, rest),
+            Parts::None => decode_contiguous(tag, rest),
             Parts::Pairs(map) if rest.is_empty() && !map.is_empty() => {
                 Ok(Value::hash(HashValue::from_table(map)))
             }
-            Parts::Pairs(_) => Err(Error::Damaged("a hash table")),
+            Parts::Pairs(_) => Err(Error::Corrupt("a hash table")),
             Parts::Records(map, expiries) if rest.is_empty() => HashValue::from_timed_table(map, expiries)
                 .map(Value::hash)
-                .ok_or(Error::Damaged("a hash table without expiries")),
-            Parts::Records(..) => Err(Error::Damaged("a hash table with expiries")),
+                .ok_or(Error::Corrupt("a hash table without expiries")),
+            Parts::Records(..) => Err(Error::Corrupt("a hash table with expiries")),
             Parts::Members(map) if rest.is_empty() && !map.is_empty() => {
                 Ok(Value::set(SetValue::from_table(map)))
             }
-            Parts::Members(_) => Err(Error::Damaged("a set table")),
+            Parts::Members(_) => Err(Error::Corrupt("a set table")),
             Parts::Blocks(blocks) if rest.is_empty() && !blocks.is_empty() => {
                 Ok(Value::list(ListValue::from_blocks(blocks)))
             }
-            Parts::Blocks(_) => Err(Error::Damaged("a list of blocks")),
+            Parts::Blocks(_) => Err(Error::Corrupt("a list of blocks")),
             Parts::Scored(set) if rest.is_empty() && !set.is_empty() => Ok(Value::sorted_set(set)),
-            Parts::Scored(_) => Err(Error::Damaged("a sorted set")),
+            Parts::Scored(_) => Err(Error::Corrupt("a sorted set")),
             Parts::Stream(build) if rest.is_empty() => {
-                build.finish().map(Value::stream).ok_or(Error::Damaged("a stream"))
+                build.finish().map(Value::stream).ok_or(Error::Corrupt("a stream"))
             }
-            Parts::Stream(_) => Err(Error::Damaged("a truncated stream")),
+            Parts::Stream(_) => Err(Error::Corrupt("a truncated stream")),
         }
     }
 }
@@ -304,14 +304,14 @@ impl Parts {
             Parts::Pairs(map) => {
                 let Some((field, value, after)) = split_pair(bytes) else { return Ok(None) };
                 if map.insert(field, Blob::new(value)).is_some() {
-                    return Err(Error::Damaged("a duplicate field"));
+                    return Err(Error::Corrupt("a duplicate field"));
                 }
                 Ok(Some(bytes.len() - after.len()))
             }
             Parts::Records(map, expiries) => {
                 let Some((record, after)) = Record::split(bytes) else { return Ok(None) };
                 if map.insert(record.field, Blob::new(record.value)).is_some() {
-                    return Err(Error::Damaged("a duplicate field"));
+                    return Err(Error::Corrupt("a duplicate field"));
                 }
                 expiries.extend(record.expires.map(|at| (Blob::new(record.field), at)));
                 Ok(Some(bytes.len() - after.len()))
@@ -319,19 +319,19 @@ impl Parts {
             Parts::Members(map) => {
                 let Some((member, after)) = packed::split_one(bytes) else { return Ok(None) };
                 if map.insert(member, ()).is_some() {
-                    return Err(Error::Damaged("a duplicate member"));
+                    return Err(Error::Corrupt("a duplicate member"));
                 }
                 Ok(Some(bytes.len() - after.len()))
             }
             Parts::Blocks(blocks) => {
                 let Some((data, after)) = packed::split_one(bytes) else { return Ok(None) };
-                blocks.push_block(Listpack::from_data(data.to_vec()).ok_or(Error::Damaged("a block"))?);
+                blocks.push_block(Listpack::from_data(data.to_vec()).ok_or(Error::Corrupt("a block"))?);
                 Ok(Some(bytes.len() - after.len()))
             }
             Parts::Scored(set) => {
                 let Some((member, score, after)) = split_scored(bytes) else { return Ok(None) };
                 if !set.push_last(member, score) {
-                    return Err(Error::Damaged("a member out of order"));
+                    return Err(Error::Corrupt("a member out of order"));
                 }
                 Ok(Some(bytes.len() - after.len()))
             }
@@ -341,24 +341,24 @@ impl Parts {
 }
 
 /// The value of a type that comes in one piece.
-fn whole(tag: u8, bytes: Vec<u8>) -> Result<Value, Error> {
+fn decode_contiguous(tag: u8, bytes: Vec<u8>) -> Result<Value, Error> {
     match tag {
         INTEGER => {
-            let bytes = bytes.try_into().map_err(|_| Error::Damaged("an integer of the wrong width"))?;
+            let bytes = bytes.try_into().map_err(|_| Error::Corrupt("an integer of the wrong width"))?;
             Ok(Value::integer(i64::from_le_bytes(bytes)))
         }
         BYTES => Ok(Value::String(StringValue::Bytes(Blob::from(bytes)))),
         RAW => Ok(Value::String(StringValue::Raw(bytes.into()))),
-        LIST_PACKED => ListValue::from_packed(bytes).map(Value::list).ok_or(Error::Damaged("a packed list")),
-        SET_INTS => SetValue::from_ints(bytes).map(Value::set).ok_or(Error::Damaged("a set of integers")),
-        SET_PACKED => SetValue::from_packed(bytes).map(Value::set).ok_or(Error::Damaged("a packed set")),
+        LIST_PACKED => ListValue::from_packed(bytes).map(Value::list).ok_or(Error::Corrupt("a packed list")),
+        SET_INTS => SetValue::from_ints(bytes).map(Value::set).ok_or(Error::Corrupt("a set of integers")),
+        SET_PACKED => SetValue::from_packed(bytes).map(Value::set).ok_or(Error::Corrupt("a packed set")),
         TIMED_PACK => HashValue::from_timed_pack(bytes)
             .map(Value::hash)
-            .ok_or(Error::Damaged("a packed hash with expiries")),
+            .ok_or(Error::Corrupt("a packed hash with expiries")),
         PACKED_SCORES => SortedSetValue::from_packed(bytes)
             .map(Value::sorted_set)
-            .ok_or(Error::Damaged("a packed sorted set")),
-        _ => HashValue::from_packed(bytes).map(Value::hash).ok_or(Error::Damaged("a packed hash")),
+            .ok_or(Error::Corrupt("a packed sorted set")),
+        _ => HashValue::from_packed(bytes).map(Value::hash).ok_or(Error::Corrupt("a packed hash")),
     }
 }
 
@@ -369,9 +369,9 @@ fn split_pair(data: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// What is left of a block.
-struct Bytes<'a>(&'a [u8]);
+struct BlockReader<'a>(&'a [u8]);
 
-impl<'a> Bytes<'a> {
+impl<'a> BlockReader<'a> {
     fn next_kind(&mut self) -> Option<u8> {
         let (kind, rest) = self.0.split_first()?;
         self.0 = rest;
@@ -393,7 +393,7 @@ impl<'a> Bytes<'a> {
                 return Ok(number);
             }
         }
-        Err(Error::Damaged("an unterminated varint"))
+        Err(Error::Corrupt("an unterminated varint"))
     }
 
     /// At most `left` bytes off the front, and so many fewer left.

@@ -4,9 +4,9 @@
 //! changes. A value that does not fit is written piece by piece.
 
 use super::{
-    ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE, Place,
+    ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE,
     RECORD_BYTES_MIN, REMOVALS, SWAPPED, VERSION, VERSION_WITH_DEFAULT_DATABASES,
-    VERSION_WITHOUT_TIMED_HASHES, push_varint,
+    VERSION_WITHOUT_TIMED_HASHES, WalkPosition, push_varint,
 };
 use crate::{Blob, DATABASES, Entry, Snapshot, Value};
 
@@ -194,7 +194,7 @@ fn entry_head(key: &Blob, entry: &Entry, value_bytes: u64, out: &mut Vec<u8>) {
 }
 
 fn whole_value(value: &Value, out: &mut Vec<u8>) {
-    match value.contents(&Place::Start) {
+    match value.contents(&WalkPosition::Start) {
         Contents::Number(bytes) => out.extend_from_slice(&bytes),
         Contents::Bytes(bytes) => out.extend_from_slice(bytes),
         Contents::Pieces(mut walk, _) => while walk.next_piece(out) {},
@@ -210,7 +210,7 @@ struct Partial {
     /// Bytes of a value that lies in one piece.
     value_written: usize,
     /// Of a value in pieces: where those begin that are neither written nor pending.
-    place: Place,
+    position: WalkPosition,
     /// A piece, and how much of it is written.
     pending: Vec<u8>,
     pending_written: usize,
@@ -223,7 +223,7 @@ impl Partial {
             value,
             key_written: 0,
             value_written: 0,
-            place: Place::Start,
+            position: WalkPosition::Start,
             pending: Vec::new(),
             pending_written: 0,
         }
@@ -234,13 +234,13 @@ impl Partial {
         if !copy(&self.key, &mut self.key_written, out) {
             return false;
         }
-        match self.value.contents(&self.place) {
+        match self.value.contents(&self.position) {
             Contents::Number(bytes) => copy(&bytes, &mut self.value_written, out),
             Contents::Bytes(bytes) => copy(bytes, &mut self.value_written, out),
             Contents::Pieces(mut walk, _) => loop {
                 if !copy(&self.pending, &mut self.pending_written, out) {
-                    if let Some(place) = walk.place() {
-                        self.place = place;
+                    if let Some(place) = walk.position() {
+                        self.position = place;
                     }
                     return false;
                 }

@@ -56,7 +56,7 @@ mod tests;
 pub use decode::Decoder;
 pub use encode::Encoder;
 
-pub(crate) use contents::{Contents, Place};
+pub(crate) use contents::{Contents, WalkPosition};
 
 /// A block's bound.
 const BLOCK_BYTES_MAX: usize = 64 * 1024;

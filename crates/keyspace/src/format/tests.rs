@@ -87,7 +87,7 @@ fn sample_list(rng: &mut Rng) -> ListValue {
             1..100 => vec![b'y'; rng.index(60)],
             _ => number.to_string().into_bytes(),
         };
-        list.expect(&[&element], limit);
+        list.convert_for(&[&element], limit);
         list.push(if number < 0 { End::Head } else { End::Tail }, &element, limit);
     }
     list
@@ -187,7 +187,7 @@ proptest! {
         }
         if let Ok(mut keyspace) = Keyspace::decode(&blocks) {
             keyspace.digest();
-            keyspace.expire_slice(Millis(i64::MAX), usize::MAX);
+            keyspace.remove_expired_keys(Millis(i64::MAX), usize::MAX);
             keyspace.flush_all(Millis(0), Version(u64::MAX / 2));
         }
     }
@@ -297,7 +297,7 @@ fn databases_above_15_are_written_as_version_3_once_they_are_used() {
     assert_eq!(Keyspace::decode(&kept).expect("the released format").digest(), keyspace.digest());
     check_round_trip(&keyspace);
     let as_version_2 = [&written[..5], &[2], &written[6..]].concat();
-    assert!(matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Damaged(_))));
+    assert!(matches!(Keyspace::decode([as_version_2]), Err(crate::Error::Corrupt(_))));
 }
 
 #[test]

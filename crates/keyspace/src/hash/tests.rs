@@ -57,7 +57,7 @@ fn a_timed_hash_is_as_redis_has_it() {
     }
     assert_eq!((hash.encoding().name(), table.encoding().name()), ("listpack", "hashtable"));
     assert!(hash.set_expires(b"a", Some(Millis(i64::MAX))), "a time too late is the latest");
-    assert_eq!(hash.first_expiry(), Some(LATEST));
+    assert_eq!(hash.first_expiry(), Some(FIELD_EXPIRY_MAX));
 }
 
 proptest! {
@@ -123,7 +123,7 @@ proptest! {
         let mut scanned = BTreeMap::new();
         let mut cursor = 0;
         loop {
-            cursor = live.scan(cursor, count, Cursors::Short, |f, v| {
+            cursor = live.scan(cursor, count, CursorFormat::Short, |f, v| {
                 assert!(scanned.insert(f.to_vec(), v.to_vec()).is_none());
             });
             if cursor == 0 { break }
@@ -140,7 +140,7 @@ proptest! {
         prop_assert!(live.iter().eq((0..live.len()).map(|rank| ranks.get(rank).expect("a field"))));
         prop_assert_eq!(ranks.get(live.len()), None);
         if !model.is_empty() {
-            let (field, _) = live.draw(&mut Rng::from_u64(seed)).expect("a field");
+            let (field, _) = live.random(&mut Rng::from_u64(seed)).expect("a field");
             prop_assert!(model.contains_key(field));
         }
         // The account is a function of contents.
@@ -183,7 +183,7 @@ proptest! {
         let mut scanned = BTreeMap::new();
         let mut cursor = 0;
         loop {
-            cursor = hash.scan(cursor, count, Cursors::Short, |f, v| {
+            cursor = hash.scan(cursor, count, CursorFormat::Short, |f, v| {
                 assert!(scanned.insert(f.to_vec(), v.to_vec()).is_none());
             });
             if cursor == 0 { break }

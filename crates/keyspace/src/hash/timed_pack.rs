@@ -9,9 +9,9 @@
 //! listpack with expiries. The same bytes are the hash's payload in a snapshot, so loading one checks every length and
 //! the order.
 
-use super::LATEST;
+use super::FIELD_EXPIRY_MAX;
 use crate::packed::{Packed, push, split_one};
-use crate::{Millis, slots};
+use crate::{Millis, size_class};
 
 /// A list of records; look-ups walk it.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ pub(crate) struct Record<'a> {
 }
 
 /// A record and where it lies in the data.
-struct Place<'a> {
+struct RecordSpan<'a> {
     record: Record<'a>,
     start: usize,
     end: usize,
@@ -49,7 +49,7 @@ impl TimedPack {
         let mut records = TimedIter { rest: &data };
         let (mut fields, mut last) = (0, None);
         for record in records.by_ref() {
-            let place = order(record.expires);
+            let place = sort_key(record.expires);
             if last.is_some_and(|last| last > place) || fields == 0 && record.expires.is_none() {
                 return None;
             }
@@ -104,7 +104,7 @@ impl TimedPack {
     pub(super) fn insert(&mut self, field: &[u8], value: &[u8], expires: Option<Millis>) -> bool {
         let mut record = Vec::new();
         Record { field, value, expires }.push(&mut record);
-        let place = self.place(field).map(|place| (place.start..place.end, place.record.expires));
+        let place = self.find(field).map(|place| (place.start..place.end, place.record.expires));
         match &place {
             Some((range, old)) if *old == expires => {
                 self.data.splice(range.clone(), record);
@@ -115,10 +115,10 @@ impl TimedPack {
         }
         let mut behind = self.iter();
         let mut at = 0;
-        while behind.next().is_some_and(|other| order(other.expires) <= order(expires)) {
+        while behind.next().is_some_and(|other| sort_key(other.expires) <= sort_key(expires)) {
             at = self.data.len() - behind.rest.len();
         }
-        slots::reserve(&mut self.data, record.len());
+        size_class::reserve(&mut self.data, record.len());
         self.data.splice(at..at, record);
         place.is_none()
     }
@@ -131,10 +131,10 @@ impl TimedPack {
     }
 
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {
-        let Some(Place { start, end, .. }) = self.place(field) else { return false };
+        let Some(RecordSpan { start, end, .. }) = self.find(field) else { return false };
         self.data.drain(start..end);
         self.fields -= 1;
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
         true
     }
 
@@ -145,27 +145,27 @@ impl TimedPack {
         let end = self.data.len() - rest.rest.len();
         self.data.drain(..end);
         self.fields -= removed as u32;
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
     }
 
-    fn place(&self, field: &[u8]) -> Option<Place<'_>> {
+    fn find(&self, field: &[u8]) -> Option<RecordSpan<'_>> {
         let mut records = self.iter();
         loop {
             let start = self.data.len() - records.rest.len();
             let record = records.next()?;
             if record.field == field {
-                return Some(Place { record, start, end: self.data.len() - records.rest.len() });
+                return Some(RecordSpan { record, start, end: self.data.len() - records.rest.len() });
             }
         }
     }
 }
 
 /// Where a field with this expiry belongs.
-fn order(expires: Option<Millis>) -> (bool, Option<Millis>) {
+fn sort_key(expires: Option<Millis>) -> (bool, Option<Millis>) {
     (expires.is_none(), expires)
 }
 
-const STAYS: u8 = 0;
+const NO_EXPIRY: u8 = 0;
 const EXPIRES: u8 = 1;
 
 impl<'a> Record<'a> {
@@ -177,7 +177,7 @@ impl<'a> Record<'a> {
         push(out, self.field);
         push(out, self.value);
         match self.expires {
-            None => out.push(STAYS),
+            None => out.push(NO_EXPIRY),
             Some(at) => {
                 out.push(EXPIRES);
                 out.extend_from_slice(&at.0.to_le_bytes());
@@ -190,11 +190,11 @@ impl<'a> Record<'a> {
         let (field, rest) = split_one(data)?;
         let (value, rest) = split_one(rest)?;
         match rest.split_first()? {
-            (&STAYS, rest) => Some((Record { field, value, expires: None }, rest)),
+            (&NO_EXPIRY, rest) => Some((Record { field, value, expires: None }, rest)),
             (&EXPIRES, rest) => {
                 let (at, rest) = rest.split_first_chunk()?;
                 let at = Millis(i64::from_le_bytes(*at));
-                (Millis(0)..=LATEST)
+                (Millis(0)..=FIELD_EXPIRY_MAX)
                     .contains(&at)
                     .then_some((Record { field, value, expires: Some(at) }, rest))
             }
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_stand_in_the_order_of_their_expiries() {
+    fn fields_are_sorted_by_expiry() {
         let mut pack = TimedPack::default();
         for (field, expires) in [("a", None), ("b", Some(9)), ("c", Some(5)), ("d", Some(9)), ("e", None)] {
             assert!(pack.insert(field.as_bytes(), b"1", expires.map(Millis)));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_refused() {
+    fn malformed_bytes_are_rejected() {
         let records = |expiries: &[Option<i64>]| {
             let mut data = Vec::new();
             for (n, expires) in expiries.iter().enumerate() {

@@ -87,7 +87,7 @@ impl Blocks {
     }
 
     /// The only block, if there is one alone.
-    pub(super) fn lone(&self) -> Option<&Listpack> {
+    pub(super) fn only_block(&self) -> Option<&Listpack> {
         if self.tree.len() == 1 { self.pack(0) } else { None }
     }
 
@@ -125,11 +125,11 @@ impl Blocks {
             return self.put(0, pack_of(element));
         };
         let len = pack.len();
-        if has_room(pack, element, limit) {
+        if can_fit(pack, element, limit) {
             self.edit(at, |pack| pack.insert(rest, element));
         } else if rest == len {
             match self.pack(at + 1) {
-                Some(next) if has_room(next, element, limit) => {
+                Some(next) if can_fit(next, element, limit) => {
                     self.edit(at + 1, |next| next.insert(0, element));
                 }
                 _ => self.put(at + 1, pack_of(element)),
@@ -204,7 +204,7 @@ impl Blocks {
     pub(super) fn remove_equal(&mut self, wanted: Item<'_>, from: End, max: usize) -> usize {
         let mut left = max;
         let mut hit = Vec::new();
-        let mut look = |(at, block): (usize, &Block)| {
+        let mut count_matches = |(at, block): (usize, &Block)| {
             if left > 0 {
                 let found = block.pack().iter().filter(|item| *item == wanted).take(left).count();
                 if found > 0 {
@@ -216,8 +216,8 @@ impl Blocks {
         };
         let mut numbered = self.tree.iter().enumerate();
         match from {
-            End::Head => while numbered.next().is_some_and(&mut look) {},
-            End::Tail => while numbered.next_back().is_some_and(&mut look) {},
+            End::Head => while numbered.next().is_some_and(&mut count_matches) {},
+            End::Tail => while numbered.next_back().is_some_and(&mut count_matches) {},
         }
         // From the back, so that indexes stay what they are.
         hit.sort_unstable_by(|a, b| b.cmp(a));
@@ -265,14 +265,14 @@ impl Blocks {
 
     /// Puts a block before the one of this index, or at the end.
     fn put(&mut self, at: usize, pack: Listpack) {
-        self.count(&pack);
+        self.add_size(&pack);
         self.tree.insert(at, Block::new(pack));
     }
 
     /// Takes a block out.
     fn take(&mut self, at: usize) -> Listpack {
         let block = self.tree.remove(at).expect("the block to take exists");
-        self.discount(block.pack());
+        self.subtract_size(block.pack());
         Arc::unwrap_or_clone(block.0)
     }
 
@@ -293,12 +293,12 @@ impl Blocks {
         result.expect("the block to change exists")
     }
 
-    fn count(&mut self, pack: &Listpack) {
+    fn add_size(&mut self, pack: &Listpack) {
         self.data_bytes += pack.data().len();
         self.encoded_bytes += packed::encoded_bytes(pack.data().len());
     }
 
-    fn discount(&mut self, pack: &Listpack) {
+    fn subtract_size(&mut self, pack: &Listpack) {
         self.data_bytes -= pack.data().len();
         self.encoded_bytes -= packed::encoded_bytes(pack.data().len());
     }
@@ -327,7 +327,7 @@ pub(super) fn remove_equal(pack: &mut Listpack, wanted: Item<'_>, from: End, max
 }
 
 /// Whether a block may take another element.
-fn has_room(pack: &Listpack, element: &[u8], limit: ListLimit) -> bool {
+fn can_fit(pack: &Listpack, element: &[u8], limit: ListLimit) -> bool {
     !limit.is_exceeded(pack.redis_bytes() + element.len() + ENTRY_BYTES_GUESS, pack.len() + 1)
 }
 

@@ -10,7 +10,7 @@ pub(crate) use blocks::{Block, Blocks};
 
 use crate::cow_tree::TreeIter;
 use crate::listpack::{Listpack, ListpackIter};
-use crate::{Blob, Item, slots};
+use crate::{Blob, Item, size_class};
 
 /// A list. It begins as a listpack, becomes a sequence of them when it outgrows the limit of one, and
 /// a listpack again when it has shrunk to half of that.
@@ -118,7 +118,7 @@ impl ListValue {
         for element in elements {
             blocks.insert(blocks.len(), element, limit);
         }
-        match blocks.lone() {
+        match blocks.only_block() {
             Some(pack) if !limit.is_exceeded(pack.redis_bytes(), pack.len()) => {
                 ListValue { repr: Repr::Packed(pack.clone()) }
             }
@@ -155,7 +155,7 @@ impl ListValue {
 
     /// Makes a sequence of a listpack that these elements would make too large. Redis decides it for
     /// all elements of a request before it adds the first.
-    pub fn expect(&mut self, elements: &[&[u8]], limit: ListLimit) {
+    pub fn convert_for(&mut self, elements: &[&[u8]], limit: ListLimit) {
         let Repr::Packed(pack) = &mut self.repr else { return };
         let bytes = elements.iter().map(|element| element.len()).sum::<usize>();
         if limit.is_exceeded(pack.redis_bytes() + bytes, pack.len() + elements.len()) {
@@ -192,7 +192,7 @@ impl ListValue {
     /// Makes a listpack of a sequence that is one and has shrunk enough.
     pub fn shrink(&mut self, limit: ListLimit) {
         let Repr::Blocks(blocks) = &self.repr else { return };
-        let Some(pack) = blocks.lone() else { return };
+        let Some(pack) = blocks.only_block() else { return };
         if !limit.is_half_exceeded(pack.redis_bytes(), pack.len()) {
             self.repr = Repr::Packed(pack.clone());
         }
@@ -277,13 +277,13 @@ impl ListValue {
     pub fn heap_bytes(&self) -> usize {
         HEAD_BYTES
             + match &self.repr {
-                Repr::Packed(pack) => slots::class_bytes(pack.data().len()),
+                Repr::Packed(pack) => size_class::round_up(pack.data().len()),
                 Repr::Blocks(blocks) => blocks.heap_bytes(),
             }
     }
 
     /// How many allocations hold the elements, about.
-    pub(crate) fn scattered_len(&self) -> usize {
+    pub(crate) fn allocation_count(&self) -> usize {
         match &self.repr {
             Repr::Packed(_) => 1,
             Repr::Blocks(blocks) => blocks.blocks(),

@@ -7,7 +7,7 @@ use super::*;
 fn list_of(elements: &[&str], limit: ListLimit) -> ListValue {
     let mut list = ListValue::new();
     for element in elements {
-        list.expect(&[element.as_bytes()], limit);
+        list.convert_for(&[element.as_bytes()], limit);
         list.push(End::Tail, element.as_bytes(), limit);
     }
     list
@@ -35,9 +35,9 @@ fn a_list_outgrows_a_listpack_and_shrinks_into_one_again() {
     let mut list = list_of(&["a", "b", "c", "d"], limit);
     assert_eq!(list.encoding().name(), "listpack");
     let small = list.clone();
-    list.expect(&[b"e"], limit);
+    list.convert_for(&[b"e"], limit);
     list.push(End::Head, b"e", limit);
-    assert_eq!((list.encoding().name(), list.scattered_len()), ("quicklist", 2));
+    assert_eq!((list.encoding().name(), list.allocation_count()), ("quicklist", 2));
     for (left, encoding) in [(4, "quicklist"), (3, "quicklist"), (2, "listpack")] {
         list.pop(End::Head);
         list.shrink(limit);
@@ -47,9 +47,9 @@ fn a_list_outgrows_a_listpack_and_shrinks_into_one_again() {
 
     let limit = ListLimit::Bytes(100);
     let mut list = ListValue::new();
-    list.expect(&[&[b'x'; 93]], limit);
+    list.convert_for(&[&[b'x'; 93]], limit);
     assert_eq!(list.encoding().name(), "listpack", "7 bytes are Redis' own");
-    list.expect(&[&[b'x'; 94]], limit);
+    list.convert_for(&[&[b'x'; 94]], limit);
     assert_eq!(list.encoding().name(), "quicklist");
     list.push(End::Tail, &[b'x'; 94], limit);
     list.replace(0, &[b'x'; 42], limit);
@@ -59,15 +59,15 @@ fn a_list_outgrows_a_listpack_and_shrinks_into_one_again() {
 }
 
 #[test]
-fn a_number_of_elements_keeps_no_large_ones_together() {
+fn an_element_limit_also_limits_bytes() {
     let limit = ListLimit::Elements(1000);
     let large = "x".repeat(3000);
     let list = list_of(&[&large[..]; 6], limit);
-    assert_eq!((list.encoding().name(), list.scattered_len()), ("quicklist", 3));
+    assert_eq!((list.encoding().name(), list.allocation_count()), ("quicklist", 3));
 }
 
 #[test]
-fn a_list_made_at_once_has_the_form_that_it_needs() {
+fn from_elements_picks_the_encoding() {
     let limit = ListLimit::Elements(2);
     for (elements, encoding) in [(&[&b"a"[..], b"1"][..], "listpack"), (&[b"a", b"1", b""], "quicklist")] {
         let list = ListValue::from_elements(elements.iter().copied(), limit);
@@ -115,7 +115,7 @@ fn check(list: &ListValue, model: &[Vec<u8>]) {
 }
 
 /// What remains of a model without the first `max` equal elements as seen from an end.
-fn without(model: &mut Vec<Vec<u8>>, element: &[u8], from: End, max: usize) -> usize {
+fn remove_from_model(model: &mut Vec<Vec<u8>>, element: &[u8], from: End, max: usize) -> usize {
     let mut places: Vec<usize> = (0..model.len()).filter(|at| model[*at] == element).collect();
     if from == End::Tail {
         places.reverse();
@@ -148,22 +148,22 @@ proptest! {
             let end = at + b.index(model.len() - at + 1);
             match kind {
                 0..4 => {
-                    list.expect(&[&element], limit);
+                    list.convert_for(&[&element], limit);
                     list.push(End::Head, &element, limit);
                     model.insert(0, element);
                 }
                 4..8 => {
-                    list.expect(&[&element], limit);
+                    list.convert_for(&[&element], limit);
                     list.push(End::Tail, &element, limit);
                     model.push(element);
                 }
                 8..11 => {
-                    list.expect(&[&element], limit);
+                    list.convert_for(&[&element], limit);
                     list.insert(at, &element, limit);
                     model.insert(at, element);
                 }
                 11 if at < model.len() => {
-                    list.expect(&[&element], limit);
+                    list.convert_for(&[&element], limit);
                     list.replace(at, &element, limit);
                     model[at] = element;
                 }
@@ -175,7 +175,7 @@ proptest! {
                     let from = if number % 2 == 0 { End::Head } else { End::Tail };
                     let max = 1 + b.index(3);
                     let removed = list.remove_equal(&element, from, max, limit);
-                    prop_assert_eq!(removed, without(&mut model, &element, from, max));
+                    prop_assert_eq!(removed, remove_from_model(&mut model, &element, from, max));
                 }
                 14 => {
                     let expected = (!model.is_empty()).then(|| model.remove(0));

@@ -11,7 +11,7 @@ pub(crate) mod entry;
 #[cfg(test)]
 mod tests;
 
-use crate::{Item, slots};
+use crate::{Item, size_class};
 
 /// A list of elements; look-ups walk it.
 #[derive(Clone, Debug, Default)]
@@ -87,7 +87,7 @@ impl Listpack {
     }
 
     pub(crate) fn push_back(&mut self, text: &[u8]) {
-        self.make_room(entry::encoded_bytes(text));
+        self.reserve(entry::encoded_bytes(text));
         entry::push(&mut self.data, text);
         self.len += 1;
     }
@@ -128,7 +128,7 @@ impl Listpack {
         let offsets = self.offset(start)..self.offset(end);
         self.data.drain(offsets);
         self.len -= (end - start) as u32;
-        self.give_back();
+        self.shrink_excess();
     }
 
     /// Keeps the elements for which this is true.
@@ -145,7 +145,7 @@ impl Listpack {
             }
         }
         *self = Listpack { data: kept, len };
-        self.give_back();
+        self.shrink_excess();
     }
 
     /// Takes away the elements from this index on.
@@ -190,20 +190,20 @@ impl Listpack {
     fn replace_bytes(&mut self, start: usize, end: usize, text: &[u8]) {
         let mut encoded = Vec::with_capacity(entry::encoded_bytes(text));
         entry::push(&mut encoded, text);
-        self.make_room(encoded.len());
+        self.reserve(encoded.len());
         self.data.splice(start..end, encoded);
-        self.give_back();
+        self.shrink_excess();
     }
 
     /// Small lists are many: no more room than the allocator gives anyway.
-    fn make_room(&mut self, bytes: usize) {
+    fn reserve(&mut self, bytes: usize) {
         if self.data.capacity() - self.data.len() < bytes {
-            self.data.reserve_exact(slots::class_bytes(self.data.len() + bytes) - self.data.len());
+            self.data.reserve_exact(size_class::round_up(self.data.len() + bytes) - self.data.len());
         }
     }
 
-    fn give_back(&mut self) {
-        slots::give_back(&mut self.data);
+    fn shrink_excess(&mut self) {
+        size_class::shrink_excess(&mut self.data);
     }
 }
 

@@ -69,7 +69,7 @@ fn entries_are_those_of_redis() {
 }
 
 #[test]
-fn what_redis_would_not_write_is_refused() {
+fn non_canonical_entries_are_rejected() {
     for data in [
         &b""[..],
         b"\x80",             // no length at the back

@@ -9,7 +9,7 @@
 
 use std::cmp::Ordering;
 
-use crate::slots;
+use crate::size_class;
 
 /// Sorted integers.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ impl Intset {
             self.widen(width);
         }
         let width = self.ints().width();
-        slots::reserve(&mut self.data, width);
+        size_class::reserve(&mut self.data, width);
         let start = self.ints().offset(rank);
         self.data.splice(start..start, number.to_le_bytes()[..width].iter().copied());
         true
@@ -83,13 +83,13 @@ impl Intset {
         let Ok(rank) = ints.rank(number) else { return false };
         let bytes = ints.offset(rank)..ints.offset(rank + 1);
         self.data.drain(bytes);
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
         true
     }
 
     fn widen(&mut self, width: usize) {
         let ints = self.ints();
-        let mut data = Vec::with_capacity(slots::class_bytes(HEAD_BYTES + (ints.len() + 1) * width));
+        let mut data = Vec::with_capacity(size_class::round_up(HEAD_BYTES + (ints.len() + 1) * width));
         data.push(width as u8);
         for number in ints.iter() {
             data.extend_from_slice(&number.to_le_bytes()[..width]);

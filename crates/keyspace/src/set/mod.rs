@@ -10,11 +10,11 @@ use intset::{Ints, Intset};
 use itoa::Buffer;
 use shared::{Shared, Table};
 
-use crate::blob::OWN_BYTES_MAX;
+use crate::blob::UNSHARED_BYTES_MAX;
 use crate::listpack::{Listpack, ListpackIter};
-use crate::small::{Form, Repr};
+use crate::small::{MutableForm, Repr};
 use crate::string::canonical_integer;
-use crate::{Blob, CowMap, Cursors, Item, Iter, Seed, slots};
+use crate::{Blob, CowMap, CursorFormat, Item, Iter, Seed, size_class};
 
 /// A set. It begins as integers, becomes a listpack or a table with the first member that is none,
 /// and never goes back. A clone takes constant time.
@@ -105,7 +105,7 @@ impl SetValue {
     }
 
     /// Makes a table of a set that is about to get more members than its form may have.
-    pub fn expect(&mut self, count: usize, limits: SetLimits, seed: Seed) {
+    pub fn convert_for(&mut self, count: usize, limits: SetLimits, seed: Seed) {
         let full = match self.view() {
             View::Ints(_) => count > limits.ints_max,
             View::Packed(_) => count > limits.entries_max,
@@ -194,7 +194,13 @@ impl SetValue {
 
     /// Visits about `count` members from a cursor on; returns the next cursor, 0 at the end. A
     /// compact set is visited whole, as in Redis. See [`CowMap::scan`].
-    pub fn scan(&self, cursor: u64, count: usize, cursors: Cursors, mut visit: impl FnMut(Item<'_>)) -> u64 {
+    pub fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        cursors: CursorFormat,
+        mut visit: impl FnMut(Item<'_>),
+    ) -> u64 {
         match self.view() {
             View::Table(table) => {
                 table.map.scan(cursor, count, cursors, |member, ()| visit(Item::Bytes(member)))
@@ -207,7 +213,7 @@ impl SetValue {
     }
 
     /// Makes integers of a set that holds nothing else, if there are few enough.
-    pub fn make_ints(&mut self, limits: SetLimits) {
+    pub fn try_convert_to_intset(&mut self, limits: SetLimits) {
         if matches!(self.view(), View::Ints(_)) || self.len() > limits.ints_max {
             return;
         }
@@ -231,13 +237,13 @@ impl SetValue {
     /// Bytes of heap behind the value: an estimate that depends on content and encoding alone.
     pub fn heap_bytes(&self) -> usize {
         match &self.repr {
-            Repr::Small(data) => slots::class_bytes(data.len()),
+            Repr::Small(data) => size_class::round_up(data.len()),
             Repr::Shared(shared) => shared.heap_bytes(),
         }
     }
 
     /// How many allocations hold the members, about.
-    pub(crate) fn scattered_len(&self) -> usize {
+    pub(crate) fn allocation_count(&self) -> usize {
         match self.view() {
             View::Ints(_) | View::Packed(_) => 1,
             View::Table(table) => table.map.len(),
@@ -246,7 +252,7 @@ impl SetValue {
 
     pub(crate) fn contents(&self) -> SetContents<'_> {
         match &self.repr {
-            Repr::Small(data) => match small(data) {
+            Repr::Small(data) => match split_tag(data) {
                 (SMALL_INTS, members) => SetContents::Ints(members),
                 (_, members) => SetContents::Packed(members),
             },
@@ -271,13 +277,13 @@ impl SetValue {
 
     pub(crate) fn from_table(map: CowMap<()>) -> SetValue {
         let mut table = Table::new(map.seed());
-        map.iter().for_each(|(member, ())| table.count(member));
+        map.iter().for_each(|(member, ())| table.add_size(member));
         SetValue { repr: Repr::of(Shared::Table(Box::new(Table { map, ..table }))) }
     }
 
     fn view(&self) -> View<'_> {
         match &self.repr {
-            Repr::Small(data) => match small(data) {
+            Repr::Small(data) => match split_tag(data) {
                 (SMALL_INTS, members) => View::Ints(Ints::new(members)),
                 (_, members) => View::Packed(ListpackIter::new(members)),
             },
@@ -291,7 +297,7 @@ impl SetValue {
 }
 
 /// Which form the members of a small set have, and their bytes.
-fn small(data: &[u8]) -> (u8, &[u8]) {
+fn split_tag(data: &[u8]) -> (u8, &[u8]) {
     let (form, members) = data.split_last().expect("a small set has a known encoding");
     (*form, members)
 }
@@ -302,8 +308,8 @@ impl Default for Shared {
     }
 }
 
-impl Form for Shared {
-    fn of_small(mut data: Vec<u8>) -> Shared {
+impl MutableForm for Shared {
+    fn from_small(mut data: Vec<u8>) -> Shared {
         match data.pop() {
             Some(SMALL_INTS) => Shared::Ints(Intset::of(data)),
             _ => Shared::Packed(Listpack::of(data)),
@@ -312,16 +318,18 @@ impl Form for Shared {
 
     fn is_small(&self) -> bool {
         match self {
-            Shared::Ints(ints) => ints.data().len() < OWN_BYTES_MAX,
-            Shared::Packed(pack) => pack.data().len() < OWN_BYTES_MAX,
+            Shared::Ints(ints) => ints.data().len() < UNSHARED_BYTES_MAX,
+            Shared::Packed(pack) => pack.data().len() < UNSHARED_BYTES_MAX,
             Shared::Table(_) => false,
         }
     }
 
     fn into_small(self) -> Result<Box<[u8]>, Shared> {
         let (mut data, form) = match self {
-            Shared::Ints(ints) if ints.data().len() < OWN_BYTES_MAX => (ints.into_data(), SMALL_INTS),
-            Shared::Packed(pack) if pack.data().len() < OWN_BYTES_MAX => (pack.into_data(), SMALL_PACKED),
+            Shared::Ints(ints) if ints.data().len() < UNSHARED_BYTES_MAX => (ints.into_data(), SMALL_INTS),
+            Shared::Packed(pack) if pack.data().len() < UNSHARED_BYTES_MAX => {
+                (pack.into_data(), SMALL_PACKED)
+            }
             set => return Err(set),
         };
         data.reserve_exact(1);

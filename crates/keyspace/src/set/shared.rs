@@ -6,7 +6,7 @@ use super::SetLimits;
 use super::intset::{Ints, Intset};
 use crate::listpack::Listpack;
 use crate::string::canonical_integer;
-use crate::{Blob, CowMap, Seed, packed, slots};
+use crate::{Blob, CowMap, Seed, packed, size_class};
 
 /// What clones share until it is changed.
 #[derive(Clone, Debug)]
@@ -82,8 +82,8 @@ impl Shared {
     pub(super) fn heap_bytes(&self) -> usize {
         HEAD_BYTES
             + match self {
-                Shared::Ints(ints) => slots::class_bytes(ints.data().len()),
-                Shared::Packed(pack) => slots::class_bytes(pack.data().len()),
+                Shared::Ints(ints) => size_class::round_up(ints.data().len()),
+                Shared::Packed(pack) => size_class::round_up(pack.data().len()),
                 Shared::Table(table) => TABLE_BYTES + table.heap_bytes,
             }
     }
@@ -139,7 +139,7 @@ impl Table {
         if self.map.insert(member, ()).is_some() {
             return false;
         }
-        self.count(member);
+        self.add_size(member);
         true
     }
 
@@ -152,7 +152,7 @@ impl Table {
         true
     }
 
-    pub(super) fn count(&mut self, member: &[u8]) {
+    pub(super) fn add_size(&mut self, member: &[u8]) {
         self.heap_bytes += member_bytes(member.len());
         self.encoded_bytes += packed::encoded_bytes(member.len());
     }

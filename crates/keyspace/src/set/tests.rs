@@ -55,7 +55,7 @@ fn a_hint_chooses_the_form() {
         (&["a"], 4, "hashtable"),
     ] {
         let mut set = set_of(members, limits);
-        set.expect(count, limits, SEED);
+        set.convert_for(count, limits, SEED);
         assert_eq!(set.encoding().name(), expected, "{members:?} {count}");
         assert_eq!(texts(&set), members);
     }
@@ -76,10 +76,10 @@ fn forms_have_their_order_and_never_go_back() {
     assert_eq!((set.encoding().name(), set.len()), ("hashtable", 5));
     assert_eq!((ints.len(), ints.encoding().name()), (4, "intset"), "clones are apart");
 
-    set.make_ints(limits);
+    set.try_convert_to_intset(limits);
     assert_eq!(set.encoding().name(), "hashtable", "too many");
     assert!(set.remove(b"0"));
-    set.make_ints(limits);
+    set.try_convert_to_intset(limits);
     assert_eq!(texts(&set), ["-9", "1", "3", "100000"]);
 }
 
@@ -153,7 +153,7 @@ proptest! {
             let mut scanned = BTreeSet::new();
             let mut cursor = 0;
             loop {
-                cursor = set.scan(cursor, count, Cursors::Short, |member| {
+                cursor = set.scan(cursor, count, CursorFormat::Short, |member| {
                     assert!(scanned.insert(member.to_blob().to_vec()));
                 });
                 if cursor == 0 { break }

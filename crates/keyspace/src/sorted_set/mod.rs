@@ -14,10 +14,10 @@ use std::iter::Rev;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::blob::OWN_BYTES_MAX;
+use crate::blob::UNSHARED_BYTES_MAX;
 use crate::cow_tree::{CowTree, TreeItem, TreeIter};
-use crate::small::{Form, Repr};
-use crate::{Blob, CowMap, Cursors, Seed, slots};
+use crate::small::{MutableForm, Repr};
+use crate::{Blob, CowMap, CursorFormat, Seed, size_class};
 use packed_scores::{PackedScores, PackedScoresIter};
 pub(crate) use packed_scores::{push_scored, split_scored};
 
@@ -127,7 +127,7 @@ impl SortedSetValue {
     /// The score of a member.
     pub fn score(&self, member: &[u8]) -> Option<f64> {
         match self.view() {
-            View::Packed(members) => members.find_place(member).map(|place| place.score),
+            View::Packed(members) => members.find_member(member).map(|place| place.score),
             View::Tree(tree) => tree.scores.get(member).copied(),
         }
     }
@@ -135,7 +135,7 @@ impl SortedSetValue {
     /// How many members come before this one, if it is there.
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
         match self.view() {
-            View::Packed(members) => members.find_place(member).map(|place| place.rank),
+            View::Packed(members) => members.find_member(member).map(|place| place.rank),
             View::Tree(tree) => {
                 let score = *tree.scores.get(member)?;
                 Some(tree.position(score, member))
@@ -224,7 +224,7 @@ impl SortedSetValue {
         &self,
         cursor: u64,
         count: usize,
-        cursors: Cursors,
+        cursors: CursorFormat,
         mut visit: impl FnMut(&[u8], f64),
     ) -> u64 {
         match self.view() {
@@ -249,11 +249,11 @@ impl SortedSetValue {
     /// Bytes of heap behind the value: an estimate that depends on content and encoding alone.
     pub fn heap_bytes(&self) -> usize {
         match &self.repr {
-            Repr::Small(data) => slots::class_bytes(data.len()),
+            Repr::Small(data) => size_class::round_up(data.len()),
             Repr::Shared(shared) => {
                 HEAD_BYTES
                     + match &**shared {
-                        Shared::Packed(packed) => slots::class_bytes(packed.data().len()),
+                        Shared::Packed(packed) => size_class::round_up(packed.data().len()),
                         Shared::Tree(tree) => TREE_BYTES + tree.heap_bytes,
                     }
             }
@@ -314,18 +314,18 @@ impl Default for Shared {
     }
 }
 
-impl Form for Shared {
-    fn of_small(data: Vec<u8>) -> Shared {
+impl MutableForm for Shared {
+    fn from_small(data: Vec<u8>) -> Shared {
         Shared::Packed(PackedScores::of(data))
     }
 
     fn is_small(&self) -> bool {
-        matches!(self, Shared::Packed(packed) if packed.data().len() <= OWN_BYTES_MAX)
+        matches!(self, Shared::Packed(packed) if packed.data().len() <= UNSHARED_BYTES_MAX)
     }
 
     fn into_small(self) -> Result<Box<[u8]>, Shared> {
         match self {
-            Shared::Packed(packed) if packed.data().len() <= OWN_BYTES_MAX => {
+            Shared::Packed(packed) if packed.data().len() <= UNSHARED_BYTES_MAX => {
                 Ok(packed.into_data().into_boxed_slice())
             }
             set => Err(set),
@@ -382,7 +382,7 @@ impl Tree {
     fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let score = self.scores.remove(member)?;
         self.order.remove(self.position(score, member)).expect("every member with a score has a rank");
-        self.discount(member, score);
+        self.subtract_size(member, score);
         Some(score)
     }
 
@@ -390,11 +390,11 @@ impl Tree {
         let taken = self.order.drain(ranks);
         for scored in &taken {
             self.scores.remove(&scored.member).expect("every member with a rank has a score");
-            self.discount(&scored.member, scored.score);
+            self.subtract_size(&scored.member, scored.score);
         }
     }
 
-    fn discount(&mut self, member: &[u8], score: f64) {
+    fn subtract_size(&mut self, member: &[u8], score: f64) {
         self.heap_bytes -= member_bytes(member.len());
         self.encoded_bytes -= packed_scores::encoded_bytes(score, member.len());
     }

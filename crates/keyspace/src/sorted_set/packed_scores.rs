@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::compare;
-use crate::{packed, slots};
+use crate::{packed, size_class};
 
 /// A list of scored members; look-ups walk it.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub(crate) struct PackedScores {
 }
 
 /// Where one member is.
-pub(crate) struct Place {
+pub(crate) struct MemberSpan {
     pub(crate) rank: usize,
     pub(crate) score: f64,
     bytes: Range<usize>,
@@ -68,12 +68,12 @@ impl PackedScores {
         (count > 0 && members.rest.is_empty()).then_some(PackedScores { members: count, data })
     }
 
-    pub(crate) fn find(&self, member: &[u8]) -> Option<Place> {
-        self.iter().find_place(member)
+    pub(crate) fn find(&self, member: &[u8]) -> Option<MemberSpan> {
+        self.iter().find_member(member)
     }
 
     /// Sets the score of a member that was looked for with `find`; returns the old one.
-    pub(crate) fn set(&mut self, found: Option<Place>, member: &[u8], score: f64) -> Option<f64> {
+    pub(crate) fn set(&mut self, found: Option<MemberSpan>, member: &[u8], score: f64) -> Option<f64> {
         // As in Redis' compact form, -0 is 0 here.
         let score = score + 0.0;
         let old = found.as_ref().map(|place| place.score);
@@ -94,7 +94,7 @@ impl PackedScores {
         }
         let mut scored = Vec::with_capacity(SCORE_BYTES_MAX + LENGTH_BYTES_MAX + member.len());
         push_scored(&mut scored, member, score);
-        slots::reserve(&mut self.data, scored.len());
+        size_class::reserve(&mut self.data, scored.len());
         self.data.splice(at..at, scored);
         old
     }
@@ -103,7 +103,7 @@ impl PackedScores {
         let place = self.find(member)?;
         self.data.drain(place.bytes);
         self.members -= 1;
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
         Some(place.score)
     }
 
@@ -118,7 +118,7 @@ impl PackedScores {
         let bytes = offset(ranks.start)..offset(ranks.end);
         self.data.drain(bytes);
         self.members -= u32::try_from(ranks.len()).expect("the ranks are in bounds");
-        slots::give_back(&mut self.data);
+        size_class::shrink_excess(&mut self.data);
     }
 
     pub(crate) fn iter(&self) -> PackedScoresIter<'_> {
@@ -144,14 +144,14 @@ impl<'a> PackedScoresIter<'a> {
     }
 
     /// Where a member is among those to come.
-    pub(crate) fn find_place(mut self, member: &[u8]) -> Option<Place> {
+    pub(crate) fn find_member(mut self, member: &[u8]) -> Option<MemberSpan> {
         let total = self.rest.len();
         let mut rank = 0;
         loop {
             let start = total - self.rest.len();
             let (name, score) = self.next()?;
             if name == member {
-                return Some(Place { rank, score, bytes: start..total - self.rest.len() });
+                return Some(MemberSpan { rank, score, bytes: start..total - self.rest.len() });
             }
             rank += 1;
         }

@@ -75,7 +75,7 @@ fn small_numbers_are_short() {
 }
 
 #[test]
-fn damaged_bytes_are_refused() {
+fn corrupt_bytes_are_rejected() {
     let one = |count: u8, bytes: &[u8]| [&[count], bytes, b"\x01m"].concat();
     let refused: [&[u8]; 8] = [
         b"",
@@ -200,7 +200,7 @@ proptest! {
         let mut scanned = Model::new();
         let mut cursor = 0;
         loop {
-            cursor = set.scan(cursor, count, Cursors::Short, |member, score| {
+            cursor = set.scan(cursor, count, CursorFormat::Short, |member, score| {
                 assert!(scanned.insert(member.to_vec(), score).is_none());
             });
             if cursor == 0 { break }

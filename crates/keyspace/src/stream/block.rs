@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::StreamId;
 use crate::TreeItem;
-use crate::redis_listpack::{self as listpack, Walk};
+use crate::redis_listpack::{self as listpack, Elements};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
@@ -46,8 +46,8 @@ pub struct StreamEntry<'a> {
     at: usize,
     len: usize,
     /// The block's fields, where the entry has them.
-    fields: Option<Walk<'a>>,
-    body: Walk<'a>,
+    fields: Option<Elements<'a>>,
+    body: Elements<'a>,
 }
 
 impl<'a> StreamEntry<'a> {
@@ -148,7 +148,7 @@ impl Block {
     pub(super) fn delete(&mut self, id: StreamId) -> bool {
         let found = self.entries().find(|entry| entry.id == id).filter(|entry| !entry.deleted);
         let Some(at) = found.map(|entry| entry.at).filter(|_| self.live > 1) else { return false };
-        self.mark(&[at]);
+        self.mark_deleted(&[at]);
         true
     }
 
@@ -158,12 +158,12 @@ impl Block {
         let live = self.entries().filter(|entry| !entry.deleted);
         let marked: Vec<usize> =
             live.take_while(|entry| more(entry.id)).map(|entry| entry.at).take(spare).collect();
-        self.mark(&marked);
+        self.mark_deleted(&marked);
         marked.len()
     }
 
     /// Forgets the deleted entries behind the last one alive.
-    pub(super) fn cut_deleted_tail(&mut self) {
+    pub(super) fn truncate_deleted_tail(&mut self) {
         let (mut forgotten, mut end) = (0, 0);
         let mut entries = self.entries();
         while let Some(entry) = entries.next() {
@@ -217,31 +217,31 @@ impl Block {
     }
 
     fn deleted(&self) -> u32 {
-        let mut walk = Walk::from(&self.data, listpack::first());
+        let mut walk = Elements::from(&self.data, listpack::first());
         walk.next();
         let deleted = walk.integer().expect("a block counts its entries");
         u32::try_from(deleted).expect("a block's bytes bound its entries")
     }
 
     /// Flags entries as deleted, which are live and given in order.
-    fn mark(&mut self, places: &[usize]) {
-        if places.is_empty() {
+    fn mark_deleted(&mut self, offsets: &[usize]) {
+        if offsets.is_empty() {
             return;
         }
         let data = Arc::make_mut(&mut self.data);
-        for &at in places {
-            let flags = Walk::from(data, at).integer().expect("an entry begins with its flags");
+        for &at in offsets {
+            let flags = Elements::from(data, at).integer().expect("an entry begins with its flags");
             // Flags have one length whatever they are, so that no place moves.
             listpack::replace_integer(data, at, flags | DELETED);
         }
-        let count = places.len() as u32;
+        let count = offsets.len() as u32;
         self.set_counts(self.live - count, self.deleted() + count);
     }
 
     fn set_counts(&mut self, live: u32, deleted: u32) {
         let data = Arc::make_mut(&mut self.data);
         listpack::replace_integer(data, listpack::first(), live.into());
-        let mut walk = Walk::from(data, listpack::first());
+        let mut walk = Elements::from(data, listpack::first());
         walk.next();
         let at = walk.at();
         listpack::replace_integer(data, at, deleted.into());
@@ -269,16 +269,16 @@ fn push_entry(pack: &mut Vec<u8>, (ms, seq): (u64, u64), pairs: &[&[u8]], same_f
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entries<'a> {
     block: StreamId,
-    master: Walk<'a>,
+    master: Elements<'a>,
     fields: usize,
-    rest: Walk<'a>,
+    rest: Elements<'a>,
 }
 
 impl<'a> Entries<'a> {
     fn read(
-        rest: &mut Walk<'a>,
+        rest: &mut Elements<'a>,
         block: StreamId,
-        master: Walk<'a>,
+        master: Elements<'a>,
         fields: usize,
     ) -> Option<StreamEntry<'a>> {
         let at = rest.at();

@@ -23,7 +23,7 @@ impl StreamBuilder {
         if let Some(before) = entries.blocks.len().checked_sub(1)
             && entries.blocks.get(before).is_some_and(|block| block.last_id() >= id)
         {
-            entries.change(before, Block::cut_deleted_tail);
+            entries.change(before, Block::truncate_deleted_tail);
         }
         if entries.top_id().is_some_and(|top| top >= id) {
             return None;
@@ -56,12 +56,12 @@ impl StreamBuilder {
         if let Some(last) = entries.blocks.len().checked_sub(1)
             && entries.blocks.get(last).is_some_and(|block| block.last_id() > entries.last_id)
         {
-            entries.change(last, Block::cut_deleted_tail);
+            entries.change(last, Block::truncate_deleted_tail);
         }
         if entries.top_id().is_some_and(|top| top > entries.last_id) {
             return None;
         }
-        entries.find_first();
+        entries.update_first_id();
         Some(self.stream)
     }
 }

@@ -127,7 +127,7 @@ impl StreamEntries {
             self.data_bytes -= block.data().len();
         }
         if self.first_id == id || self.is_empty() {
-            self.find_first();
+            self.update_first_id();
         }
         true
     }
@@ -136,7 +136,7 @@ impl StreamEntries {
     pub fn set_ids(&mut self, last_id: StreamId, added: Option<u64>, max_deleted_id: Option<StreamId>) {
         if last_id < self.last_id && !self.is_empty() {
             // What is added next may have an id that was deleted behind the last entry.
-            self.change(self.blocks() - 1, Block::cut_deleted_tail);
+            self.change(self.blocks() - 1, Block::truncate_deleted_tail);
         }
         self.last_id = last_id;
         self.added = added.unwrap_or(self.added);
@@ -193,7 +193,7 @@ impl StreamEntries {
         result
     }
 
-    pub(super) fn find_first(&mut self) {
+    pub(super) fn update_first_id(&mut self) {
         self.first_id = self.blocks.first().map_or(StreamId::MIN, Block::first_live);
     }
 }
@@ -232,7 +232,7 @@ impl<'a> Iterator for StreamRange<'a> {
 
 impl<'a> StreamRange<'a> {
     /// The last entry that was not yet returned. A range is walked from one end only.
-    pub fn next_from_behind(&mut self) -> Option<StreamEntry<'a>> {
+    pub fn next_back(&mut self) -> Option<StreamEntry<'a>> {
         loop {
             if let Some(entry) = self.back.as_mut().and_then(Vec::pop) {
                 return Some(entry);

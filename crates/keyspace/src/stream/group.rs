@@ -105,7 +105,7 @@ impl Consumer {
 
     /// The entries pending for it, from an id on.
     pub fn pending_from(&self, id: StreamId) -> impl Iterator<Item = StreamId> + '_ {
-        self.pending.range(place(&self.pending, id)..self.pending.len()).copied()
+        self.pending.range(lower_bound(&self.pending, id)..self.pending.len()).copied()
     }
 }
 
@@ -149,12 +149,12 @@ impl Group {
 
     /// The pending entry of an id.
     pub fn pending(&self, id: StreamId) -> Option<&Pending> {
-        self.state.pending.get(self.pending_place(id)).filter(|pending| pending.id == id)
+        self.state.pending.get(self.pending_index(id)).filter(|pending| pending.id == id)
     }
 
     /// The pending entries from an id on.
     pub fn pending_from(&self, id: StreamId) -> impl Iterator<Item = &Pending> {
-        self.state.pending.range(self.pending_place(id)..self.state.pending.len())
+        self.state.pending.range(self.pending_index(id)..self.state.pending.len())
     }
 
     /// The last pending entry.
@@ -169,7 +169,7 @@ impl Group {
 
     /// The consumer of a name.
     pub fn consumer(&self, name: &[u8]) -> Option<&Consumer> {
-        self.state.consumers.get(self.consumer_place(name)).filter(|consumer| *consumer.name == *name)
+        self.state.consumers.get(self.consumer_index(name)).filter(|consumer| *consumer.name == *name)
     }
 
     /// Sets up to where the group has read.
@@ -197,25 +197,25 @@ impl Group {
         if self.consumer(&consumer.name).is_some() {
             return false;
         }
-        let at = self.consumer_place(&consumer.name);
+        let at = self.consumer_index(&consumer.name);
         self.state().consumers.insert(at, consumer);
         true
     }
 
     /// Notes that a consumer, which exists, asked for something.
-    pub fn see(&mut self, name: &[u8], now: Millis) {
+    pub fn mark_seen(&mut self, name: &[u8], now: Millis) {
         self.change_consumer(name, |consumer| consumer.seen = now);
     }
 
     /// Notes that a consumer, which exists, was given something.
-    pub fn activate(&mut self, name: &[u8], now: Millis) {
+    pub fn mark_active(&mut self, name: &[u8], now: Millis) {
         self.change_consumer(name, |consumer| consumer.active = Some(now));
     }
 
     /// Removes a consumer with all that is pending for it; how much that was.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name)?;
-        let at = self.consumer_place(name);
+        let at = self.consumer_index(name);
         let state = self.state();
         let consumer = state.consumers.remove(at)?;
         for id in &consumer.pending {
@@ -229,7 +229,7 @@ impl Group {
     pub fn assign(&mut self, id: StreamId, consumer: &[u8], delivered: Millis, deliveries: u64) {
         let owner = self.consumer(consumer).expect("the consumer exists").name.clone();
         let before = self.pending(id).map(|pending| pending.consumer.clone());
-        let at = self.pending_place(id);
+        let at = self.pending_index(id);
         let pending = Pending { id, consumer: owner, delivered, deliveries };
         match &before {
             Some(_) => *self.state().pending.get_mut(at).expect("the pending entry was just found") = pending,
@@ -242,17 +242,17 @@ impl Group {
             self.disown(&before, id);
         }
         self.change_consumer(consumer, |consumer| {
-            let at = place(&consumer.pending, id);
+            let at = lower_bound(&consumer.pending, id);
             consumer.pending.insert(at, id);
         });
     }
 
     /// Notes that a pending entry was given out once more.
-    pub fn deliver_again(&mut self, id: StreamId, now: Millis) {
+    pub fn redeliver(&mut self, id: StreamId, now: Millis) {
         if self.pending(id).is_none() {
             return;
         }
-        let at = self.pending_place(id);
+        let at = self.pending_index(id);
         if let Some(pending) = self.state().pending.get_mut(at) {
             pending.delivered = now;
             pending.deliveries = pending.deliveries.wrapping_add(1);
@@ -260,9 +260,9 @@ impl Group {
     }
 
     /// Confirms an entry; whether it was pending.
-    pub fn confirm(&mut self, id: StreamId) -> bool {
+    pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(consumer) = self.pending(id).map(|pending| pending.consumer.clone()) else { return false };
-        let at = self.pending_place(id);
+        let at = self.pending_index(id);
         self.state().pending.remove(at);
         self.disown(&consumer, id);
         true
@@ -274,22 +274,22 @@ impl Group {
 
     fn disown(&mut self, consumer: &[u8], id: StreamId) {
         self.change_consumer(consumer, |consumer| {
-            let at = place(&consumer.pending, id);
+            let at = lower_bound(&consumer.pending, id);
             let removed = consumer.pending.remove(at);
             assert_eq!(removed, Some(id), "group and consumer agree on what is pending");
         });
     }
 
     fn change_consumer(&mut self, name: &[u8], change: impl FnOnce(&mut Consumer)) {
-        let at = self.consumer_place(name);
+        let at = self.consumer_index(name);
         self.state().consumers.update(at, change).expect("the consumer exists");
     }
 
-    fn pending_place(&self, id: StreamId) -> usize {
+    fn pending_index(&self, id: StreamId) -> usize {
         self.state.pending.partition_point(|pending| pending.id < id)
     }
 
-    pub(super) fn consumer_place(&self, name: &[u8]) -> usize {
+    pub(super) fn consumer_index(&self, name: &[u8]) -> usize {
         self.state.consumers.partition_point(|consumer| *consumer.name < *name)
     }
 
@@ -302,6 +302,6 @@ impl Group {
     }
 }
 
-fn place(ids: &CowTree<StreamId>, id: StreamId) -> usize {
+fn lower_bound(ids: &CowTree<StreamId>, id: StreamId) -> usize {
     ids.partition_point(|pending| *pending < id)
 }

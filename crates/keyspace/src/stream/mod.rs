@@ -18,8 +18,8 @@ pub use builder::StreamBuilder;
 pub use entries::{StreamEntries, StreamRange};
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
-pub(crate) use pieces::{StreamBuild, StreamPlace, StreamWalk};
-pub use producers::{Producer, ProducerMemory, ProducerMessage, Producers};
+pub(crate) use pieces::{StreamDecoder, StreamPosition, StreamWalk};
+pub use producers::{Producer, ProducerMessage, ProducerRetention, Producers};
 pub use trim::{Trim, TrimTo, Trimmed};
 
 /// Most bytes of fields and values of one entry.
@@ -82,7 +82,7 @@ impl StreamValue {
 
     /// The group of a name.
     pub fn group(&self, name: &[u8]) -> Option<&Group> {
-        self.groups.get(self.place(name)).filter(|group| **group.name() == *name)
+        self.groups.get(self.group_index(name)).filter(|group| **group.name() == *name)
     }
 
     /// Adds a group; false if there is one of its name.
@@ -90,7 +90,7 @@ impl StreamValue {
         if self.group(group.name()).is_some() {
             return false;
         }
-        let at = self.place(group.name());
+        let at = self.group_index(group.name());
         self.groups.insert(at, group);
         true
     }
@@ -102,7 +102,7 @@ impl StreamValue {
         change: impl FnOnce(&StreamEntries, &mut Group) -> T,
     ) -> Option<T> {
         self.group(name)?;
-        let at = self.place(name);
+        let at = self.group_index(name);
         self.groups.update(at, |group| change(&self.entries, group))
     }
 
@@ -117,15 +117,15 @@ impl StreamValue {
     }
 
     /// Whether a group still has to read an entry of this id, or to confirm it.
-    pub fn refers_to(&self, id: StreamId) -> bool {
+    pub fn is_referenced(&self, id: StreamId) -> bool {
         self.groups.iter().any(|group| group.last_id() < id || group.pending(id).is_some())
     }
 
     /// Confirms an entry for all groups for which it is pending.
-    pub fn confirm_everywhere(&mut self, id: StreamId) {
+    pub fn acknowledge_in_all_groups(&mut self, id: StreamId) {
         for at in 0..self.groups.len() {
             if self.groups.get(at).is_some_and(|group| group.pending(id).is_some()) {
-                self.groups.update(at, |group| group.confirm(id));
+                self.groups.update(at, |group| group.acknowledge(id));
             }
         }
     }
@@ -133,19 +133,19 @@ impl StreamValue {
     /// Removes a group.
     pub fn remove_group(&mut self, name: &[u8]) -> Option<Group> {
         self.group(name)?;
-        self.groups.remove(self.place(name))
+        self.groups.remove(self.group_index(name))
     }
 
     /// A stream of what was taken from another, to be freed where nobody waits.
-    pub fn of_rest(trimmed: Option<Trimmed>, group: Option<Group>) -> StreamValue {
+    pub fn from_removed(trimmed: Option<Trimmed>, group: Option<Group>) -> StreamValue {
         let blocks = trimmed.map(|trimmed| trimmed.blocks).unwrap_or_default();
         let entries = StreamEntries { blocks, ..StreamEntries::default() };
         StreamValue { entries, groups: group.into_iter().collect(), producers: None }
     }
 
     /// How many parts there are to free, about.
-    pub(crate) fn parts(&self) -> usize {
-        self.entries.blocks() + (self.groups.weight() + self.producers_bytes()) / BYTES_PER_PART
+    pub(crate) fn allocation_count(&self) -> usize {
+        self.entries.blocks() + (self.groups.weight() + self.producers_bytes()) / BYTES_PER_ALLOCATION
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -160,7 +160,7 @@ impl StreamValue {
         self.producers.as_ref().map_or(0, Producers::heap_bytes)
     }
 
-    fn place(&self, name: &[u8]) -> usize {
+    fn group_index(&self, name: &[u8]) -> usize {
         self.groups.partition_point(|group| **group.name() < *name)
     }
 }
@@ -170,7 +170,7 @@ const HEAD_BYTES: usize = 176;
 /// A block in its tree, and what its bytes cost beside themselves.
 const BLOCK_BYTES: usize = 112;
 /// What is freed at once of a group.
-const BYTES_PER_PART: usize = 1024;
+const BYTES_PER_ALLOCATION: usize = 1024;
 
 #[cfg(test)]
 mod tests;

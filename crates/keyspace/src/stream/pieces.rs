@@ -17,7 +17,7 @@
 //! The last three are written where messages have ids of their producers, which older programs do not know, nor have in
 //! their clusters.
 
-use super::producers::{ProducerMemory, ProducerMessage, Producers};
+use super::producers::{ProducerMessage, ProducerRetention, Producers};
 use super::{Consumer, Group, StreamBuilder, StreamId, StreamValue};
 use crate::{Blob, CowTree, Error, Millis};
 
@@ -41,7 +41,7 @@ const MESSAGE_BYTES: usize = 21;
 
 /// Between two pieces: the next one. What is captured does not change, so indexes stay what they are.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum StreamPlace {
+pub(crate) enum StreamPosition {
     #[default]
     Head,
     Block(usize),
@@ -56,109 +56,109 @@ pub(crate) enum StreamPlace {
 /// The pieces of a stream.
 pub(crate) struct StreamWalk<'a> {
     stream: &'a StreamValue,
-    place: StreamPlace,
+    position: StreamPosition,
 }
 
 impl<'a> StreamWalk<'a> {
-    pub(crate) fn new(stream: &'a StreamValue, place: StreamPlace) -> StreamWalk<'a> {
-        StreamWalk { stream, place }
+    pub(crate) fn new(stream: &'a StreamValue, position: StreamPosition) -> StreamWalk<'a> {
+        StreamWalk { stream, position }
     }
 
-    pub(crate) fn place(&self) -> StreamPlace {
-        self.place
+    pub(crate) fn position(&self) -> StreamPosition {
+        self.position
     }
 
     /// Appends the next piece; false where there is none.
     pub(crate) fn next_piece(&mut self, out: &mut Vec<u8>) -> bool {
         let StreamValue { entries, groups, producers } = self.stream;
         loop {
-            self.place = match self.place {
-                StreamPlace::Head => {
+            self.position = match self.position {
+                StreamPosition::Head => {
                     out.push(HEAD);
                     out.extend(entries.last_id.to_bytes());
                     out.extend(entries.max_deleted_id.to_bytes());
                     out.extend(entries.added.to_le_bytes());
-                    self.place = StreamPlace::Block(0);
+                    self.position = StreamPosition::Block(0);
                     return true;
                 }
-                StreamPlace::Block(at) => match entries.blocks.get(at) {
+                StreamPosition::Block(at) => match entries.blocks.get(at) {
                     Some(block) => {
                         out.push(BLOCK);
                         out.extend(block.id.to_bytes());
                         push_bytes(out, block.data());
-                        self.place = StreamPlace::Block(at + 1);
+                        self.position = StreamPosition::Block(at + 1);
                         return true;
                     }
-                    None => StreamPlace::Group(0),
+                    None => StreamPosition::Group(0),
                 },
-                StreamPlace::Group(at) => {
+                StreamPosition::Group(at) => {
                     let Some(group) = groups.get(at) else {
-                        self.place = StreamPlace::Memory;
+                        self.position = StreamPosition::Memory;
                         continue;
                     };
                     out.push(GROUP);
                     push_bytes(out, group.name());
                     out.extend(group.last_id().to_bytes());
                     push_option(out, group.entries_read().map(|read| read as i64));
-                    self.place = StreamPlace::Consumer(at, 0);
+                    self.position = StreamPosition::Consumer(at, 0);
                     return true;
                 }
-                StreamPlace::Consumer(at, rank) => match consumer(groups, at, rank) {
+                StreamPosition::Consumer(at, rank) => match consumer(groups, at, rank) {
                     Some(consumer) => {
                         out.push(CONSUMER);
                         push_bytes(out, consumer.name());
                         out.extend(consumer.seen().0.to_le_bytes());
                         push_option(out, consumer.active().map(|active| active.0));
-                        self.place = StreamPlace::Consumer(at, rank + 1);
+                        self.position = StreamPosition::Consumer(at, rank + 1);
                         return true;
                     }
-                    None => StreamPlace::Pending(at, 0),
+                    None => StreamPosition::Pending(at, 0),
                 },
-                StreamPlace::Pending(at, index) => {
+                StreamPosition::Pending(at, index) => {
                     let group = groups.get(at).expect("the group's consumers were written");
                     match group.pending_at(index) {
                         Some(pending) => {
-                            let rank = group.consumer_place(&pending.consumer) as u32;
+                            let rank = group.consumer_index(&pending.consumer) as u32;
                             out.push(PENDING);
                             out.extend(pending.id.to_bytes());
                             out.extend(rank.to_le_bytes());
                             out.extend(pending.delivered.0.to_le_bytes());
                             out.extend(pending.deliveries.to_le_bytes());
-                            self.place = StreamPlace::Pending(at, index + 1);
+                            self.position = StreamPosition::Pending(at, index + 1);
                             return true;
                         }
-                        None => StreamPlace::Group(at + 1),
+                        None => StreamPosition::Group(at + 1),
                     }
                 }
-                StreamPlace::Memory => {
+                StreamPosition::Memory => {
                     let Some(producers) = producers else { return false };
-                    let ProducerMemory { seconds, messages_max } = producers.memory();
+                    let ProducerRetention { seconds, messages_max } = producers.retention();
                     out.push(MEMORY);
                     for number in [seconds, messages_max, producers.added(), producers.duplicates()] {
                         out.extend(number.to_le_bytes());
                     }
-                    self.place = StreamPlace::Producer(0);
+                    self.position = StreamPosition::Producer(0);
                     return true;
                 }
-                StreamPlace::Producer(at) => {
+                StreamPosition::Producer(at) => {
                     let producer = producers.as_ref().and_then(|producers| producers.producer_at(at));
                     let Some(producer) = producer else { return false };
                     out.push(PRODUCER);
                     push_bytes(out, producer.name());
-                    self.place = StreamPlace::Message(at, 0);
+                    self.position = StreamPosition::Message(at, 0);
                     return true;
                 }
-                StreamPlace::Message(at, index) => {
+                StreamPosition::Message(at, index) => {
                     let producer = producers.as_ref().and_then(|producers| producers.producer_at(at));
                     match producer.and_then(|producer| producer.message_at(index)) {
                         Some(message) => {
                             out.push(MESSAGE);
                             out.extend(message.entry.to_bytes());
                             push_bytes(out, &message.id);
-                            self.place = StreamPlace::Message(at, index + 1);
+                            self.position = StreamPosition::Message(at, index + 1);
                             return true;
                         }
-                        None => StreamPlace::Producer(at + 1),
+                        None => StreamPosition::Producer(at + 1),
                     }
                 }
             };
@@ -190,7 +190,7 @@ impl StreamValue {
 
 /// A stream in the making.
 #[derive(Debug, Default)]
-pub(crate) struct StreamBuild {
+pub(crate) struct StreamDecoder {
     builder: StreamBuilder,
     began: bool,
     /// The group whose consumers and pending entries come next.
@@ -199,11 +199,11 @@ pub(crate) struct StreamBuild {
     producers: Option<(Producers, Blob)>,
 }
 
-impl StreamBuild {
+impl StreamDecoder {
     /// Takes a piece off the front, if all of it is there; how long it was.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<Option<usize>, Error> {
         let Some((&kind, rest)) = bytes.split_first() else { return Ok(None) };
-        let mut rest = Rest(rest);
+        let mut rest = PieceReader(rest);
         let taken = match (kind, self.began) {
             (HEAD, false) => self.head(&mut rest),
             (BLOCK, true) if self.group.is_none() => self.block(&mut rest)?,
@@ -213,57 +213,57 @@ impl StreamBuild {
             (MEMORY, true) if self.producers.is_none() => self.memory(&mut rest)?,
             (PRODUCER, true) => self.producer(&mut rest)?,
             (MESSAGE, true) => self.message(&mut rest)?,
-            _ => return Err(Error::Damaged("a stream's pieces")),
+            _ => return Err(Error::Corrupt("a stream's pieces")),
         };
         Ok(taken.map(|()| bytes.len() - rest.0.len()))
     }
 
     pub(crate) fn finish(mut self) -> Option<StreamValue> {
-        self.close().ok()?;
+        self.finish_group().ok()?;
         if let Some((producers, _)) = self.producers.take() {
             self.builder.producers(producers);
         }
         if self.began { self.builder.finish() } else { None }
     }
 
-    fn head(&mut self, rest: &mut Rest<'_>) -> Option<()> {
+    fn head(&mut self, rest: &mut PieceReader<'_>) -> Option<()> {
         let (last_id, max_deleted_id, added) = (rest.id()?, rest.id()?, rest.number()?);
         self.builder.ids(last_id, max_deleted_id, added as u64);
         self.began = true;
         Some(())
     }
 
-    fn block(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn block(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(id), Some(data)) = (rest.id(), rest.bytes()) else { return Ok(None) };
-        self.builder.block(id, data.to_vec()).map(Some).ok_or(Error::Damaged("a stream's block"))
+        self.builder.block(id, data.to_vec()).map(Some).ok_or(Error::Corrupt("a stream's block"))
     }
 
-    fn group(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn group(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(name), Some(last_id), Some(read)) = (rest.bytes(), rest.id(), rest.option()) else {
             return Ok(None);
         };
-        self.close()?;
+        self.finish_group()?;
         self.group = Some(Group::new(name, last_id, read.map(|read| read as u64)));
         Ok(Some(()))
     }
 
-    fn consumer(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn consumer(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(name), Some(seen), Some(active)) = (rest.bytes(), rest.number(), rest.option()) else {
             return Ok(None);
         };
         let group = self.group.as_mut().filter(|group| group.pending_len() == 0);
         let consumer = Consumer::new(name, Millis(seen), active.map(Millis));
         let added = group.is_some_and(|group| group.add_consumer(consumer));
-        if added { Ok(Some(())) } else { Err(Error::Damaged("a consumer")) }
+        if added { Ok(Some(())) } else { Err(Error::Corrupt("a consumer")) }
     }
 
-    fn pending(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn pending(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(id), Some(rank), Some(delivered), Some(deliveries)) =
             (rest.id(), rest.array::<4>(), rest.number(), rest.number())
         else {
             return Ok(None);
         };
-        let damaged = || Error::Damaged("a pending entry");
+        let damaged = || Error::Corrupt("a pending entry");
         let group = self.group.as_mut().ok_or_else(damaged)?;
         let consumer = group.consumer_at(u32::from_le_bytes(rank) as usize).ok_or_else(damaged)?;
         let name: Blob = consumer.name().clone();
@@ -274,29 +274,29 @@ impl StreamBuild {
         Ok(Some(()))
     }
 
-    fn memory(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn memory(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(seconds), Some(messages_max), Some(added), Some(duplicates)) =
             (rest.number(), rest.number(), rest.number(), rest.number())
         else {
             return Ok(None);
         };
-        self.close()?;
-        let memory = ProducerMemory { seconds: seconds as u64, messages_max: messages_max as u64 };
+        self.finish_group()?;
+        let memory = ProducerRetention { seconds: seconds as u64, messages_max: messages_max as u64 };
         let producers = Producers::new(memory, added as u64, duplicates as u64);
         self.producers = Some((producers, Blob::EMPTY));
         Ok(Some(()))
     }
 
-    fn producer(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn producer(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let Some(name) = rest.bytes() else { return Ok(None) };
-        let (_, producer) = self.producers.as_mut().ok_or(Error::Damaged("a producer"))?;
+        let (_, producer) = self.producers.as_mut().ok_or(Error::Corrupt("a producer"))?;
         *producer = Blob::shared(name);
         Ok(Some(()))
     }
 
-    fn message(&mut self, rest: &mut Rest<'_>) -> Result<Option<()>, Error> {
+    fn message(&mut self, rest: &mut PieceReader<'_>) -> Result<Option<()>, Error> {
         let (Some(entry), Some(id)) = (rest.id(), rest.bytes()) else { return Ok(None) };
-        let damaged = || Error::Damaged("a producer's message");
+        let damaged = || Error::Corrupt("a producer's message");
         let (producers, producer) = self.producers.as_mut().ok_or_else(damaged)?;
         producers
             .restore(producer, ProducerMessage { id: Blob::shared(id), entry })
@@ -304,9 +304,9 @@ impl StreamBuild {
             .ok_or_else(damaged)
     }
 
-    fn close(&mut self) -> Result<(), Error> {
+    fn finish_group(&mut self) -> Result<(), Error> {
         match self.group.take() {
-            Some(group) => self.builder.group(group).ok_or(Error::Damaged("a duplicate consumer group")),
+            Some(group) => self.builder.group(group).ok_or(Error::Corrupt("a duplicate consumer group")),
             None => Ok(()),
         }
     }
@@ -328,9 +328,9 @@ fn push_option(out: &mut Vec<u8>, number: Option<i64>) {
 }
 
 /// What is left of a piece, or not yet there of it.
-struct Rest<'a>(&'a [u8]);
+struct PieceReader<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> PieceReader<'a> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (array, rest) = self.0.split_first_chunk()?;
         self.0 = rest;

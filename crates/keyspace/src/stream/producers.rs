@@ -17,28 +17,28 @@ pub struct Producers(Arc<State>);
 
 #[derive(Clone, Debug)]
 struct State {
-    memory: ProducerMemory,
+    retention: ProducerRetention,
     /// Messages that were ever added, and that came again.
     added: u64,
     duplicates: u64,
     /// Messages that are known, of all producers.
-    known: usize,
+    retained: usize,
     /// By name.
     producers: CowTree<Producer>,
 }
 
 /// How long, and how many, messages of a producer are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerMemory {
+pub struct ProducerRetention {
     /// Seconds.
     pub seconds: u64,
     /// Messages of each producer.
     pub messages_max: u64,
 }
 
-impl Default for ProducerMemory {
-    fn default() -> ProducerMemory {
-        ProducerMemory { seconds: 100, messages_max: 100 }
+impl Default for ProducerRetention {
+    fn default() -> ProducerRetention {
+        ProducerRetention { seconds: 100, messages_max: 100 }
     }
 }
 
@@ -103,56 +103,62 @@ impl Producer {
     }
 
     fn find(&self, id: &[u8]) -> Option<StreamId> {
-        self.by_id.get(self.place(id)).filter(|message| *message.id == *id).map(|message| message.entry)
+        self.by_id.get(self.lower_bound(id)).filter(|message| *message.id == *id).map(|message| message.entry)
     }
 
-    fn place(&self, id: &[u8]) -> usize {
+    fn lower_bound(&self, id: &[u8]) -> usize {
         self.by_id.partition_point(|message| *message.id < *id)
     }
 
     fn push(&mut self, message: ProducerMessage) {
-        let at = self.place(&message.id);
+        let at = self.lower_bound(&message.id);
         self.by_id.insert(at, message.clone());
         self.by_entry.push_back(message);
     }
 
-    fn forget_first(&mut self) {
+    fn remove_oldest(&mut self) {
         if let Some(message) = self.by_entry.pop_front() {
-            self.by_id.remove(self.place(&message.id));
+            self.by_id.remove(self.lower_bound(&message.id));
         }
     }
 
     /// Forgets what is too old; how much that was.
-    fn forget_old(&mut self, memory: ProducerMemory, now: Millis) -> usize {
+    fn remove_expired(&mut self, memory: ProducerRetention, now: Millis) -> usize {
         let before = self.by_entry.len();
-        while self.by_entry.first().is_some_and(|message| memory.is_over(message.entry, now)) {
-            self.forget_first();
+        while self.by_entry.first().is_some_and(|message| memory.is_expired(message.entry, now)) {
+            self.remove_oldest();
         }
         before - self.by_entry.len()
     }
 }
 
-impl ProducerMemory {
-    fn is_over(self, entry: StreamId, now: Millis) -> bool {
+impl ProducerRetention {
+    fn is_expired(self, entry: StreamId, now: Millis) -> bool {
         entry.ms.saturating_add(self.seconds.saturating_mul(1000)) <= u64::try_from(now.0).unwrap_or(0)
     }
 }
 
 impl Default for Producers {
     fn default() -> Producers {
-        Producers::new(ProducerMemory::default(), 0, 0)
+        Producers::new(ProducerRetention::default(), 0, 0)
     }
 }
 
 impl Producers {
     /// Nobody yet, but for what was counted before.
-    pub fn new(memory: ProducerMemory, added: u64, duplicates: u64) -> Producers {
-        Producers(Arc::new(State { memory, added, duplicates, known: 0, producers: CowTree::new() }))
+    pub fn new(memory: ProducerRetention, added: u64, duplicates: u64) -> Producers {
+        Producers(Arc::new(State {
+            retention: memory,
+            added,
+            duplicates,
+            retained: 0,
+            producers: CowTree::new(),
+        }))
     }
 
     /// How long, and how many, messages are known.
-    pub fn memory(&self) -> ProducerMemory {
-        self.0.memory
+    pub fn retention(&self) -> ProducerRetention {
+        self.0.retention
     }
 
     /// Messages that were ever added.
@@ -166,8 +172,8 @@ impl Producers {
     }
 
     /// Messages that are known, of all producers.
-    pub fn known(&self) -> usize {
-        self.0.known
+    pub fn retained(&self) -> usize {
+        self.0.retained
     }
 
     /// The producers, by name.
@@ -185,23 +191,23 @@ impl Producers {
 
     /// The entry that a message became, if it is known.
     pub fn find(&self, producer: &[u8], id: &[u8], now: Millis) -> Option<StreamId> {
-        let found = self.0.producers.get(self.place(producer)).filter(|found| *found.name == *producer);
-        found.and_then(|found| found.find(id)).filter(|entry| !self.0.memory.is_over(*entry, now))
+        let found = self.0.producers.get(self.lower_bound(producer)).filter(|found| *found.name == *producer);
+        found.and_then(|found| found.find(id)).filter(|entry| !self.0.retention.is_expired(*entry, now))
     }
 
     /// Counts a message that came again.
-    pub fn note_duplicate(&mut self) {
+    pub fn record_duplicate(&mut self) {
         Arc::make_mut(&mut self.0).duplicates += 1;
     }
 
     /// Notes the entry that a message has become, which is the last one of the stream; forgets what there is no room for, or
     /// what is too old.
-    pub fn note(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
-        let memory = self.0.memory;
+    pub fn record(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
+        let memory = self.0.retention;
         self.change(producer, |producer| {
-            producer.forget_old(memory, now);
+            producer.remove_expired(memory, now);
             while producer.by_entry.len() as u64 >= memory.messages_max {
-                producer.forget_first();
+                producer.remove_oldest();
             }
             producer.push(ProducerMessage { id: Blob::shared(id), entry });
         });
@@ -210,20 +216,20 @@ impl Producers {
         // Producers that say nothing any more go in turn: two are looked at for each message, which brings one at most.
         for step in 0..2 {
             let at = (state.added.wrapping_mul(2) + step) as usize % state.producers.len();
-            let (forgotten, is_silent) = state
+            let (forgotten, is_idle) = state
                 .producers
-                .update(at, |producer| (producer.forget_old(memory, now), producer.by_entry.is_empty()))
+                .update(at, |producer| (producer.remove_expired(memory, now), producer.by_entry.is_empty()))
                 .unwrap_or_default();
-            state.known -= forgotten;
-            if is_silent {
+            state.retained -= forgotten;
+            if is_idle {
                 state.producers.remove(at);
             }
         }
     }
 
     /// Sets how much is known from now on. Another memory begins empty.
-    pub fn set_memory(&mut self, memory: ProducerMemory) {
-        if memory != self.0.memory {
+    pub fn set_retention(&mut self, memory: ProducerRetention) {
+        if memory != self.0.retention {
             *self = Producers::new(memory, self.0.added, self.0.duplicates);
         }
     }
@@ -236,13 +242,13 @@ impl Producers {
         })
     }
 
-    fn place(&self, name: &[u8]) -> usize {
+    fn lower_bound(&self, name: &[u8]) -> usize {
         self.0.producers.partition_point(|producer| *producer.name < *name)
     }
 
     /// Changes a producer, who may be a new one.
     fn change<T>(&mut self, name: &[u8], change: impl FnOnce(&mut Producer) -> T) -> T {
-        let at = self.place(name);
+        let at = self.lower_bound(name);
         let state = Arc::make_mut(&mut self.0);
         if state.producers.get(at).is_none_or(|producer| *producer.name != *name) {
             state.producers.insert(at, Producer::new(name));
@@ -253,7 +259,7 @@ impl Producers {
             (result, before, producer.by_entry.len())
         });
         let (result, before, after) = changed.expect("the producer exists or was just inserted");
-        state.known = state.known + after - before;
+        state.retained = state.retained + after - before;
         result
     }
 }
@@ -272,9 +278,9 @@ mod tests {
         let (producer, message) = (producer.as_bytes(), message.as_bytes());
         let is_new = producers.find(producer, message, now).is_none();
         if is_new {
-            producers.note(producer, message, id(ms), now)
+            producers.record(producer, message, id(ms), now)
         } else {
-            producers.note_duplicate()
+            producers.record_duplicate()
         }
         is_new
     }
@@ -282,7 +288,7 @@ mod tests {
     #[test]
     fn the_last_messages_of_each_producer_are_known() {
         let mut producers = Producers::default();
-        producers.set_memory(ProducerMemory { seconds: 60, messages_max: 3 });
+        producers.set_retention(ProducerRetention { seconds: 60, messages_max: 3 });
         for (ms, message) in (1..).zip(["a", "b", "c"]) {
             assert!(send(&mut producers, "p", message, ms));
             assert!(send(&mut producers, "q", message, ms));
@@ -295,16 +301,16 @@ mod tests {
             [false, true, true]
         );
         assert!(!send(&mut producers, "q", "a", 5));
-        assert_eq!((producers.known(), producers.added(), producers.duplicates()), (6, 7, 2));
+        assert_eq!((producers.retained(), producers.added(), producers.duplicates()), (6, 7, 2));
         // The same memory changes nothing, another one forgets all but the counts.
-        producers.set_memory(producers.memory());
-        assert_eq!(producers.known(), 6);
-        producers.set_memory(ProducerMemory::default());
-        assert_eq!((producers.known(), producers.iter().len(), producers.added()), (0, 0, 7));
+        producers.set_retention(producers.retention());
+        assert_eq!(producers.retained(), 6);
+        producers.set_retention(ProducerRetention::default());
+        assert_eq!((producers.retained(), producers.iter().len(), producers.added()), (0, 0, 7));
     }
 
     #[test]
-    fn what_is_old_is_forgotten_and_silent_producers_are_too() {
+    fn old_messages_and_idle_producers_are_dropped() {
         let mut producers = Producers::default();
         for producer in 0..50 {
             assert!(send(&mut producers, &producer.to_string(), "a", 1000));
@@ -315,19 +321,19 @@ mod tests {
         for message in 0..100 {
             assert!(send(&mut producers, "8", &message.to_string(), 102_000 + message));
         }
-        assert_eq!((producers.iter().len(), producers.known()), (2, 101));
+        assert_eq!((producers.iter().len(), producers.retained()), (2, 101));
         assert_eq!(producers.iter().map(|producer| producer.messages().len()).sum::<usize>(), 101);
     }
 
     #[test]
-    fn what_was_known_elsewhere_has_its_order() {
-        let mut producers = Producers::new(ProducerMemory::default(), 9, 1);
+    fn restore_rejects_duplicates_and_wrong_order() {
+        let mut producers = Producers::new(ProducerRetention::default(), 9, 1);
         let message = |text: &[u8], ms| ProducerMessage { id: Blob::shared(text), entry: id(ms) };
         assert_eq!(producers.restore(b"p", message(b"b", 2)), Some(()));
         assert_eq!(producers.restore(b"p", message(b"a", 3)), Some(()));
         for wrong in [message(b"c", 3), message(b"a", 4)] {
             assert_eq!(producers.restore(b"p", wrong), None);
         }
-        assert_eq!(producers.known(), 2);
+        assert_eq!(producers.retained(), 2);
     }
 }

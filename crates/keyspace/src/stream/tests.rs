@@ -35,16 +35,16 @@ fn append(entries: &mut StreamEntries, id: StreamId, pairs: &[&str], limits: Str
 /// Takes a stream apart and puts it together again, as a snapshot does.
 fn reload(stream: &StreamValue) -> StreamValue {
     let mut bytes = Vec::new();
-    let mut walk = StreamWalk::new(stream, StreamPlace::default());
+    let mut walk = StreamWalk::new(stream, StreamPosition::default());
     loop {
         // From any place on, the walk goes on as if it had never stopped.
-        walk = StreamWalk::new(stream, walk.place());
+        walk = StreamWalk::new(stream, walk.position());
         if !walk.next_piece(&mut bytes) {
             break;
         }
     }
     assert_eq!(bytes.len(), stream.encoded_bytes());
-    let mut build = StreamBuild::default();
+    let mut build = StreamDecoder::default();
     let mut rest = &bytes[..];
     while let Some(taken) = build.take(rest).expect("what was written is read") {
         rest = &rest[taken..];
@@ -168,7 +168,7 @@ fn trimming_takes_whole_blocks_or_all_it_should() {
 }
 
 #[test]
-fn what_is_pending_belongs_to_one_consumer() {
+fn a_pending_entry_belongs_to_one_consumer() {
     let mut stream = StreamValue::new();
     append(stream.entries_mut(), id(1, 0), &["f", "v"], StreamLimits::default());
     assert!(stream.add_group(Group::new(b"g", StreamId::MIN, None)));
@@ -195,7 +195,7 @@ fn what_is_pending_belongs_to_one_consumer() {
     let again = reload(&stream);
     assert_eq!(again.heap_bytes(), stream.heap_bytes());
     let removed = stream.change_group(b"g", |_, group| {
-        (group.confirm(id(2, 0)), group.confirm(id(2, 0)), group.remove_consumer(&long))
+        (group.acknowledge(id(2, 0)), group.acknowledge(id(2, 0)), group.remove_consumer(&long))
     });
     assert_eq!(removed, Some((true, false, Some(1))));
     assert_eq!(stream.group(b"g").map(Group::pending_len), Some(0));
@@ -281,26 +281,26 @@ proptest! {
         prop_assert_eq!(&found, &expected);
         let mut range = stream.entries().range(start, end);
         let mut backwards: Vec<StreamId> =
-            std::iter::from_fn(|| range.next_from_behind()).map(|entry| entry.id()).collect();
+            std::iter::from_fn(|| range.next_back()).map(|entry| entry.id()).collect();
         backwards.reverse();
         prop_assert_eq!(backwards, expected);
     }
 }
 
 #[test]
-fn what_producers_have_added_outlives_a_snapshot() {
+fn producer_state_survives_a_snapshot() {
     let mut stream = StreamValue::new();
     append(stream.entries_mut(), id(5, 0), &["f", "1"], StreamLimits::default());
     stream.add_group(Group::new(b"g", id(0, 0), None));
     for n in 1..400u64 {
         let producer = format!("producer {}", n % 7);
-        stream.producers_mut().note(producer.as_bytes(), &n.to_le_bytes(), id(n, 0), Millis(n as i64));
+        stream.producers_mut().record(producer.as_bytes(), &n.to_le_bytes(), id(n, 0), Millis(n as i64));
     }
-    stream.producers_mut().note_duplicate();
+    stream.producers_mut().record_duplicate();
     let again = reload(&stream);
     assert_eq!(again.heap_bytes(), stream.heap_bytes());
     let (before, after) = (stream.producers().expect("some"), again.producers().expect("they are kept"));
-    assert_eq!((after.known(), after.added(), after.duplicates()), (399, 399, 1));
+    assert_eq!((after.retained(), after.added(), after.duplicates()), (399, 399, 1));
     assert_eq!(after.find(b"producer 3", &3u64.to_le_bytes(), Millis(400)), Some(id(3, 0)));
-    assert_eq!(before.memory(), after.memory());
+    assert_eq!(before.retention(), after.retention());
 }

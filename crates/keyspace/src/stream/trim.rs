@@ -69,7 +69,7 @@ impl StreamEntries {
             });
         }
         if count > 0 {
-            self.find_first();
+            self.update_first_id();
         }
         Trimmed { count, blocks }
     }

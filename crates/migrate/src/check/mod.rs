@@ -9,16 +9,16 @@
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use quorate_commands::rdb::{self, Shape};
+use quorate_commands::rdb::{self, LoadOptions};
 use quorate_commands::{Args, EventClasses, Events, Route, State, WriteContext, resolve, write};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
 use crate::connection::request_name;
 use crate::deferral::Deferral;
-use crate::error::shown;
+use crate::error::quoted;
 use crate::rdb::{Key, Part, Type};
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use crate::scan::libraries;
 use crate::sink::Sink;
 use crate::{Connection, Databases, Error, OnConflict};
@@ -28,7 +28,7 @@ const DATABASES_MIN: u32 = 16;
 /// No size limit of a target can be set below this.
 const SIZE_LIMIT_MIN: usize = 1 << 20;
 /// Keys per pipeline of `EXISTS`.
-const KEYS_PER_TURN: usize = 1000;
+const KEYS_PER_PIPELINE: usize = 1000;
 
 /// The limits on a request, with their defaults.
 const STRING_LIMIT: (&str, usize) = ("proto-max-bulk-len", 512 << 20);
@@ -106,14 +106,14 @@ impl<'a> Check<'a> {
             return Err(Error::Unimportable(format!(
                 "key {} would be written to database {} twice; use --on-conflict replace to keep the last value, or \
                  --on-conflict skip to keep the first",
-                shown(&key.name),
+                quoted(&key.name),
                 key.db
             )));
         }
         if !self.is_target_empty {
             self.unchecked.push((key.db, key.name.clone()));
         }
-        if self.unchecked.len() >= KEYS_PER_TURN { self.finish() } else { Ok(()) }
+        if self.unchecked.len() >= KEYS_PER_PIPELINE { self.finish() } else { Ok(()) }
     }
 
     fn database(&mut self, db: u32) -> Result<(), Error> {
@@ -155,7 +155,7 @@ impl<'a> Check<'a> {
                 Ok(pair.as_array().and_then(|pair| pair.get(1)?.as_str()?.parse().ok()).unwrap_or(default))
             }
             // The user may not read settings, so only the target can tell.
-            Err(Error::Refused { .. }) => Ok(usize::MAX),
+            Err(Error::Rejected { .. }) => Ok(usize::MAX),
             Err(error) => Err(error),
         }
     }
@@ -165,7 +165,7 @@ impl<'a> Check<'a> {
         self.has_libraries = true;
         match libraries(target) {
             Ok(found) => found.values().for_each(|code| drop(self.run(&[b"FUNCTION", b"LOAD", code]))),
-            Err(Error::Refused { .. }) => {}
+            Err(Error::Rejected { .. }) => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -191,7 +191,7 @@ impl<'a> Check<'a> {
             return other_databases.into_iter().flatten().try_for_each(|db| self.database(db));
         }
         match self.run(args) {
-            Err(text) if !Refusal::of(text.as_bytes()).depends_on_data() => {
+            Err(text) if !Rejection::of(text.as_bytes()).depends_on_data() => {
                 let what = format!("the command {} ({})", request_name(args), text.escape_debug());
                 // The reader knows the offset.
                 Err(Error::Unsupported { offset: 0, what })
@@ -234,8 +234,8 @@ impl<'a> Check<'a> {
 impl Sink for Check<'_> {
     fn restore(&mut self, key: &Key, payload: &[u8]) -> Result<(), Error> {
         self.key(key)?;
-        self.size(payload.len(), payload.len(), || format!("key {}", shown(&key.name)))?;
-        let shape = Shape { seed: Seed([0; 16]), settings: &self.scratch.settings };
+        self.size(payload.len(), payload.len(), || format!("key {}", quoted(&key.name)))?;
+        let shape = LoadOptions { seed: Seed([0; 16]), settings: &self.scratch.settings };
         rdb::restore(payload, shape).map(drop).map_err(|error| corrupt(key, error))
     }
 
@@ -254,12 +254,12 @@ impl Sink for Check<'_> {
             Part::Expiries(_) => (Vec::new(), Vec::new()),
         };
         if let Some(member) = members.iter().find(|member| open.members.is_repeated(member)) {
-            return Err(corrupt(&open.key, format!("{} occurs twice", shown(member))));
+            return Err(corrupt(&open.key, format!("{} occurs twice", quoted(member))));
         }
         let sizes = || members.iter().chain(&values).map(|bytes| bytes.len());
         open.bytes += sizes().sum::<usize>();
         let string_bytes = if open.kind == Type::String { open.bytes } else { sizes().max().unwrap_or(0) };
-        self.size(string_bytes, sizes().sum(), || format!("key {}", shown(&open.key.name)))?;
+        self.size(string_bytes, sizes().sum(), || format!("key {}", quoted(&open.key.name)))?;
         self.open = Some(open);
         Ok(())
     }
@@ -274,11 +274,11 @@ impl Sink for Check<'_> {
         let Err(text) = self.run(&self.on_conflict.function_load(code)) else { return Ok(()) };
         let library = format!(
             "the function library {}",
-            shown(code.split(|byte| *byte == b'\n').next().unwrap_or(code))
+            quoted(code.split(|byte| *byte == b'\n').next().unwrap_or(code))
         );
-        match (Refusal::of(text.as_bytes()), self.on_conflict) {
-            (Refusal::LibraryExists, OnConflict::Skip) => Ok(()),
-            (Refusal::LibraryExists, OnConflict::Error) => Err(Error::Conflict(library)),
+        match (Rejection::of(text.as_bytes()), self.on_conflict) {
+            (Rejection::LibraryExists, OnConflict::Skip) => Ok(()),
+            (Rejection::LibraryExists, OnConflict::Error) => Err(Error::Conflict(library)),
             _ => Err(Error::Unimportable(format!(
                 "cannot load {library}: {}; fix or delete it on the source, and save the file again",
                 text.escape_debug()
@@ -320,8 +320,8 @@ impl Sink for Check<'_> {
             target.flush()?;
             for (db, key) in keys {
                 let reply = target.receive()?;
-                if target.checked(reply, || format!("EXISTS {}", shown(key)))?.as_integer() == Some(1) {
-                    return Err(Error::Conflict(format!("key {} in database {db}", shown(key))));
+                if target.checked(reply, || format!("EXISTS {}", quoted(key)))?.as_integer() == Some(1) {
+                    return Err(Error::Conflict(format!("key {} in database {db}", quoted(key))));
                 }
             }
         }
@@ -336,7 +336,7 @@ pub(crate) fn require_databases(
     databases: &Databases,
 ) -> Result<(), Error> {
     let found = match source.databases() {
-        Err(Error::Refused { .. }) => Vec::new(),
+        Err(Error::Rejected { .. }) => Vec::new(),
         found => found?,
     };
     let mut needed =
@@ -346,7 +346,7 @@ pub(crate) fn require_databases(
 
 fn require_database(target: Option<&mut Connection>, db: u32) -> Result<(), Error> {
     let cause = match target.map(|target| target.call(&[b"SELECT", db.to_string().as_bytes()])) {
-        Some(Err(error @ Error::Refused { .. })) if !error.is_passing() => error.to_string(),
+        Some(Err(error @ Error::Rejected { .. })) if !error.is_transient() => error.to_string(),
         Some(reply) => return reply.map(drop),
         None => format!("a cluster has {DATABASES_MIN} databases by default, and no target was checked"),
     };
@@ -358,7 +358,10 @@ fn require_database(target: Option<&mut Connection>, db: u32) -> Result<(), Erro
 }
 
 fn corrupt(key: &Key, cause: impl std::fmt::Display) -> Error {
-    Error::Damaged { offset: key.offset, what: format!("corrupt value of key {}: {cause}", shown(&key.name)) }
+    Error::Corrupt {
+        offset: key.offset,
+        what: format!("corrupt value of key {}: {cause}", quoted(&key.name)),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 use quorate_keyspace::{StreamId, StreamLimits, StreamValue, Value};
 
 use super::*;
-use crate::fake::{Fake, Told, bulk};
+use crate::fake::{Fake, Recorder, bulk};
 use crate::files::{FileOptions, Report, check_files, import_files};
 use crate::rdb::repair_stream;
 use crate::{Target, TargetOptions};
@@ -35,8 +35,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 fn dry_run(bytes: &[u8]) -> (Result<Report, Error>, Vec<String>) {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, bytes).expect("a file");
-    let mut told = Told(Vec::new());
-    (check_files(file.path(), None, OnConflict::Error, &FileOptions::default(), &mut told), told.0)
+    let mut events = Recorder(Vec::new());
+    (check_files(file.path(), None, OnConflict::Error, &FileOptions::default(), &mut events), events.0)
 }
 
 /// Imports into a server; returns the result and the writes that the server received.
@@ -49,7 +49,7 @@ fn import(bytes: &[u8], reply: fn(&str) -> Option<String>) -> (Result<Report, Er
     });
     let target =
         Target::open(std::slice::from_ref(&server.address), TargetOptions::default()).expect("a target");
-    let result = import_files(file.path(), target, &FileOptions::default(), &mut Told(Vec::new()));
+    let result = import_files(file.path(), target, &FileOptions::default(), &mut Recorder(Vec::new()));
     let reads = ["SELECT", "EXISTS", "SMEMBERS", "FUNCTION LIST"];
     let mut writes = server.changes();
     writes.retain(|request| !reads.iter().any(|read| request.starts_with(read)));
@@ -152,7 +152,7 @@ fn what_redis_loads_is_imported() {
     }
     let out_of_memory =
         |request: &str| request.starts_with("LPUSH").then(|| "-OOM command not allowed\r\n".into());
-    assert!(matches!(import(&commands, out_of_memory).0, Err(Error::Refused { .. })));
+    assert!(matches!(import(&commands, out_of_memory).0, Err(Error::Rejected { .. })));
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_failed_replay_restores_the_expiries_that_it_deferred() {
         _ => None,
     };
     let (result, writes) = import(&aof(&["PEXPIREAT first 5", "SET full v"]), reply);
-    assert!(matches!(result, Err(Error::Refused { .. })), "{result:?}");
+    assert!(matches!(result, Err(Error::Rejected { .. })), "{result:?}");
     let expiries: Vec<_> = writes.iter().filter(|write| write.starts_with("PEXPIREAT")).collect();
     assert_eq!(expiries, ["PEXPIREAT first 7000000000000000005", "PEXPIREAT first 5 XX"]);
     assert_eq!(writes.last().expect("writes"), "DEL quorate:import:progress:deferred");

@@ -6,14 +6,14 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use quorate_commands::Settings;
-use quorate_commands::rdb::{self, Shape, crc64_after};
+use quorate_commands::rdb::{self, LoadOptions, crc64_update};
 use quorate_keyspace::{Group, Seed, StreamId, StreamValue, Value};
 
 use crate::rdb::{Part, Type, repair_stream};
 
 /// What a value holds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Held {
+pub(crate) struct Fingerprint {
     pub(super) digest: u64,
     /// When the first of its fields expires, if any does.
     pub(super) first_expiry: Option<i64>,
@@ -21,20 +21,20 @@ pub(crate) struct Held {
     pub(super) end: Option<i64>,
 }
 
-impl PartialEq for Held {
-    fn eq(&self, other: &Held) -> bool {
+impl PartialEq for Fingerprint {
+    fn eq(&self, other: &Fingerprint) -> bool {
         self.digest == other.digest
     }
 }
 
-impl Held {
+impl Fingerprint {
     /// What was found in another way than from a payload. Both sides have to be looked at alike.
-    pub(crate) fn other(digest: u64) -> Held {
-        Held { digest, first_expiry: None, end: None }
+    pub(crate) fn from_digest(digest: u64) -> Fingerprint {
+        Fingerprint { digest, first_expiry: None, end: None }
     }
 
     /// Whether a field has expired, so that another side may have it no longer.
-    pub(crate) fn has_changed(&self, now: i64) -> bool {
+    pub(crate) fn has_expired_field(&self, now: i64) -> bool {
         self.first_expiry.is_some_and(|at| at <= now)
     }
 
@@ -44,7 +44,7 @@ impl Held {
     }
 
     /// Whether no field is left.
-    pub(crate) fn has_ended(&self, now: i64) -> bool {
+    pub(crate) fn is_fully_expired(&self, now: i64) -> bool {
         self.end.is_some_and(|at| at <= now)
     }
 }
@@ -78,7 +78,7 @@ impl Digest {
     fn element(&mut self, element: &[u8]) {
         match self.kind {
             Type::String => {
-                self.sum = crc64_after(self.sum, element);
+                self.sum = crc64_update(self.sum, element);
                 self.len += element.len() as u64;
             }
             Type::List => {
@@ -111,9 +111,9 @@ impl Digest {
         self.len += 1;
     }
 
-    pub(crate) fn finish(self) -> Held {
+    pub(crate) fn finish(self) -> Fingerprint {
         let has_expiries = self.expiring > 0;
-        Held {
+        Fingerprint {
             digest: hashed((self.kind as u8, self.len, self.sum)),
             first_expiry: has_expiries.then_some(self.first_expiry),
             end: (has_expiries && self.expiring == self.len).then_some(self.last_expiry),
@@ -132,7 +132,7 @@ fn hashed(what: impl Hash) -> u64 {
 ///
 /// # Errors
 /// It holds no value.
-pub(crate) fn of_payload(payload: &[u8]) -> Result<Held, rdb::Error> {
+pub(crate) fn of_payload(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
     of_payload_with(payload, &Some)
 }
 
@@ -140,15 +140,15 @@ pub(crate) fn of_payload(payload: &[u8]) -> Result<Held, rdb::Error> {
 pub(crate) fn of_payload_with(
     payload: &[u8],
     field_expiry: &dyn Fn(i64) -> Option<i64>,
-) -> Result<Held, rdb::Error> {
+) -> Result<Fingerprint, rdb::Error> {
     let repaired = repair_stream(payload);
     let payload = repaired.as_deref().unwrap_or(payload);
     let settings = Settings::default();
-    let value = rdb::restore(payload, Shape { seed: Seed([0; 16]), settings: &settings })?;
+    let value = rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings })?;
     Ok(of_value(&value, field_expiry))
 }
 
-fn of_value(value: &Value, field_expiry: &dyn Fn(i64) -> Option<i64>) -> Held {
+fn of_value(value: &Value, field_expiry: &dyn Fn(i64) -> Option<i64>) -> Fingerprint {
     let mut text = Vec::new();
     let mut digest = Digest::new(match value {
         Value::String(_) => Type::String,
@@ -178,7 +178,7 @@ fn of_value(value: &Value, field_expiry: &dyn Fn(i64) -> Option<i64>) -> Held {
         }),
         Value::SortedSet(set) => set.iter().for_each(|(member, score)| digest.score(member, score)),
         Value::Stream(stream) => {
-            return Held { digest: of_stream(stream), first_expiry: None, end: None };
+            return Fingerprint { digest: of_stream(stream), first_expiry: None, end: None };
         }
         other => unreachable!("there is no type {}", other.type_name()),
     }
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_every_server_whose_files_are_read_are_compared() {
+    fn payloads_of_all_rdb_versions_are_compared() {
         let digest = |version| of_payload(&payload_of(version, 0, b"\x0212"));
         for version in [6, 11, 12, 15, 80, 99] {
             assert_eq!(digest(version), digest(10), "version {version}");
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_expires_in_a_hash_is_part_of_it() {
+    fn field_expiries_are_part_of_the_digest() {
         let digest = |first: i64, fields: &[u8]| {
             let value = [&first.to_le_bytes()[..], fields].concat();
             of_payload(&payload_of(12, 24, &value)).expect("a hash")
@@ -265,7 +265,9 @@ mod tests {
         assert_eq!(some, digest(4, b"\x02\x00\x01c\x01d\x02\x01a\x01b"));
         assert_ne!(some, digest(6, b"\x02\x01\x01a\x01b\x00\x01c\x01d"));
         assert_ne!(some, all);
-        let seen = |held: &Held| [4, 5, 7].map(|now| (held.has_changed(now), held.has_ended(now)));
+        let seen = |held: &Fingerprint| {
+            [4, 5, 7].map(|now| (held.has_expired_field(now), held.is_fully_expired(now)))
+        };
         assert_eq!(seen(&some), [(false, false), (true, false), (true, false)]);
         assert_eq!(seen(&all), [(false, false), (true, false), (true, true)]);
     }

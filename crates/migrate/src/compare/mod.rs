@@ -13,17 +13,17 @@ use std::io::Read;
 use quorate_resp::Value;
 
 use self::digest::Digest;
-pub(crate) use self::digest::{Held, of_payload_with};
-pub(crate) use self::servers::{compare_servers, only_in_target, page};
+pub(crate) use self::digest::{Fingerprint, of_payload_with};
+pub(crate) use self::servers::{compare_servers, only_in_target, parse_scan_page};
 use crate::deferral::{Deferral, Scope};
-use crate::error::shown;
+use crate::error::quoted;
 use crate::rdb::{Item, Key, Reader};
 use crate::{Connection, Databases, Error, Observer, Progress};
 
 /// Keys that are asked for at once.
-const KEYS_PER_TURN: usize = 64;
+const KEYS_PER_PIPELINE: usize = 64;
 /// Differences that are named one by one.
-const NAMED_MAX: usize = 20;
+const EXAMPLES_MAX: usize = 20;
 
 /// What came of it.
 #[derive(Debug, Clone, Default)]
@@ -37,20 +37,20 @@ pub struct Comparison {
     /// Keys that differ, or are on one side only.
     pub different: u64,
     /// The first of them, and how they differ.
-    pub named: Vec<String>,
+    pub examples: Vec<String>,
 }
 
 impl Comparison {
     fn differs(&mut self, db: u32, key: &[u8], how: &str) {
         self.different += 1;
-        if self.named.len() < NAMED_MAX {
-            self.named.push(format!("database {db}, key {}: {how}", shown(key)));
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(format!("database {db}, key {}: {how}", quoted(key)));
         }
     }
 }
 
 /// A value's digest and expiry on one side; none where the key is not there.
-pub(crate) type Side = Option<(Held, Option<i64>)>;
+pub(crate) type Side = Option<(Fingerprint, Option<i64>)>;
 
 impl Comparison {
     /// Takes up what another one has found.
@@ -59,15 +59,15 @@ impl Comparison {
         self.same += more.same;
         self.expired += more.expired;
         self.different += more.different;
-        self.named.extend(more.named);
-        self.named.truncate(NAMED_MAX);
+        self.examples.extend(more.examples);
+        self.examples.truncate(EXAMPLES_MAX);
     }
 
-    pub(crate) fn enter(&mut self, db: u32, key: &[u8], left: Side, right: Side, now: i64) {
+    pub(crate) fn record(&mut self, db: u32, key: &[u8], left: Side, right: Side, now: i64) {
         self.keys += 1;
         let is_due = |side: &Side| {
             let has_expired = |expires: &Option<i64>| expires.is_some_and(|at| at <= now);
-            side.as_ref().is_some_and(|(held, expires)| has_expired(expires) || held.has_ended(now))
+            side.as_ref().is_some_and(|(held, expires)| has_expired(expires) || held.is_fully_expired(now))
         };
         match (&left, &right) {
             _ if left == right => self.same += 1,
@@ -77,7 +77,9 @@ impl Comparison {
             (_, None) => self.differs(db, key, "missing in the target"),
             (None, _) => self.differs(db, key, "present in the target but not in the source"),
             // One side has a field no longer.
-            (Some((a, _)), Some((b, _))) if a != b && (a.has_changed(now) || b.has_changed(now)) => {
+            (Some((a, _)), Some((b, _)))
+                if a != b && (a.has_expired_field(now) || b.has_expired_field(now)) =>
+            {
                 self.expired += 1;
             }
             (Some((a, _)), Some((b, _))) if a != b => self.differs(db, key, "the values differ"),
@@ -105,7 +107,7 @@ pub fn compare_file(
     observer: &mut dyn Observer,
 ) -> Result<Comparison, Error> {
     let mut comparison = Comparison::default();
-    let mut turn: Vec<(Key, Held)> = Vec::with_capacity(KEYS_PER_TURN);
+    let mut batch: Vec<(Key, Fingerprint)> = Vec::with_capacity(KEYS_PER_PIPELINE);
     let mut parts: Option<(Key, Digest)> = None;
     let before = progress.bytes;
     loop {
@@ -113,11 +115,11 @@ pub fn compare_file(
         progress.bytes = before + reader.offset();
         match item {
             Item::Whole(key, payload) => {
-                let digest = digest::of_payload(&payload).map_err(|error| Error::Damaged {
+                let digest = digest::of_payload(&payload).map_err(|error| Error::Corrupt {
                     offset: key.offset,
-                    what: format!("key {}: {error}", shown(&key.name)),
+                    what: format!("key {}: {error}", quoted(&key.name)),
                 })?;
-                turn.push((key, digest));
+                batch.push((key, digest));
             }
             Item::Begin(key, kind) => parts = Some((key, Digest::new(kind))),
             Item::Part(part) => {
@@ -125,95 +127,95 @@ pub fn compare_file(
                     digest.add(&part);
                 }
             }
-            Item::Complete => turn.extend(parts.take().map(|(key, digest)| (key, digest.finish()))),
+            Item::Complete => batch.extend(parts.take().map(|(key, digest)| (key, digest.finish()))),
             Item::End { .. } => {
-                settle(&mut turn, server, databases, &mut comparison)?;
+                compare_batch(&mut batch, server, databases, &mut comparison)?;
                 observer.progress(progress)?;
                 return Ok(comparison);
             }
-            Item::Note { .. } | Item::Function(_) | Item::Module(_) | Item::Empty(_) => {}
+            Item::Aux { .. } | Item::Function(_) | Item::Module(_) | Item::Empty(_) => {}
             Item::Unsupported(..) => {}
         }
-        if turn.len() >= KEYS_PER_TURN {
-            progress.keys += turn.len() as u64;
-            settle(&mut turn, server, databases, &mut comparison)?;
+        if batch.len() >= KEYS_PER_PIPELINE {
+            progress.keys += batch.len() as u64;
+            compare_batch(&mut batch, server, databases, &mut comparison)?;
             observer.progress(progress)?;
         }
     }
 }
 
-fn settle(
-    turn: &mut Vec<(Key, Held)>,
+fn compare_batch(
+    batch: &mut Vec<(Key, Fingerprint)>,
     server: &mut Connection,
     databases: &Databases,
     comparison: &mut Comparison,
 ) -> Result<(), Error> {
-    turn.retain(|(key, _)| databases.to(key.db).is_some());
+    batch.retain(|(key, _)| databases.to(key.db).is_some());
     let mut selected = None;
-    for (key, _) in &*turn {
+    for (key, _) in &*batch {
         let db = databases.to(key.db).unwrap_or_default();
         if selected != Some(db) {
             server.queue(&[b"SELECT", db.to_string().as_bytes()])?;
             selected = Some(db);
         }
-        ask(server, &key.name, false)?;
+        queue_fetch(server, &key.name, false)?;
     }
     server.queue(&[b"TIME"])?;
     server.flush()?;
-    let mut sides = Vec::with_capacity(turn.len());
+    let mut sides = Vec::with_capacity(batch.len());
     let mut selected = None;
-    for (key, _) in &*turn {
+    for (key, _) in &*batch {
         let db = databases.to(key.db).unwrap_or_default();
         if selected != Some(db) {
             let reply = server.receive()?;
             server.checked(reply, || "SELECT".into())?;
             selected = Some(db);
         }
-        sides.push(answer(server, &key.name, false, None)?);
+        sides.push(read_fetch(server, &key.name, false, None)?);
     }
-    let now = time(server)?;
-    for ((key, digest), side) in turn.drain(..).zip(sides) {
+    let now = read_time(server)?;
+    for ((key, digest), side) in batch.drain(..).zip(sides) {
         let db = databases.to(key.db).unwrap_or_default();
-        comparison.enter(db, &key.name, Some((digest, key.expires)), side, now);
+        comparison.record(db, &key.name, Some((digest, key.expires)), side, now);
     }
     Ok(())
 }
 
 /// Asks for a value and its expiry.
-fn ask(server: &mut Connection, key: &[u8], is_old: bool) -> Result<(), Error> {
+fn queue_fetch(server: &mut Connection, key: &[u8], uses_pttl: bool) -> Result<(), Error> {
     // Two looks at one moment: a key may expire between them, and then its value is none.
-    server.queue(&[if is_old { b"PTTL" } else { b"PEXPIRETIME" }, key])?;
+    server.queue(&[if uses_pttl { b"PTTL" } else { b"PEXPIRETIME" }, key])?;
     server.queue(&[b"DUMP", key])
 }
 
 /// What the server says to [`ask`]. An old one says how long a key has to live, which stands in the expiry's place.
 /// With a `deferral`, expiries are reported as they will be once they are restored.
-fn answer(
+fn read_fetch(
     server: &mut Connection,
     key: &[u8],
-    is_old: bool,
+    uses_pttl: bool,
     deferral: Option<&Deferral>,
 ) -> Result<Side, Error> {
     let original = |scope, at| deferral.map_or(at, |deferral| deferral.original(scope, at));
-    let request = || format!("{} {}", if is_old { "PTTL" } else { "PEXPIRETIME" }, shown(key));
+    let request = || format!("{} {}", if uses_pttl { "PTTL" } else { "PEXPIRETIME" }, quoted(key));
     let expires = server.receive()?;
     let expires = server.checked(expires, request)?.as_integer().filter(|at| *at >= 0);
     let payload = server.receive()?;
-    let payload = server.checked(payload, || format!("DUMP {}", shown(key)))?;
+    let payload = server.checked(payload, || format!("DUMP {}", quoted(key)))?;
     let Value::Bulk(payload) = payload else { return Ok(None) };
     let digest = of_payload_with(&payload, &|at| Some(original(Scope::Field, at)));
     let digest = digest.map_err(|error| match error {
-        quorate_commands::rdb::Error::Type(_) => Error::NoCounterpart(shown(key)),
+        quorate_commands::rdb::Error::Type(_) => Error::UnsupportedType(quoted(key)),
         error => Error::Protocol {
             who: server.name().to_owned(),
-            what: format!("invalid DUMP payload of key {}: {error}", shown(key)),
+            what: format!("invalid DUMP payload of key {}: {error}", quoted(key)),
         },
     })?;
     Ok(Some((digest, expires.map(|at| original(Scope::Key, at)))))
 }
 
 /// The time on a server, in milliseconds; asked before.
-pub(crate) fn time(server: &mut Connection) -> Result<i64, Error> {
+pub(crate) fn read_time(server: &mut Connection) -> Result<i64, Error> {
     let reply = server.receive()?;
     let reply = server.checked(reply, || "TIME".into())?;
     let number = |i: usize| reply.as_array()?.get(i)?.as_str()?.parse::<i64>().ok();

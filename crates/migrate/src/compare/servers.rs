@@ -5,13 +5,13 @@
 
 use quorate_resp::Value;
 
-use super::{Comparison, KEYS_PER_TURN, Side, answer, ask, time};
+use super::{Comparison, KEYS_PER_PIPELINE, Side, queue_fetch, read_fetch, read_time};
 use crate::deferral::{Deferral, Scope};
 use crate::live::PROGRESS_KEY;
 use crate::{Connection, Databases, Error, Observer, Progress};
 
 /// How far apart expiries may be of which one is a time to live, asked a little before or after, in milliseconds.
-const OLD_SLACK_MILLIS: u64 = 2000;
+const PTTL_TOLERANCE_MILLIS: u64 = 2000;
 
 /// Compares all keys of the source's databases with the target's, and the target's with the source's. The import's own
 /// keys are left out, and the target's expiries are compared as they will be once they are restored.
@@ -25,34 +25,34 @@ pub(crate) fn compare_servers(
     deferral: &Deferral,
     progress: &mut Progress,
     observer: &mut dyn Observer,
-    mut each_turn: impl FnMut(&mut Connection) -> Result<(), Error>,
+    mut on_page: impl FnMut(&mut Connection) -> Result<(), Error>,
 ) -> Result<Comparison, Error> {
     let mut comparison = Comparison::default();
     // PEXPIRETIME is of 7.0.
-    let is_old = source.major_version()?.is_some_and(|major| major < 7);
+    let uses_pttl = source.major_version()?.is_some_and(|major| major < 7);
     let mut dbs: Vec<u32> = source.databases()?.into_iter().map(|(db, _)| db).collect();
     dbs.extend(target.databases()?.into_iter().map(|(db, _)| db));
     dbs.sort_unstable();
     dbs.dedup();
     for from in dbs {
         let Some(to) = databases.to(from) else { continue };
-        for is_back in [false, true] {
+        for is_reverse in [false, true] {
             let mut cursor = b"0".to_vec();
             loop {
-                each_turn(source)?;
+                on_page(source)?;
                 source.call(&[b"SELECT", from.to_string().as_bytes()])?;
                 target.call(&[b"SELECT", to.to_string().as_bytes()])?;
-                let walked = if is_back { &mut *target } else { &mut *source };
-                let count = KEYS_PER_TURN.to_string();
+                let walked = if is_reverse { &mut *target } else { &mut *source };
+                let count = KEYS_PER_PIPELINE.to_string();
                 let reply = walked.call(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
-                let (next, mut keys) = page(&reply);
+                let (next, mut keys) = parse_scan_page(&reply);
                 keys.retain(|key| !key.starts_with(PROGRESS_KEY));
-                if is_back {
+                if is_reverse {
                     // The others have been looked at.
                     keys = only_in_target(source, keys)?;
                 }
-                for keys in keys.chunks(KEYS_PER_TURN) {
-                    turn(source, target, from, keys, is_old, deferral, &mut comparison)?;
+                for keys in keys.chunks(KEYS_PER_PIPELINE) {
+                    compare_batch(source, target, from, keys, uses_pttl, deferral, &mut comparison)?;
                     progress.keys += keys.len() as u64;
                     observer.progress(progress)?;
                 }
@@ -67,7 +67,7 @@ pub(crate) fn compare_servers(
 }
 
 /// The cursor and the keys of a page of `SCAN`.
-pub(crate) fn page(reply: &Value) -> (Vec<u8>, Vec<Vec<u8>>) {
+pub(crate) fn parse_scan_page(reply: &Value) -> (Vec<u8>, Vec<Vec<u8>>) {
     let parts = reply.as_array().unwrap_or_default();
     let cursor = parts.first().and_then(Value::as_bytes).unwrap_or_default().to_vec();
     let keys = parts.get(1).and_then(Value::as_array).unwrap_or_default();
@@ -90,51 +90,51 @@ pub(crate) fn only_in_target(source: &mut Connection, keys: Vec<Vec<u8>>) -> Res
     Ok(only)
 }
 
-fn turn(
+fn compare_batch(
     source: &mut Connection,
     target: &mut Connection,
     db: u32,
     keys: &[Vec<u8>],
-    is_old: bool,
+    uses_pttl: bool,
     deferral: &Deferral,
     comparison: &mut Comparison,
 ) -> Result<(), Error> {
     source.queue(&[b"TIME"])?;
-    for (server, is_old) in [(&mut *source, is_old), (&mut *target, false)] {
+    for (server, uses_pttl) in [(&mut *source, uses_pttl), (&mut *target, false)] {
         for key in keys {
-            ask(server, key, is_old)?;
+            queue_fetch(server, key, uses_pttl)?;
         }
         server.queue(&[b"TIME"])?;
         server.flush()?;
     }
-    let asked = time(source)?;
+    let source_now = read_time(source)?;
     let mut late = Vec::new();
     let mut sides = Vec::with_capacity(keys.len());
     for key in keys {
         let (left, mut right) =
-            (answer(source, key, is_old, None), answer(target, key, false, Some(deferral))?);
+            (read_fetch(source, key, uses_pttl, None), read_fetch(target, key, false, Some(deferral))?);
         // It was left out.
-        if matches!(left, Err(Error::NoCounterpart(_))) {
+        if matches!(left, Err(Error::UnsupportedType(_))) {
             sides.push(None);
             continue;
         }
         let mut left = left?;
-        if is_old {
+        if uses_pttl {
             if let Some((_, Some(expires))) = &mut left {
-                *expires += asked;
+                *expires += source_now;
             }
             late.extend(align(&left, &mut right).map(|expires| (key, expires)));
         }
         sides.push(Some((left, right)));
     }
     // The earlier of two clocks would take a key that is due for one that is lost.
-    let now = time(source)?.max(time(target)?);
+    let now = read_time(source)?.max(read_time(target)?);
     for (key, expires) in late {
         target.call(&[b"PEXPIREAT", key, Scope::Key.deferred(expires).to_string().as_bytes()])?;
     }
     for (key, sides) in keys.iter().zip(sides) {
         let Some((left, right)) = sides else { continue };
-        comparison.enter(db, key, left, right, now);
+        comparison.record(db, key, left, right, now);
     }
     Ok(())
 }
@@ -145,7 +145,7 @@ fn align(source: &Side, target: &mut Side) -> Option<i64> {
     match (source, target) {
         (Some((value, Some(there))), Some((same, Some(here)))) if value == same => {
             let difference = std::mem::replace(here, *there).abs_diff(*there);
-            (difference > OLD_SLACK_MILLIS).then_some(*there)
+            (difference > PTTL_TOLERANCE_MILLIS).then_some(*there)
         }
         // Its time is up there. Here it goes by itself, as nothing tells it from a key that was not imported.
         (None, Some((_, Some(here)))) => {
@@ -158,30 +158,33 @@ fn align(source: &Side, target: &mut Side) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::digest::Held;
+    use super::super::digest::Fingerprint;
     use super::*;
 
-    fn held(digest: u64) -> Held {
-        Held { digest, first_expiry: None, end: None }
+    fn fingerprint(digest: u64) -> Fingerprint {
+        Fingerprint { digest, first_expiry: None, end: None }
     }
 
     #[test]
-    fn expiries_of_an_old_source_are_its_own() {
+    fn expiries_are_aligned_with_an_old_source() {
         let aligned = |source: Side, mut target: Side| (align(&source, &mut target), target);
         // A minute late, and a moment.
         assert_eq!(
-            aligned(Some((held(1), Some(90_000))), Some((held(1), Some(150_000)))),
-            (Some(90_000), Some((held(1), Some(90_000))))
+            aligned(Some((fingerprint(1), Some(90_000))), Some((fingerprint(1), Some(150_000)))),
+            (Some(90_000), Some((fingerprint(1), Some(90_000))))
         );
         assert_eq!(
-            aligned(Some((held(1), Some(90_000))), Some((held(1), Some(90_003)))),
-            (None, Some((held(1), Some(90_000))))
+            aligned(Some((fingerprint(1), Some(90_000))), Some((fingerprint(1), Some(90_003)))),
+            (None, Some((fingerprint(1), Some(90_000))))
         );
-        assert_eq!(aligned(None, Some((held(1), Some(90_000)))), (None, Some((held(1), Some(0)))));
+        assert_eq!(
+            aligned(None, Some((fingerprint(1), Some(90_000)))),
+            (None, Some((fingerprint(1), Some(0))))
+        );
         // These differ, and stay different.
-        for target in [Some((held(2), Some(150_000))), Some((held(1), None)), None] {
-            assert_eq!(aligned(Some((held(1), Some(90_000))), target), (None, target));
+        for target in [Some((fingerprint(2), Some(150_000))), Some((fingerprint(1), None)), None] {
+            assert_eq!(aligned(Some((fingerprint(1), Some(90_000))), target), (None, target));
         }
-        assert_eq!(aligned(None, Some((held(1), None))), (None, Some((held(1), None))));
+        assert_eq!(aligned(None, Some((fingerprint(1), None))), (None, Some((fingerprint(1), None))));
     }
 }

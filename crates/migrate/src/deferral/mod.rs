@@ -21,7 +21,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use quorate_commands::Settings;
-use quorate_commands::rdb::{self, Shape, kind};
+use quorate_commands::rdb::{self, LoadOptions, kind};
 use quorate_keyspace::{Millis, Seed};
 
 pub use self::restore::restore_expiries;
@@ -125,11 +125,12 @@ impl Deferral {
 
     /// A `DUMP` payload with its field expiries deferred; `None` if it has none. An invalid one is left to the target.
     pub(crate) fn defer_payload(&mut self, payload: &[u8]) -> Option<Vec<u8>> {
-        if !(kind::HASH_METADATA_BEFORE..=kind::HASH_LISTPACK_EX).contains(payload.first()?) {
+        if !(kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX).contains(payload.first()?) {
             return None;
         }
         let settings = Settings::default();
-        let mut value = rdb::restore(payload, Shape { seed: Seed([0; 16]), settings: &settings }).ok()?;
+        let mut value =
+            rdb::restore(payload, LoadOptions { seed: Seed([0; 16]), settings: &settings }).ok()?;
         let hash = value.as_hash_mut()?;
         let expiring: Vec<_> =
             hash.iter_with_expiries().filter_map(|(field, _, at)| Some((field.to_vec(), at?))).collect();

@@ -5,10 +5,10 @@
 use quorate_resp::Value;
 
 use super::{Deferral, HAS_FIELDS, HAS_KEYS, MARKER_KEY, RESTORING, Scope};
-use crate::compare::page;
+use crate::compare::parse_scan_page;
 use crate::connection::request_name;
-use crate::live::{PROGRESS_KEY, forget_progress, patiently};
-use crate::others::pairs;
+use crate::live::{PROGRESS_KEY, delete_progress, with_retries};
+use crate::others::database_pairs;
 use crate::{Address, Connection, Databases, Error, Observer, Progress, Stage};
 
 /// Batch sizes of `SCAN` and `HSCAN`.
@@ -40,7 +40,7 @@ pub fn restore_expiries(
         progress.keys += keys.len() as u64;
         observer.progress(&progress)
     })?;
-    forget_progress(&mut Connection::open_any(targets)?)?;
+    delete_progress(&mut Connection::open_any(targets)?)?;
     Ok(restored)
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn restore(
     if !deferral.is_active() {
         return Ok(restored);
     }
-    patiently(|| {
+    with_retries(|| {
         let mut pass = Pass { target: Connection::open_any(targets)?, deferral, restored: &mut restored };
         pass.run(databases, on_page)
     })?;
@@ -74,7 +74,7 @@ impl Pass<'_> {
     fn run(&mut self, databases: &Databases, on_page: OnPage<'_>) -> Result<(), Error> {
         self.target.call(&[b"SADD", MARKER_KEY, RESTORING.as_bytes()])?;
         let found: Vec<u32> = self.target.databases()?.into_iter().map(|(db, _)| db).collect();
-        let imported = pairs(databases, found.iter().copied());
+        let imported = database_pairs(databases, found.iter().copied());
         for &db in found.iter().filter(|db| imported.iter().any(|(_, to)| to == *db)) {
             self.target.call(&[b"SELECT", db.to_string().as_bytes()])?;
             if self.deferral.members.contains(HAS_KEYS) {
@@ -106,7 +106,8 @@ impl Pass<'_> {
     ) -> Result<(), Error> {
         let mut cursor = b"0".to_vec();
         loop {
-            let (next, keys) = page(&self.target.call(&[&[b"SCAN", &cursor[..]], options].concat())?);
+            let (next, keys) =
+                parse_scan_page(&self.target.call(&[&[b"SCAN", &cursor[..]], options].concat())?);
             each(self, keys)?;
             if is_last(&next) {
                 return Ok(());
@@ -146,7 +147,7 @@ impl Pass<'_> {
             for (reply, (key, cursor)) in
                 self.pipeline(open.iter().map(scan).collect())?.iter().zip(&mut open)
             {
-                let (next, fields) = page(reply);
+                let (next, fields) = parse_scan_page(reply);
                 *cursor = next;
                 if !fields.is_empty() {
                     found.push((key.clone(), fields));

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 use quorate_resp::{Request, Value};
 
-use super::aside::{ASIDE_KEY, Aside};
-use super::large::{Large, is_built};
-use super::link::Place;
+use super::excluded::{EXCLUDED_SET_KEY, ExcludedKeys};
+use super::large::{LargeString, is_staged_rename};
+use super::link::Position;
 use crate::connection::request_name;
-use crate::databases::Meaning;
+use crate::databases::Mapped;
 use crate::deferral::{Deferral, MARKER_KEY};
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use crate::{Address, Connection, Databases, Error, Event, Observer};
 
 /// Where the target remembers how far it is.
@@ -29,12 +29,12 @@ pub(crate) const PROGRESS_KEY: &[u8] = b"quorate:import:progress";
 const BATCH_BYTES: usize = 512 * 1024;
 const BATCH_COMMANDS: usize = 1000;
 /// How long the target may be away.
-const AWAY_MAX: Duration = Duration::from_secs(120);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// How often a batch is sent to targets that answer before it and not after.
 const TRIES_MAX: usize = 10;
 /// Batches that may take effect while the progress is settled; one connection leaves one behind.
-const SETTLE_MAX: usize = 10;
+const SETTLE_TRIES_MAX: usize = 10;
 
 /// Commands that take effect together.
 #[derive(Default)]
@@ -63,13 +63,13 @@ impl Batch {
     pub(super) fn push(&mut self, db: u32, request: Request) {
         self.bytes += request.frame_bytes();
         // So a large string that follows can be sent ahead of its batch, unless both are of one transaction.
-        if takes_all(&request) {
+        if affects_whole_database(&request) {
             self.bytes = self.bytes.max(BATCH_BYTES);
         }
         self.commands.push((db, request));
     }
 
-    pub(super) fn transaction(&mut self, is_open: bool) {
+    pub(super) fn set_in_transaction(&mut self, is_open: bool) {
         self.in_transaction = is_open;
     }
 }
@@ -80,7 +80,7 @@ pub(super) fn is_removal(request: &Request) -> bool {
 }
 
 /// Whether a command takes away, or elsewhere, what was sent ahead of its batch.
-fn takes_all(request: &Request) -> bool {
+fn affects_whole_database(request: &Request) -> bool {
     let names = [&b"FLUSHALL"[..], b"FLUSHDB", b"SWAPDB"];
     names.iter().any(|name| request.arg(0).eq_ignore_ascii_case(name))
 }
@@ -90,14 +90,14 @@ pub(super) struct Applier {
     addresses: Vec<Address>,
     pub(super) connection: Connection,
     /// The place up to which everything has taken effect.
-    pub(super) applied: Place,
+    pub(super) applied: Position,
     pub(super) commands: u64,
     /// Those of them that were not the removal of a key: a source that takes no writes still removes what expires.
     pub(super) writes: u64,
     /// Commands for which their key was missing.
     missed: u64,
     /// Keys that are copied at the cut-over.
-    pub(super) aside: Aside,
+    pub(super) excluded: ExcludedKeys,
     /// Keeps keys from expiring before the source deletes them.
     pub(super) deferral: Deferral,
 }
@@ -106,20 +106,20 @@ impl Applier {
     pub(super) fn new(
         addresses: Vec<Address>,
         connection: Connection,
-        applied: Place,
-        aside: Aside,
+        applied: Position,
+        excluded: ExcludedKeys,
         deferral: Deferral,
     ) -> Applier {
-        Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, aside, deferral }
+        Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, excluded, deferral }
     }
 
     /// Notes a place behind commands that change nothing.
-    pub(super) fn skip_to(&mut self, place: &Place) {
-        self.applied = place.clone();
+    pub(super) fn skip_to(&mut self, position: &Position) {
+        self.applied = position.clone();
     }
 
     /// Where to go on over another connection to the target; nowhere if the target has forgotten how far it is.
-    pub(super) fn settle(&self, target: &mut Connection) -> Result<Option<Place>, Error> {
+    pub(super) fn settle(&self, target: &mut Connection) -> Result<Option<Position>, Error> {
         let settled = settle_progress(target)?;
         // A batch that was on its way may have taken effect. Otherwise the target may know less than is known here, as it
         // is not told of places behind commands that change nothing in it.
@@ -130,52 +130,52 @@ impl Applier {
     pub(super) fn apply(
         &mut self,
         batch: &mut Batch,
-        place: &Place,
+        position: &Position,
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
         let count = batch.commands.iter().filter(|(_, request)| request.arg(1) != MARKER_KEY).count() as u64;
-        self.build_large(batch, observer)?;
+        self.stage_large_strings(batch, observer)?;
         let mut tries = 0;
-        while let Err(error) = self.send(batch, place, observer) {
+        while let Err(error) = self.send(batch, position, observer) {
             tries += 1;
-            may_try_again(error, tries, observer)?;
-            if self.find_again(place)? {
+            check_retry(error, tries, observer)?;
+            if self.reconnect(position)? {
                 break;
             }
         }
         self.commands += count;
         self.writes += batch.commands.iter().filter(|(_, request)| !is_removal(request)).count() as u64;
-        self.applied = place.clone();
+        self.applied = position.clone();
         *batch = Batch::default();
         Ok(())
     }
 
     /// Sends large strings ahead, and puts what gives them their names into their places.
-    fn build_large(&mut self, batch: &mut Batch, observer: &mut dyn Observer) -> Result<(), Error> {
-        let end = batch.commands.iter().position(|(_, request)| takes_all(request));
+    fn stage_large_strings(&mut self, batch: &mut Batch, observer: &mut dyn Observer) -> Result<(), Error> {
+        let end = batch.commands.iter().position(|(_, request)| affects_whole_database(request));
         // Counted from the end of the transaction, so that one that comes again after a new start has the same names.
         let mut number = 0;
         for i in (0..end.unwrap_or(batch.commands.len())).rev() {
             let (db, request) = &batch.commands[i];
-            let Some(large) = Large::of(request) else { continue };
-            let (db, place) = (*db, self.applied.clone());
+            let Some(large) = LargeString::of(request) else { continue };
+            let (db, position) = (*db, self.applied.clone());
             let mut tries = 0;
             // Parts do not move the progress, so it does not tell which of them have come: they begin anew.
             while let Err(error) = large.parts(number).try_for_each(|part| {
-                self.send(&Batch { commands: vec![(db, part)], ..Batch::default() }, &place, observer)
+                self.send(&Batch { commands: vec![(db, part)], ..Batch::default() }, &position, observer)
             }) {
                 tries += 1;
-                may_try_again(error, tries, observer)?;
-                self.find_again(&place)?;
+                check_retry(error, tries, observer)?;
+                self.reconnect(&position)?;
             }
-            let rest = large.rest(number).into_iter().map(|request| (db, request));
+            let rest = large.replacement(number).into_iter().map(|request| (db, request));
             batch.commands.splice(i..=i, rest);
             number += 1;
         }
         Ok(())
     }
 
-    fn send(&mut self, batch: &Batch, place: &Place, observer: &mut dyn Observer) -> Result<(), Error> {
+    fn send(&mut self, batch: &Batch, position: &Position, observer: &mut dyn Observer) -> Result<(), Error> {
         let connection = &mut self.connection;
         connection.queue(&[b"MULTI"])?;
         let mut sent = 1;
@@ -191,32 +191,32 @@ impl Applier {
             sent += 1;
         }
         connection.queue(&[b"SELECT", b"0"])?;
-        connection.queue(&[b"SET", PROGRESS_KEY, place.to_text().as_bytes()])?;
+        connection.queue(&[b"SET", PROGRESS_KEY, position.to_text().as_bytes()])?;
         connection.queue(&[b"EXEC"])?;
         connection.queue(&[b"WATCH", PROGRESS_KEY])?;
         connection.flush()?;
-        let mut refused = None;
+        let mut rejected = None;
         for _ in 0..sent + 2 {
             let reply = connection.receive()?;
             if let Some(text) = reply.as_error() {
-                refused.get_or_insert_with(|| String::from_utf8_lossy(text).into_owned());
+                rejected.get_or_insert_with(|| String::from_utf8_lossy(text).into_owned());
             }
         }
         let replies = connection.receive()?;
         let watched = connection.receive()?;
         // What was not queued ends the whole transaction, so nothing of it has taken effect.
-        if let Some(text) = refused {
+        if let Some(text) = rejected {
             let request = "a replicated command".into();
-            return Err(Error::Refused { who: connection.name().to_owned(), request, text });
+            return Err(Error::Rejected { who: connection.name().to_owned(), request, text });
         }
         let replies = connection.checked(replies, || "EXEC".into())?;
-        let replies = replies.as_array().ok_or_else(somebody_else)?;
-        self.look_at(batch, replies, observer)?;
+        let replies = replies.as_array().ok_or_else(concurrent_import_error)?;
+        self.check_replies(batch, replies, observer)?;
         self.connection.checked(watched, || "WATCH".into()).map(drop)
     }
 
     /// Looks for what has failed here and not in the source.
-    fn look_at(
+    fn check_replies(
         &mut self,
         batch: &Batch,
         replies: &[Value],
@@ -231,10 +231,10 @@ impl Applier {
             }
             let Some(text) = replies.next().and_then(|reply| reply.as_error()) else { continue };
             let args: Vec<&[u8]> = request.args().collect();
-            let (name, refusal) = (request_name(&args), Refusal::of(text));
+            let (name, rejection) = (request_name(&args), Rejection::of(text));
             let text = String::from_utf8_lossy(text);
-            if is_built(request) || refusal != Refusal::NoKey {
-                return Err(Error::Differs(format!(
+            if is_staged_rename(request) || rejection != Rejection::NoKey {
+                return Err(Error::Diverged(format!(
                     "the target has diverged from the source: {name} failed with {text}. Empty the target and start \
                      the import again"
                 )));
@@ -252,8 +252,8 @@ impl Applier {
     }
 
     /// Connects again; true if the batch up to this place had taken effect before the connection broke.
-    fn find_again(&mut self, place: &Place) -> Result<bool, Error> {
-        let deadline = Instant::now() + AWAY_MAX;
+    fn reconnect(&mut self, position: &Position) -> Result<bool, Error> {
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
         loop {
             for address in &self.addresses {
                 let found = Connection::open(address).and_then(|mut connection| {
@@ -264,32 +264,32 @@ impl Applier {
                     Ok((connection, progress)) => {
                         self.connection = connection;
                         return match progress {
-                            Some(progress) if progress == *place => Ok(true),
+                            Some(progress) if progress == *position => Ok(true),
                             Some(progress) if progress.offset <= self.applied.offset => Ok(false),
-                            _ => Err(somebody_else()),
+                            _ => Err(concurrent_import_error()),
                         };
                     }
                     Err(error) if Instant::now() >= deadline => return Err(error),
                     Err(_) => {}
                 }
             }
-            std::thread::sleep(RETRY_PAUSE);
+            std::thread::sleep(RETRY_BACKOFF);
         }
     }
 }
 
 /// Says whether a batch is to be sent once more, and gives the error otherwise.
-fn may_try_again(error: Error, tries: usize, observer: &mut dyn Observer) -> Result<(), Error> {
+fn check_retry(error: Error, tries: usize, observer: &mut dyn Observer) -> Result<(), Error> {
     match error {
-        error if error.is_passing() && tries < TRIES_MAX => {
+        error if error.is_transient() && tries < TRIES_MAX => {
             observer.event(Event::Warning(format!("{error}; reconnecting to the target")));
             Ok(())
         }
-        error if error.is_passing() => {
-            Err(Error::Differs(format!("the same batch of commands failed {TRIES_MAX} times: {error}")))
+        error if error.is_transient() => {
+            Err(Error::Diverged(format!("the same batch of commands failed {TRIES_MAX} times: {error}")))
         }
-        Error::Refused { text, .. } if Refusal::of(text.as_bytes()) == Refusal::TooLarge => {
-            Err(Error::Differs(format!(
+        Error::Rejected { text, .. } if Rejection::of(text.as_bytes()) == Rejection::TooLarge => {
+            Err(Error::Diverged(format!(
                 "a command or transaction of the source exceeds the target's size limit ({text}); raise \
                  client-query-buffer-limit, or use --by-scan"
             )))
@@ -300,9 +300,9 @@ fn may_try_again(error: Error, tries: usize, observer: &mut dyn Observer) -> Res
 
 /// How far an import into this target is, if there is one. Batches whose connection broke and that have not taken effect
 /// by then never will, as this changes what they watch. The connection is ready for the next batch.
-pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Place>, Error> {
+pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Position>, Error> {
     target.call(&[b"SELECT", b"0"])?;
-    for _ in 0..SETTLE_MAX {
+    for _ in 0..SETTLE_TRIES_MAX {
         target.call(&[b"WATCH", PROGRESS_KEY])?;
         let reply = target.call(&[b"GET", PROGRESS_KEY])?;
         let Some(text) = reply.as_bytes() else {
@@ -313,14 +313,14 @@ pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Place>, 
         target.call(&[b"SET", PROGRESS_KEY, text])?;
         if !target.call(&[b"EXEC"])?.is_null() {
             target.call(&[b"WATCH", PROGRESS_KEY])?;
-            return Ok(reply.as_str().and_then(Place::parse));
+            return Ok(reply.as_str().and_then(Position::parse));
         }
     }
-    Err(somebody_else())
+    Err(concurrent_import_error())
 }
 
-fn somebody_else() -> Error {
-    Error::Differs(
+fn concurrent_import_error() -> Error {
+    Error::Diverged(
         "another client changed the key quorate:import:progress; check that only one import is running \
                     against this target"
             .into(),
@@ -328,18 +328,18 @@ fn somebody_else() -> Error {
 }
 
 /// Notes how far it is. The connection is ready for the next batch.
-pub(super) fn write_progress(target: &mut Connection, place: &Place) -> Result<(), Error> {
+pub(super) fn write_progress(target: &mut Connection, position: &Position) -> Result<(), Error> {
     target.call(&[b"UNWATCH"])?;
     target.call(&[b"SELECT", b"0"])?;
-    target.call(&[b"SET", PROGRESS_KEY, place.to_text().as_bytes()])?;
+    target.call(&[b"SET", PROGRESS_KEY, position.to_text().as_bytes()])?;
     target.call(&[b"WATCH", PROGRESS_KEY]).map(drop)
 }
 
 /// Forgets it, wherever a `SWAPDB` of the source may have carried it.
-pub(crate) fn forget_progress(target: &mut Connection) -> Result<(), Error> {
+pub(crate) fn delete_progress(target: &mut Connection) -> Result<(), Error> {
     for (db, _) in target.databases()? {
         target.call(&[b"SELECT", db.to_string().as_bytes()])?;
-        target.call(&[b"DEL", PROGRESS_KEY, ASIDE_KEY, MARKER_KEY])?;
+        target.call(&[b"DEL", PROGRESS_KEY, EXCLUDED_SET_KEY, MARKER_KEY])?;
     }
     Ok(())
 }
@@ -347,43 +347,43 @@ pub(crate) fn forget_progress(target: &mut Connection) -> Result<(), Error> {
 /// Takes a command into the batch, unless it is about the stream itself; true if it wants an acknowledgement.
 pub(super) fn route(
     request: Request,
-    place: &mut Place,
+    position: &mut Position,
     databases: &Databases,
     batch: &mut Batch,
-    aside: &mut Aside,
+    excluded: &mut ExcludedKeys,
     deferral: &mut Deferral,
     observer: &mut dyn Observer,
 ) -> Result<bool, Error> {
     let is = |name: &str| request.arg(0).eq_ignore_ascii_case(name.as_bytes());
     if is("SELECT") {
         let db = request.get(1).and_then(|db| std::str::from_utf8(db).ok()?.parse().ok());
-        place.db = db.unwrap_or(place.db);
+        position.db = db.unwrap_or(position.db);
     } else if is("MULTI") || is("EXEC") {
-        batch.transaction(is("MULTI"));
+        batch.set_in_transaction(is("MULTI"));
     } else if is("REPLCONF") {
         return Ok(request.get(1).is_some_and(|what| what.eq_ignore_ascii_case(b"GETACK")));
     } else if !is("PING") {
-        let request = aside.pass(place.db, request, databases, observer)?;
+        let request = excluded.filter(position.db, request, databases, observer)?;
         let Some(request) = request else {
-            aside.tell(batch);
+            excluded.push_updates(batch);
             return Ok(false);
         };
         let args: Vec<&[u8]> = request.args().collect();
-        let meaning = databases.meaning(place.db, &args);
+        let mapped = databases.map_command(position.db, &args);
         let mut push = |db: u32, request: Request| {
             let rewritten = deferral.rewrite(&request.args().collect::<Vec<_>>());
             batch.push(db, rewritten.map_or(request, Request::from_args));
         };
-        match meaning.map_err(|what| Error::Unsupported { offset: place.offset, what })? {
-            Meaning::Same(db) => push(db, request),
-            Meaning::Others(others) => {
+        match mapped.map_err(|what| Error::Unsupported { offset: position.offset, what })? {
+            Mapped::Same(db) => push(db, request),
+            Mapped::Replaced(others) => {
                 others.into_iter().for_each(|(db, args)| push(db, Request::from_args(args)))
             }
         }
         if let Some(update) = deferral.take_marker_update() {
             batch.push(0, Request::from_args(update));
         }
-        aside.tell(batch);
+        excluded.push_updates(batch);
     }
     Ok(false)
 }
@@ -407,22 +407,22 @@ mod tests {
         }
     }
 
-    fn place(offset: u64) -> Place {
-        Place { id: "x".into(), offset, db: 0 }
+    fn position(offset: u64) -> Position {
+        Position { id: "x".into(), offset, db: 0 }
     }
 
     /// Applies commands between two places; gives the result, and how many warnings there were.
     fn apply_to(target: &Fake, commands: &[&[&str]]) -> (Result<(), Error>, usize) {
         let connection = Connection::open(&target.address).expect("a connection");
-        let aside = Aside::new(&target.address);
+        let aside = ExcludedKeys::new(&target.address);
         let mut applier =
-            Applier::new(vec![target.address.clone()], connection, place(10), aside, Deferral::default());
+            Applier::new(vec![target.address.clone()], connection, position(10), aside, Deferral::default());
         let mut batch = Batch::default();
         for args in commands {
             batch.push(0, Request::from_args(args.iter().copied()));
         }
         let mut warnings = Warnings(0);
-        let result = applier.apply(&mut batch, &place(20), &mut warnings);
+        let result = applier.apply(&mut batch, &position(20), &mut warnings);
         (result, warnings.0)
     }
 
@@ -456,12 +456,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_has_expired_here_first_is_left_to_the_comparison() {
+    fn missing_key_is_left_to_the_comparison() {
         let replies = |error: &str| format!("*4\r\n+OK\r\n-{error}\r\n+OK\r\n+OK\r\n");
         let (result, _, warnings) = apply(move |_, _| replies("ERR no such key"));
         assert!(result.is_ok() && warnings == 1, "{result:?}, {warnings} warnings");
         let (result, ..) = apply(move |_, _| replies("WRONGTYPE Operation against a key"));
-        assert!(matches!(result, Err(Error::Differs(_))), "{result:?}");
+        assert!(matches!(result, Err(Error::Diverged(_))), "{result:?}");
     }
 
     /// What is sent for a transaction of the source, values as their first letter, without the frame of each batch.
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn large_strings_of_one_transaction_do_not_take_each_others_place() {
+    fn large_strings_in_one_transaction_use_distinct_staging_keys() {
         let [one, two] = ["1", "2"].map(|letter| letter.repeat(8 << 20));
         let sent = sent(&[&["SET", "a", &one], &["COPY", "a", "b"], &["SET", "a", &two]]);
         let expected = [
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_string_behind_a_flush_in_its_transaction_is_not_built_before_it() {
+    fn large_string_after_a_flush_is_not_staged() {
         let value = "v".repeat(8 << 20);
         for flush in [&["FLUSHDB"][..], &["flushall", "async"], &["SWAPDB", "0", "1"]] {
             assert_eq!(sent(&[flush, &["SET", "a", &value]]), [flush.join(" "), "SET a v".into()]);
@@ -508,12 +508,12 @@ mod tests {
     }
 
     #[test]
-    fn a_built_string_that_is_gone_is_a_difference() {
+    fn missing_staged_string_is_a_divergence() {
         let target = Fake::start(|request| match request {
             "EXEC" => "*3\r\n+OK\r\n-ERR no such key\r\n+OK\r\n".into(),
             _ => "+OK\r\n".into(),
         });
         let (result, _) = apply_to(&target, &[&["RENAME", "quorate:import:0:a", "a"]]);
-        assert!(matches!(result, Err(Error::Differs(_))), "{result:?}");
+        assert!(matches!(result, Err(Error::Diverged(_))), "{result:?}");
     }
 }

@@ -6,16 +6,16 @@
 
 use std::time::Duration;
 
-use super::patiently;
+use super::with_retries;
 use crate::{Address, Connection, Error, Event, Observer};
 
 /// A number of replicas that no source has: it refuses every write for want of them. Where it is found, it is the fence of
 /// an import that was killed, and not what the source's owner had set.
-const REPLICAS_NEVER: &str = "1000000";
+const FENCE_REPLICAS: &str = "1000000";
 const REPLICAS: &str = "min-replicas-to-write";
 /// The lag, in seconds, with which a replica counts as one. Nought has the source count none and refuse nothing.
 const LAG: &str = "min-replicas-max-lag";
-const LAG_USUAL: &str = "10";
+const LAG_DEFAULT: &str = "10";
 
 /// The settings that a fence replaces.
 #[derive(Debug)]
@@ -33,16 +33,16 @@ impl Fence {
             Ok::<_, Error>(value.unwrap_or("0").to_owned())
         };
         let (replicas, lag) = (setting(REPLICAS)?, setting(LAG)?);
-        let replicas = if replicas == REPLICAS_NEVER { "0".to_owned() } else { replicas };
+        let replicas = if replicas == FENCE_REPLICAS { "0".to_owned() } else { replicas };
         Ok(Fence { replicas, lag })
     }
 
     /// The source refuses writes from now on.
     pub(crate) fn set(&self, control: &mut Connection) -> Result<(), Error> {
         if self.lag == "0" {
-            configure(control, LAG, LAG_USUAL)?;
+            configure(control, LAG, LAG_DEFAULT)?;
         }
-        configure(control, REPLICAS, REPLICAS_NEVER)
+        configure(control, REPLICAS, FENCE_REPLICAS)
     }
 
     fn undo(&self, control: &mut Connection) -> Result<(), Error> {
@@ -60,7 +60,7 @@ pub(crate) fn pause(control: &mut Connection, time: Duration) -> Result<bool, Er
     let millis = time.as_millis().to_string();
     match control.call(&[b"CLIENT", b"PAUSE", millis.as_bytes(), b"WRITE"]) {
         Ok(_) => Ok(true),
-        Err(Error::Refused { .. }) => Ok(false),
+        Err(Error::Rejected { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -72,7 +72,7 @@ pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dy
         fence.map_or(Ok(()), |fence| fence.undo(&mut control))?;
         match control.call(&[b"CLIENT", b"UNPAUSE"]) {
             // It is of 6.2, as the pause of writes is.
-            Err(Error::Refused { .. }) => Ok(()),
+            Err(Error::Rejected { .. }) => Ok(()),
             result => result.map(drop),
         }
     };
@@ -81,7 +81,7 @@ pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dy
         let _released = release();
         return;
     };
-    if let Err(error) = patiently(release) {
+    if let Err(error) = with_retries(release) {
         let what = format!(
             "cannot remove the fence from the source ({error}); if it rejects writes, run CONFIG SET {REPLICAS} {} on \
              it",
@@ -111,10 +111,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_killed_import_left_is_not_taken_for_the_owners_setting() {
+    fn leftover_fence_is_not_restored_as_a_setting() {
         let broke = AtomicBool::new(false);
         let source = Fake::start(move |request| match request {
-            "CONFIG GET min-replicas-to-write" => format!("*2\r\n{}{}", bulk(REPLICAS), bulk(REPLICAS_NEVER)),
+            "CONFIG GET min-replicas-to-write" => format!("*2\r\n{}{}", bulk(REPLICAS), bulk(FENCE_REPLICAS)),
             "CONFIG GET min-replicas-max-lag" => format!("*2\r\n{}{}", bulk(LAG), bulk("0")),
             // The first connection on which it is taken back breaks.
             "CONFIG SET min-replicas-to-write 0" if !broke.swap(true, Ordering::Relaxed) => String::new(),

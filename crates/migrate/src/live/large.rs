@@ -8,7 +8,7 @@
 
 use quorate_resp::Request;
 
-use crate::target::building;
+use crate::target::staging_key;
 
 /// Bytes of a command from which on its value is sent ahead; with the rest of a batch this is well below what any
 /// target takes at once (32 MiB at least).
@@ -17,16 +17,16 @@ const COMMAND_BYTES: usize = 8 << 20;
 const PART_BYTES: usize = 4 << 20;
 
 /// A command that sets a large string.
-pub(super) struct Large<'r> {
+pub(super) struct LargeString<'r> {
     key: &'r [u8],
     value: &'r [u8],
     /// The command and the number that give it its expiry.
     expires: Option<(&'static str, &'r [u8])>,
 }
 
-impl Large<'_> {
+impl LargeString<'_> {
     /// Looks whether a command is one.
-    pub(super) fn of(request: &Request) -> Option<Large<'_>> {
+    pub(super) fn of(request: &Request) -> Option<LargeString<'_>> {
         if request.frame_bytes() < COMMAND_BYTES {
             return None;
         }
@@ -46,13 +46,13 @@ impl Large<'_> {
                     };
                     expires = Some((command, request.get(i + 1)?));
                 }
-                Some(Large { key, value: request.get(2)?, expires })
+                Some(LargeString { key, value: request.get(2)?, expires })
             }
             b"SETEX" => {
-                Some(Large { key, value: request.get(3)?, expires: Some(("EXPIRE", request.get(2)?)) })
+                Some(LargeString { key, value: request.get(3)?, expires: Some(("EXPIRE", request.get(2)?)) })
             }
             b"PSETEX" => {
-                Some(Large { key, value: request.get(3)?, expires: Some(("PEXPIRE", request.get(2)?)) })
+                Some(LargeString { key, value: request.get(3)?, expires: Some(("PEXPIRE", request.get(2)?)) })
             }
             _ => None,
         }
@@ -69,20 +69,20 @@ impl Large<'_> {
     }
 
     /// What stands in the command's place then.
-    pub(super) fn rest(&self, number: usize) -> Vec<Request> {
+    pub(super) fn replacement(&self, number: usize) -> Vec<Request> {
         let mut rest = vec![Request::from_args([b"RENAME", &self.part_name(number)[..], self.key])];
         rest.extend(self.expires.map(|(command, at)| Request::from_args([command.as_bytes(), self.key, at])));
         rest
     }
 
     fn part_name(&self, number: usize) -> Vec<u8> {
-        building(&[number.to_string().as_bytes(), b":", self.key].concat())
+        staging_key(&[number.to_string().as_bytes(), b":", self.key].concat())
     }
 }
 
 /// Whether a command gives a value that was built its name, so that there has to be one.
-pub(super) fn is_built(request: &Request) -> bool {
-    request.arg(0) == b"RENAME" && request.arg(1).starts_with(&building(b""))
+pub(super) fn is_staged_rename(request: &Request) -> bool {
+    request.arg(0) == b"RENAME" && request.arg(1).starts_with(&staging_key(b""))
 }
 
 #[cfg(test)]
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_string_is_built_first() {
+    fn large_string_is_staged() {
         let value = "v".repeat(COMMAND_BYTES + 1);
         for (before, after, rest) in [
             ("SET a", "", &["RENAME quorate:import:0:a a"][..]),
@@ -105,8 +105,8 @@ mod tests {
         ] {
             let args = before.split(' ').chain([value.as_str()]).chain(after.split_whitespace());
             let request = Request::from_args(args);
-            let large = Large::of(&request).expect("a large string");
-            assert_eq!(large.rest(0).iter().map(text).collect::<Vec<_>>(), rest);
+            let large = LargeString::of(&request).expect("a large string");
+            assert_eq!(large.replacement(0).iter().map(text).collect::<Vec<_>>(), rest);
             let parts: Vec<Request> = large.parts(0).collect();
             assert!(text(&parts[0]).starts_with("SET quorate:import:0:a …"));
             assert!(parts[1..].iter().all(|part| part.arg(0) == b"APPEND"));
@@ -114,7 +114,7 @@ mod tests {
             assert!(built == value.as_bytes());
         }
         for args in [["SET", "a", "small", ""], ["SET", "a", &value, "KEEPTTL"], ["RPUSH", "a", &value, ""]] {
-            assert!(Large::of(&Request::from_args(args)).is_none());
+            assert!(LargeString::of(&Request::from_args(args)).is_none());
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use quorate_resp::{Decoder, Limits, Request, encode_request};
 
-use crate::error::shown;
+use crate::error::quoted;
 use crate::rdb::Reader;
 use crate::stream::Stream;
 use crate::{Address, Connection, Error};
@@ -30,16 +30,16 @@ pub(super) const MARK_BYTES: usize = 40;
 /// How much is read at once.
 const READ_BYTES: usize = 64 * 1024;
 /// How long a stream may be silent before others have their turn.
-const TURN: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 /// Between two acknowledgements. A source may begin its stream at the second one: it passes over the first if that comes
 /// before it has noticed that its copy is sent.
-const ACKNOWLEDGE_PAUSE: Duration = Duration::from_millis(200);
+const ACK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the source may be silent within an RDB file.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A place in a source's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Position {
     pub(super) id: String,
     /// Bytes of the history up to here.
     pub(super) offset: u64,
@@ -47,35 +47,35 @@ pub(super) struct Place {
     pub(super) db: u32,
 }
 
-impl Place {
+impl Position {
     /// As it is kept in the target.
     pub(super) fn to_text(&self) -> String {
         format!("{} {} {}", self.id, self.offset, self.db)
     }
 
-    pub(super) fn parse(text: &str) -> Option<Place> {
+    pub(super) fn parse(text: &str) -> Option<Position> {
         let mut words = text.split(' ');
         let id = words.next()?.to_owned();
-        Some(Place { id, offset: words.next()?.parse().ok()?, db: words.next()?.parse().ok()? })
+        Some(Position { id, offset: words.next()?.parse().ok()?, db: words.next()?.parse().ok()? })
     }
 }
 
 /// What the source says to a replica that asks to be fed.
-pub(super) enum Answer {
+pub(super) enum PsyncReply {
     /// It begins with a copy of everything, which follows on this connection.
-    Full { connection: Connection, bound: Bound, place: Place },
+    Full { connection: Connection, end: TransferEnd, position: Position },
     /// It goes on where the replica is.
     Continue(Link),
 }
 
 /// How the end of the copy is known.
-pub(super) enum Bound {
+pub(super) enum TransferEnd {
     Len(u64),
     Mark(Vec<u8>),
 }
 
 /// What follows the answer: a copy, or the stream.
-pub(super) enum Fed {
+pub(super) enum Resync {
     Full(Dump),
     Continue(Link),
 }
@@ -83,8 +83,8 @@ pub(super) enum Fed {
 /// A copy of everything, and the stream that follows it.
 pub(super) struct Dump {
     pub(super) reader: Reader<Stream>,
-    bound: Bound,
-    place: Place,
+    end: TransferEnd,
+    position: Position,
     name: String,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Link {
     received: BytesMut,
     decoder: Decoder,
     /// Where the last command that was taken ends.
-    pub(super) place: Place,
+    pub(super) position: Position,
     /// Bytes that came before those in `received`.
     base: u64,
     /// When the source was last told how far its stream has taken effect.
@@ -103,19 +103,19 @@ pub(super) struct Link {
 }
 
 /// Asks a source to feed us, from a place on or from the start.
-pub(super) fn ask(source: &Address, from: Option<&Place>) -> Result<Fed, Error> {
-    let (connection, bound, place) = match ask_bare(source, from)? {
-        Answer::Continue(link) => return Ok(Fed::Continue(link)),
-        Answer::Full { connection, bound, place } => (connection, bound, place),
+pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync, Error> {
+    let (connection, bound, place) = match psync(source, from)? {
+        PsyncReply::Continue(link) => return Ok(Resync::Continue(link)),
+        PsyncReply::Full { connection, end: bound, position: place } => (connection, bound, place),
     };
     let name = connection.name().to_owned();
     let (stream, ahead) = connection.into_parts();
-    stream.set_read_timeout(Some(SILENCE_MAX)).map_err(Error::lost(format!("reading from {name}")))?;
-    Ok(Fed::Full(Dump { reader: Reader::with_ahead(stream, ahead)?, bound, place, name }))
+    stream.set_read_timeout(Some(TRANSFER_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
+    Ok(Resync::Full(Dump { reader: Reader::with_ahead(stream, ahead)?, end: bound, position: place, name }))
 }
 
 /// As [`ask`], with the copy still to be read.
-pub(super) fn ask_bare(source: &Address, from: Option<&Place>) -> Result<Answer, Error> {
+pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncReply, Error> {
     let mut connection = Connection::open(source)?;
     let name = connection.name().to_owned();
     let port = LISTENING_PORT.as_bytes();
@@ -126,7 +126,7 @@ pub(super) fn ask_bare(source: &Address, from: Option<&Place>) -> Result<Answer,
     ] {
         match connection.call(args) {
             // Old ones do not know all of it.
-            Ok(_) | Err(Error::Refused { .. }) => {}
+            Ok(_) | Err(Error::Rejected { .. }) => {}
             Err(error) => return Err(error),
         }
     }
@@ -138,31 +138,31 @@ pub(super) fn ask_bare(source: &Address, from: Option<&Place>) -> Result<Answer,
     connection.flush()?;
     let line = text_line(&mut connection)?;
     let mut words = line.split(' ');
-    let strange = |line: &str| Error::Protocol {
+    let unexpected = |line: &str| Error::Protocol {
         who: name.clone(),
         what: format!(
             "expected +FULLRESYNC or +CONTINUE in reply \
                                                                          to PSYNC, got {}",
-            shown(line.as_bytes())
+            quoted(line.as_bytes())
         ),
     };
     match (words.next(), words.next(), words.next()) {
         (Some("+FULLRESYNC"), Some(id), Some(offset)) => {
-            let offset = offset.parse().map_err(|_| strange(&line))?;
-            let place = Place { id: id.to_owned(), offset, db: 0 };
-            let bound = bound_of(&mut connection)?;
-            Ok(Answer::Full { connection, bound, place })
+            let offset = offset.parse().map_err(|_| unexpected(&line))?;
+            let place = Position { id: id.to_owned(), offset, db: 0 };
+            let bound = read_transfer_header(&mut connection)?;
+            Ok(PsyncReply::Full { connection, end: bound, position: place })
         }
         (Some("+CONTINUE"), id, _) => {
-            let place = from.ok_or_else(|| strange(&line))?;
+            let place = from.ok_or_else(|| unexpected(&line))?;
             let id = id.unwrap_or(&place.id).to_owned();
             let (stream, ahead) = connection.into_parts();
-            Link::new(stream, ahead, Place { id, ..place.clone() }, name).map(Answer::Continue)
+            Link::new(stream, ahead, Position { id, ..place.clone() }, name).map(PsyncReply::Continue)
         }
         _ if line.starts_with('-') => {
-            Err(Error::Refused { who: name.clone(), request: "PSYNC".into(), text: line[1..].to_owned() })
+            Err(Error::Rejected { who: name.clone(), request: "PSYNC".into(), text: line[1..].to_owned() })
         }
-        _ => Err(strange(&line)),
+        _ => Err(unexpected(&line)),
     }
 }
 
@@ -177,48 +177,48 @@ fn text_line(connection: &mut Connection) -> Result<String, Error> {
 }
 
 /// How the end of the copy that follows is known.
-fn bound_of(connection: &mut Connection) -> Result<Bound, Error> {
+fn read_transfer_header(connection: &mut Connection) -> Result<TransferEnd, Error> {
     let line = text_line(connection)?;
     let bound = match line.strip_prefix("$EOF:") {
-        Some(mark) if mark.len() == MARK_BYTES => Some(Bound::Mark(mark.as_bytes().to_vec())),
+        Some(mark) if mark.len() == MARK_BYTES => Some(TransferEnd::Mark(mark.as_bytes().to_vec())),
         Some(_) => None,
-        None => line.strip_prefix('$').and_then(|len| len.parse().ok()).map(Bound::Len),
+        None => line.strip_prefix('$').and_then(|len| len.parse().ok()).map(TransferEnd::Len),
     };
     bound.ok_or_else(|| Error::Protocol {
         who: connection.name().to_owned(),
-        what: format!("expected the header of an RDB transfer, got {}", shown(line.as_bytes())),
+        what: format!("expected the header of an RDB transfer, got {}", quoted(line.as_bytes())),
     })
 }
 
 impl Dump {
     /// Bytes of the copy, where they are known.
     pub(super) fn bytes_total(&self) -> Option<u64> {
-        match self.bound {
-            Bound::Len(len) => Some(len),
-            Bound::Mark(_) => None,
+        match self.end {
+            TransferEnd::Len(len) => Some(len),
+            TransferEnd::Mark(_) => None,
         }
     }
 
     /// The stream behind the copy, which has been read to its end.
     pub(super) fn finish(self) -> Result<Link, Error> {
-        let Dump { reader, bound, place, name } = self;
+        let Dump { reader, end: bound, position: place, name } = self;
         let read = reader.offset();
         let (mut stream, mut ahead) = reader.into_parts();
-        let strange = |what: String| Error::Protocol { who: name.clone(), what };
+        let unexpected = |what: String| Error::Protocol { who: name.clone(), what };
         match bound {
-            Bound::Len(len) if len != read => {
-                return Err(strange(format!("the RDB transfer has {read} bytes, expected {len}")));
+            TransferEnd::Len(len) if len != read => {
+                return Err(unexpected(format!("the RDB transfer has {read} bytes, expected {len}")));
             }
-            Bound::Len(_) => {}
-            Bound::Mark(mark) => {
+            TransferEnd::Len(_) => {}
+            TransferEnd::Mark(mark) => {
                 while ahead.len() < MARK_BYTES {
                     let mut buffer = [0; MARK_BYTES];
-                    let room = &mut buffer[..MARK_BYTES - ahead.len()];
-                    let count = stream.read(room).map_err(Error::lost(format!("reading from {name}")))?;
+                    let rest = &mut buffer[..MARK_BYTES - ahead.len()];
+                    let count = stream.read(rest).map_err(Error::lost(format!("reading from {name}")))?;
                     ahead.extend_from_slice(&buffer[..count]);
                 }
                 if ahead.drain(..MARK_BYTES).as_slice() != mark {
-                    return Err(strange("the RDB transfer does not end with its EOF marker".into()));
+                    return Err(unexpected("the RDB transfer does not end with its EOF marker".into()));
                 }
             }
         }
@@ -227,15 +227,15 @@ impl Dump {
 }
 
 impl Link {
-    fn new(stream: Stream, ahead: Vec<u8>, place: Place, name: String) -> Result<Link, Error> {
-        stream.set_read_timeout(Some(TURN)).map_err(Error::lost(format!("reading from {name}")))?;
+    fn new(stream: Stream, ahead: Vec<u8>, place: Position, name: String) -> Result<Link, Error> {
+        stream.set_read_timeout(Some(POLL_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
         let base = place.offset;
         let received = BytesMut::from(&ahead[..]);
         Ok(Link {
             stream,
             received,
             decoder: Decoder::new(Limits::default()),
-            place,
+            position: place,
             base,
             acknowledged: None,
             name,
@@ -250,7 +250,7 @@ impl Link {
         let request =
             request.map_err(|error| Error::Protocol { who: self.name.clone(), what: error.to_string() })?;
         if request.is_some() {
-            self.place.offset = self.base;
+            self.position.offset = self.base;
         }
         Ok(request)
     }
@@ -276,8 +276,8 @@ impl Link {
     }
 
     /// Tells the source how far its stream has taken effect, where it is time to: it gives up a replica that is silent.
-    pub(super) fn keep_up(&mut self, offset: u64) -> Result<(), Error> {
-        if self.acknowledged.is_some_and(|at| at.elapsed() < ACKNOWLEDGE_PAUSE) {
+    pub(super) fn acknowledge_if_due(&mut self, offset: u64) -> Result<(), Error> {
+        if self.acknowledged.is_some_and(|at| at.elapsed() < ACK_INTERVAL) {
             return Ok(());
         }
         self.acknowledge(offset)

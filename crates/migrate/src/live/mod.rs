@@ -13,24 +13,24 @@
 //! effect in the target.
 
 mod apply;
-mod aside;
-mod copy;
 pub(crate) mod cut_over;
+mod excluded;
 pub(crate) mod fence;
 mod large;
 mod link;
 mod preflight;
 pub(crate) mod sentinels;
+mod snapshot;
 mod types;
 
 use std::time::{Duration, Instant};
 
 use self::apply::{Applier, Batch, route, settle_progress, write_progress};
-pub(crate) use self::apply::{PROGRESS_KEY, forget_progress};
-use self::aside::Aside;
-pub(crate) use self::copy::{Copy, copy_of};
+pub(crate) use self::apply::{PROGRESS_KEY, delete_progress};
 pub use self::cut_over::CutOver;
-use self::link::{Fed, Link, Place, ask};
+use self::excluded::ExcludedKeys;
+use self::link::{Link, Position, Resync, resync};
+pub(crate) use self::snapshot::{SnapshotStream, request_snapshot};
 use crate::check::require_databases;
 use crate::deferral::{ADVICE, Deferral};
 use crate::load::{Loaded, OnUnsupported, load};
@@ -41,12 +41,12 @@ use crate::{
 };
 
 /// Between two questions for the source's place.
-const ASK_PAUSE: Duration = Duration::from_millis(1000);
+const LAG_POLL_INTERVAL: Duration = Duration::from_millis(1000);
 /// Between two tries to reach a source, and for how long.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const AWAY_MAX: Duration = Duration::from_secs(120);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Copies that are taken in a row while connections break; each is work for the source.
-const COPIES_MAX: u32 = 3;
+const FULL_SYNCS_MAX: u32 = 3;
 
 /// What is to be done.
 #[derive(Debug, Clone)]
@@ -106,16 +106,16 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
     require_databases(&mut control, target.connection()?, &options.databases)?;
     let earlier = settle_progress(target.connection()?)?;
     let was_empty = earlier.is_none() && target.connection()?.databases()?.is_empty();
-    preflight::look_at_commands(&mut control, observer)?;
+    preflight::check_commands(&mut control, observer)?;
     if earlier.is_none() && !was_empty {
-        preflight::look_at_target(options, &mut control, target.connection()?, observer)?;
+        preflight::check_target(options, &mut control, target.connection()?, observer)?;
     }
     if let Some(place) = &earlier {
         let what = format!("resuming an earlier import at replication offset {}", place.offset);
         observer.event(Event::Note(what));
     }
     if earlier.is_none() && !options.skip_unsupported {
-        types::look(&mut control, &options.databases, observer)?;
+        types::check(&mut control, &options.databases, observer)?;
     }
     let mut import = Import {
         options,
@@ -132,19 +132,21 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
 }
 
 /// A source that does not feed us can be copied all the same.
-fn refusal(error: Error) -> Error {
+fn with_scan_hint(error: Error) -> Error {
     match error {
-        Error::Refused { who, request, text } if request == "PSYNC" => Error::NoReplicas { who, text },
+        Error::Rejected { who, request, text } if request == "PSYNC" => Error::PsyncRejected { who, text },
         other => other,
     }
 }
 
 /// Tries again for a while what fails for want of a connection, or because the source is not ready.
-pub(crate) fn patiently<T>(mut work: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
-    let deadline = Instant::now() + AWAY_MAX;
+pub(crate) fn with_retries<T>(mut work: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match work() {
-            Err(error) if Instant::now() < deadline && error.is_passing() => std::thread::sleep(RETRY_PAUSE),
+            Err(error) if Instant::now() < deadline && error.is_transient() => {
+                std::thread::sleep(RETRY_BACKOFF)
+            }
             result => return result,
         }
     }
@@ -165,14 +167,14 @@ impl Import<'_> {
     fn run(
         &mut self,
         mut target: Target,
-        mut place: Option<Place>,
+        mut position: Option<Position>,
         mut control: Connection,
         observer: &mut dyn Observer,
     ) -> Result<LiveReport, Error> {
         let options = self.options;
         let mut commands = 0;
         loop {
-            let (mut link, mut applier) = self.begin(target, place.as_ref(), observer)?;
+            let (mut link, mut applier) = self.begin(target, position.as_ref(), observer)?;
             applier.commands = commands;
             match self.follow(&mut link, &mut applier, &mut control, observer) {
                 Ok(()) => {
@@ -185,7 +187,7 @@ impl Import<'_> {
                         observer,
                     )?;
                     // It is done, whatever becomes of this.
-                    if let Err(error) = forget_progress(&mut applier.connection) {
+                    if let Err(error) = delete_progress(&mut applier.connection) {
                         let what = format!(
                             "cannot delete the keys quorate:import:progress* from the target ({error}); delete them manually"
                         );
@@ -200,8 +202,8 @@ impl Import<'_> {
                 Err(error) if error.is_broken_connection() => {
                     observer.event(Event::Warning(format!("{error}; reconnecting to the source")));
                     commands = applier.commands;
-                    control = patiently(|| Connection::open(&options.source))?;
-                    (target, place) = patiently(|| {
+                    control = with_retries(|| Connection::open(&options.source))?;
+                    (target, position) = with_retries(|| {
                         let mut target = Target::open(
                             &options.targets,
                             TargetOptions { on_conflict: options.on_conflict },
@@ -219,33 +221,34 @@ impl Import<'_> {
     fn begin(
         &mut self,
         mut target: Target,
-        place: Option<&Place>,
+        position: Option<&Position>,
         observer: &mut dyn Observer,
     ) -> Result<(Link, Applier), Error> {
         let options = self.options;
-        let mut from = place;
-        let mut copies = 1;
+        let mut from = position;
+        let mut full_syncs = 1;
         loop {
-            let mut dump = match patiently(|| ask(&options.source, from)).map_err(refusal)? {
-                Fed::Continue(link) => {
-                    let what = format!("partial resync accepted at offset {}", link.place.offset);
+            let mut dump = match with_retries(|| resync(&options.source, from)).map_err(with_scan_hint)? {
+                Resync::Continue(link) => {
+                    let what = format!("partial resync accepted at offset {}", link.position.offset);
                     observer.event(Event::Note(what));
                     let mut connection = into_connection(target)?;
-                    let mut aside = Aside::new(&options.source);
-                    aside.remember(&mut connection)?;
+                    let mut excluded = ExcludedKeys::new(&options.source);
+                    excluded.load(&mut connection)?;
                     let deferral = Deferral::load(&mut connection)?;
                     if deferral.was_restoring() {
                         let what = "expiries were restored during an earlier run, so keys may have expired too early; the \
                                     cutover verifies every key, even with --no-verify";
                         observer.event(Event::Warning(what.into()));
                     }
-                    let place = link.place.clone();
-                    let applier = Applier::new(options.targets.clone(), connection, place, aside, deferral);
+                    let place = link.position.clone();
+                    let applier =
+                        Applier::new(options.targets.clone(), connection, place, excluded, deferral);
                     return Ok((link, applier));
                 }
-                Fed::Full(dump) => dump,
+                Resync::Full(dump) => dump,
             };
-            self.make_room(&mut target, observer)?;
+            self.flush_earlier_import(&mut target, observer)?;
             target.defer_expiries()?;
             self.has_loaded = true;
             self.progress =
@@ -275,25 +278,25 @@ impl Import<'_> {
                     )));
                     let deferral = target.take_deferral();
                     let mut connection = into_connection(target)?;
-                    write_progress(&mut connection, &link.place)?;
-                    let aside = Aside::new(&options.source);
+                    write_progress(&mut connection, &link.position)?;
+                    let excluded = ExcludedKeys::new(&options.source);
                     let applier = Applier::new(
                         options.targets.clone(),
                         connection,
-                        link.place.clone(),
-                        aside,
+                        link.position.clone(),
+                        excluded,
                         deferral,
                     );
                     return Ok((link, applier));
                 }
-                Err(error) if error.is_broken_connection() && copies < COPIES_MAX => {
-                    copies += 1;
+                Err(error) if error.is_broken_connection() && full_syncs < FULL_SYNCS_MAX => {
+                    full_syncs += 1;
                     observer.event(Event::Warning(format!(
                         "{error}; starting another full sync. If this repeats, raise `client-output-buffer-limit \
                          replica` on the source"
                     )));
                     let on_conflict = options.on_conflict;
-                    target = patiently(|| Target::open(&options.targets, TargetOptions { on_conflict }))?;
+                    target = with_retries(|| Target::open(&options.targets, TargetOptions { on_conflict }))?;
                     from = None;
                 }
                 Err(error) => return Err(error),
@@ -302,7 +305,11 @@ impl Import<'_> {
     }
 
     /// A new copy takes the place of all that came from the source before.
-    fn make_room(&mut self, target: &mut Target, observer: &mut dyn Observer) -> Result<(), Error> {
+    fn flush_earlier_import(
+        &mut self,
+        target: &mut Target,
+        observer: &mut dyn Observer,
+    ) -> Result<(), Error> {
         if !self.has_loaded {
             return Ok(());
         }
@@ -330,14 +337,14 @@ impl Import<'_> {
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
         self.progress = Progress { stage: Stage::Follow, ..Progress::default() };
-        let mut asked = Instant::now();
+        let mut lag_polled = Instant::now();
         loop {
             drain(link, applier, &self.options.databases, observer)?;
             self.progress.commands = applier.commands;
             observer.progress(&self.progress)?;
             let mut wants = observer.wants_cut_over();
-            if asked.elapsed() >= ASK_PAUSE {
-                asked = Instant::now();
+            if lag_polled.elapsed() >= LAG_POLL_INTERVAL {
+                lag_polled = Instant::now();
                 let lag = source_offset(control)?.saturating_sub(applier.applied.offset);
                 self.progress.lag_bytes = Some(lag);
                 wants |= self.options.cut_over_below_bytes.is_some_and(|below| lag < below);
@@ -364,31 +371,31 @@ fn drain(
 ) -> Result<(), Error> {
     let mut batch = Batch::default();
     let mut wants_acknowledgement = false;
-    link.keep_up(applier.applied.offset)?;
+    link.acknowledge_if_due(applier.applied.offset)?;
     loop {
         let next = link.next()?;
         let has_more = next.is_some();
         if let Some(request) = next {
             wants_acknowledgement |= route(
                 request,
-                &mut link.place,
+                &mut link.position,
                 databases,
                 &mut batch,
-                &mut applier.aside,
+                &mut applier.excluded,
                 &mut applier.deferral,
                 observer,
             )?;
-            applier.writes += applier.aside.take_left_out();
+            applier.writes += applier.excluded.take_skipped_writes();
         } else if !batch.is_whole() {
             // The rest of a transaction is on its way.
             link.wait()?;
             continue;
         }
         if batch.is_full() || !has_more && !batch.is_empty() {
-            let place = link.place.clone();
+            let place = link.position.clone();
             applier.apply(&mut batch, &place, observer)?;
         } else if batch.is_empty() && batch.is_whole() {
-            applier.skip_to(&link.place);
+            applier.skip_to(&link.position);
         }
         if wants_acknowledgement && batch.is_empty() && batch.is_whole() {
             wants_acknowledgement = false;

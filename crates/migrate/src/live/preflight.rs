@@ -5,11 +5,11 @@
 
 use super::LiveOptions;
 use crate::command_stats::CommandStats;
-use crate::others::{named, others, pairs};
+use crate::others::{database_pairs, describe_key, target_only_keys};
 use crate::{Connection, Error, Event, Observer, OnConflict};
 
 /// Names the commands that the source has run, that change data, and that are not known here.
-pub(super) fn look_at_commands(source: &mut Connection, observer: &mut dyn Observer) -> Result<(), Error> {
+pub(super) fn check_commands(source: &mut Connection, observer: &mut dyn Observer) -> Result<(), Error> {
     let unknown = CommandStats::default().unknown(source)?;
     if !unknown.is_empty() {
         let what = format!(
@@ -26,27 +26,27 @@ pub(super) fn look_at_commands(source: &mut Connection, observer: &mut dyn Obser
 ///
 /// # Errors
 /// It has keys that the comparison at the cut-over would find, and refuse.
-pub(super) fn look_at_target(
+pub(super) fn check_target(
     options: &LiveOptions,
     source: &mut Connection,
     target: &mut Connection,
     observer: &mut dyn Observer,
 ) -> Result<(), Error> {
     let found = target.databases()?;
-    let moved = pairs(&options.databases, found.iter().map(|(db, _)| *db));
-    let held: Vec<String> = found
+    let moved = database_pairs(&options.databases, found.iter().map(|(db, _)| *db));
+    let occupied: Vec<String> = found
         .iter()
         .filter(|(db, _)| moved.iter().any(|(_, to)| to == db))
         .map(|(db, keys)| format!("{keys} keys in database {db}"))
         .collect();
     let what = match options.on_conflict {
-        _ if held.is_empty() => return Ok(()),
+        _ if occupied.is_empty() => return Ok(()),
         OnConflict::Replace => {
-            let others = others(source, target, &options.databases, 0)?;
+            let others = target_only_keys(source, target, &options.databases, 0)?;
             let Some(first) = others.first() else { return Ok(()) };
-            format!("the target has keys that the source does not have, such as {}", named(first))
+            format!("the target has keys that the source does not have, such as {}", describe_key(first))
         }
-        _ => format!("the target is not empty: {}", held.join(", ")),
+        _ => format!("the target is not empty: {}", occupied.join(", ")),
     };
     if options.verify {
         return Err(Error::NotEmpty(format!(

@@ -23,12 +23,12 @@ use crate::{Address, Connection, Error};
 
 const CHANNEL: &[u8] = b"__sentinel__:hello";
 /// How long all of them may take to greet: they do every two seconds.
-const GREETING_MAX: Duration = Duration::from_secs(20);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two looks at their connections. They wait for an answer for a second or more before they take a master for
 /// dead.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A look at many clients is work for the source, which is to have most of its time for others.
-const LOOK_SHARE: u32 = 10;
+const POLL_COST_FACTOR: u32 = 10;
 
 /// What a Sentinel says of a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,9 +41,9 @@ struct View {
 #[derive(Debug)]
 pub(crate) struct Sentinels {
     source: Address,
-    greetings: Connection,
+    hellos: Connection,
     /// How the name of each one's connections goes on.
-    marks: BTreeSet<String>,
+    id_prefixes: BTreeSet<String>,
     /// By run id and name of the master.
     views: BTreeMap<(String, String), View>,
 }
@@ -53,42 +53,51 @@ impl Sentinels {
     ///
     /// # Errors
     /// There are some that cannot be told from other clients, or that are silent.
-    pub(crate) fn of(source: &Address, control: &mut Connection) -> Result<Option<Sentinels>, Error> {
+    pub(crate) fn discover(source: &Address, control: &mut Connection) -> Result<Option<Sentinels>, Error> {
         let clients = match control.call(&[b"CLIENT", b"LIST"]) {
             Ok(clients) => clients,
             // A source that refuses this refuses the pause too.
-            Err(Error::Refused { .. }) => return Ok(None),
+            Err(Error::Rejected { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
         let marks: BTreeSet<_> =
-            sentinels_in(&clients).iter().filter_map(Client::mark).map(str::to_owned).collect();
+            sentinels_in(&clients).iter().filter_map(Client::id_prefix).map(str::to_owned).collect();
         if marks.is_empty() {
-            return if listeners(control)? == 0 { Ok(None) } else { Err(nameless(control.name())) };
+            return if hello_subscribers(control)? == 0 {
+                Ok(None)
+            } else {
+                Err(unidentified_error(control.name()))
+            };
         }
         let mut greetings = Connection::open(source)?;
         greetings.call(&[b"SUBSCRIBE", CHANNEL])?;
-        let mut sentinels = Sentinels { source: source.clone(), greetings, marks, views: BTreeMap::new() };
+        let mut sentinels = Sentinels {
+            source: source.clone(),
+            hellos: greetings,
+            id_prefixes: marks,
+            views: BTreeMap::new(),
+        };
         sentinels.views = sentinels.listen()?;
         Ok(Some(sentinels))
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.marks.len()
+        self.id_prefixes.len()
     }
 
     /// Has them find the source alive from now on, until the guard is dropped.
-    pub(crate) fn reassure(&self) -> Result<Guard, Error> {
+    pub(crate) fn prevent_failover(&self) -> Result<Guard, Error> {
         let mut control = Connection::open(&self.source)?;
         let (stop, stopped) = mpsc::channel::<()>();
         let work = move || {
-            let mut pause = LOOK_PAUSE;
+            let mut pause = POLL_INTERVAL;
             while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 let start = Instant::now();
                 // The task that holds the source notices a broken connection by itself.
-                if free(&mut control).is_err() {
+                if kill_blocked(&mut control).is_err() {
                     return;
                 }
-                pause = LOOK_PAUSE.max(start.elapsed() * LOOK_SHARE);
+                pause = POLL_INTERVAL.max(start.elapsed() * POLL_COST_FACTOR);
             }
         };
         let thread = std::thread::Builder::new().name("sentinels".into()).spawn(work);
@@ -100,13 +109,13 @@ impl Sentinels {
     ///
     /// # Errors
     /// Another node is the master, or that cannot be said.
-    pub(crate) fn still_agree(&mut self) -> Result<(), Error> {
+    pub(crate) fn check_no_failover(&mut self) -> Result<(), Error> {
         // What was said before.
-        while self.greetings.receive_within(Duration::from_millis(1))?.is_some() {}
+        while self.hellos.receive_within(Duration::from_millis(1))?.is_some() {}
         let views = self.listen()?;
         for (key @ (_, name), view) in &views {
             if self.views.get(key).is_some_and(|before| before != view) {
-                return Err(Error::Differs(format!(
+                return Err(Error::Diverged(format!(
                     "Sentinel promoted {} to master of {name} during the cutover, so the target may be missing \
                      writes; import from the new master",
                     view.address
@@ -118,20 +127,20 @@ impl Sentinels {
 
     /// What each of them says next.
     fn listen(&mut self) -> Result<BTreeMap<(String, String), View>, Error> {
-        let deadline = Instant::now() + GREETING_MAX;
-        let (mut views, mut silent) = (BTreeMap::new(), self.marks.clone());
+        let deadline = Instant::now() + HELLO_TIMEOUT;
+        let (mut views, mut silent) = (BTreeMap::new(), self.id_prefixes.clone());
         while !silent.is_empty() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(Error::Differs(format!(
+                return Err(Error::Diverged(format!(
                     "{} of {} Sentinels that monitor the source are unresponsive and may have promoted another \
                      master; check them and run the import again",
                     silent.len(),
-                    self.marks.len()
+                    self.id_prefixes.len()
                 )));
             }
-            let Some(message) = self.greetings.receive_within(left)? else { continue };
-            if let Some((id, name, view)) = greeting(&message) {
+            let Some(message) = self.hellos.receive_within(left)? else { continue };
+            if let Some((id, name, view)) = parse_hello(&message) {
                 silent.retain(|mark| !id.starts_with(mark.as_str()));
                 views.insert((id, name), view);
             }
@@ -157,12 +166,12 @@ impl Drop for Guard {
 }
 
 /// Closes the Sentinels' connections that are held back.
-fn free(control: &mut Connection) -> Result<(), Error> {
+fn kill_blocked(control: &mut Connection) -> Result<(), Error> {
     let clients = control.call(&[b"CLIENT", b"LIST"])?;
-    for client in sentinels_in(&clients).iter().filter(|client| client.is_held()) {
+    for client in sentinels_in(&clients).iter().filter(|client| client.is_blocked()) {
         match control.call(&[b"CLIENT", b"KILL", b"ID", client.id.as_bytes()]) {
             // It has gone by itself.
-            Ok(_) | Err(Error::Refused { .. }) => {}
+            Ok(_) | Err(Error::Rejected { .. }) => {}
             Err(error) => return Err(error),
         }
     }
@@ -179,18 +188,18 @@ struct Client {
 
 impl Client {
     /// The part of its Sentinel's run id that its name tells: `sentinel-MARK-cmd`.
-    fn mark(&self) -> Option<&str> {
+    fn id_prefix(&self) -> Option<&str> {
         self.name.strip_prefix("sentinel-")?.strip_suffix("-cmd")
     }
 
-    fn is_held(&self) -> bool {
+    fn is_blocked(&self) -> bool {
         self.flags.contains('b')
     }
 }
 
 fn sentinels_in(clients: &Value) -> Vec<Client> {
     let lines = String::from_utf8_lossy(clients.as_bytes().unwrap_or_default());
-    lines.lines().map(client).filter(|client| client.mark().is_some()).collect()
+    lines.lines().map(client).filter(|client| client.id_prefix().is_some()).collect()
 }
 
 fn client(line: &str) -> Client {
@@ -207,15 +216,15 @@ fn client(line: &str) -> Client {
 }
 
 /// How many clients listen to greetings.
-fn listeners(control: &mut Connection) -> Result<i64, Error> {
+fn hello_subscribers(control: &mut Connection) -> Result<i64, Error> {
     match control.call(&[b"PUBSUB", b"NUMSUB", CHANNEL]) {
         Ok(counts) => Ok(counts.as_array().and_then(|counts| counts.get(1)?.as_integer()).unwrap_or(0)),
-        Err(Error::Refused { .. }) => Ok(0),
+        Err(Error::Rejected { .. }) => Ok(0),
         Err(error) => Err(error),
     }
 }
 
-fn nameless(source: &str) -> Error {
+fn unidentified_error(source: &str) -> Error {
     Error::Usage(format!(
         "cannot identify the connections of the Sentinels that monitor {source}, so they could start a failover \
          during the cutover; allow their user to run CLIENT SETNAME, or stop them first"
@@ -223,7 +232,7 @@ fn nameless(source: &str) -> Error {
 }
 
 /// Who greets, the master's name, and what is said of it.
-fn greeting(message: &Value) -> Option<(String, String, View)> {
+fn parse_hello(message: &Value) -> Option<(String, String, View)> {
     let text = message.as_array()?.get(2)?.as_str()?;
     let fields: Vec<_> = text.split(',').collect();
     let [_, _, id, _, name, host, port, epoch] = fields[..] else { return None };
@@ -276,7 +285,7 @@ mod tests {
 
     fn sentinels(source: &Fake) -> Sentinels {
         let mut control = Connection::open(&source.address).expect("a connection");
-        Sentinels::of(&source.address, &mut control).expect("an answer").expect("Sentinels")
+        Sentinels::discover(&source.address, &mut control).expect("an answer").expect("Sentinels")
     }
 
     #[test]
@@ -290,26 +299,26 @@ mod tests {
             let mut greetings = Connection::open(&later.address).expect("a connection");
             greetings.queue(&[b"SUBSCRIBE", CHANNEL]).expect("room");
             greetings.flush().expect("a connection");
-            before.greetings = greetings;
+            before.hellos = greetings;
             let views = before.listen().expect("greetings");
             assert_eq!(views == before.views, expected, "{port}");
         }
     }
 
     #[test]
-    fn only_connections_of_sentinels_that_are_held_back_are_closed() {
+    fn only_blocked_sentinel_connections_are_killed() {
         let source = watched("N", vec![6379, 6379]);
         let mut control = Connection::open(&source.address).expect("a connection");
-        free(&mut control).expect("an answer");
+        kill_blocked(&mut control).expect("an answer");
         assert_eq!(source.changes(), ["CLIENT LIST"]);
         let source = watched("b", vec![6379, 6379]);
         let mut control = Connection::open(&source.address).expect("a connection");
-        free(&mut control).expect("an answer");
+        kill_blocked(&mut control).expect("an answer");
         assert_eq!(source.changes(), ["CLIENT LIST", "CLIENT KILL ID 0", "CLIENT KILL ID 1"]);
     }
 
     #[test]
-    fn sentinels_that_cannot_be_told_from_clients_are_an_error() {
+    fn unidentifiable_sentinels_are_an_error() {
         let asked = AtomicUsize::new(0);
         let source = Fake::start(move |request| match request {
             "CLIENT LIST" => bulk("id=1 name= flags=N cmd=ping\n"),
@@ -320,7 +329,7 @@ mod tests {
             _ => "+PONG\r\n".into(),
         });
         let mut control = Connection::open(&source.address).expect("a connection");
-        let mut look = || Sentinels::of(&source.address, &mut control);
+        let mut look = || Sentinels::discover(&source.address, &mut control);
         assert!(matches!(look(), Ok(None)));
         assert!(matches!(look(), Err(Error::Usage(what)) if what.contains("CLIENT SETNAME")));
     }

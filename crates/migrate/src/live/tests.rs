@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::fake::{Fake, Told, bulk};
+use crate::fake::{Fake, Recorder, bulk};
 
 struct Quiet;
 
@@ -25,7 +25,7 @@ fn options(source: &Address) -> LiveOptions {
     }
 }
 
-fn refusal(options: &LiveOptions) -> String {
+fn usage_error(options: &LiveOptions) -> String {
     match import_live(options, &mut Quiet) {
         Err(Error::Usage(what)) => what,
         other => panic!("it is not refused as a usage: {other:?}"),
@@ -33,26 +33,26 @@ fn refusal(options: &LiveOptions) -> String {
 }
 
 #[test]
-fn keys_that_are_to_stay_are_not_given_to_a_stream_of_commands() {
+fn on_conflict_skip_is_rejected() {
     let nobody = Address::parse("127.0.0.1:1").expect("an address");
-    let what = refusal(&LiveOptions { on_conflict: OnConflict::Skip, ..options(&nobody) });
+    let what = usage_error(&LiveOptions { on_conflict: OnConflict::Skip, ..options(&nobody) });
     assert!(what.contains("--on-conflict skip cannot be used"), "{what}");
 }
 
 #[test]
-fn a_replica_is_no_source() {
+fn replica_is_rejected_as_a_source() {
     let source = Fake::start(|request| match request {
         "PING" => "+PONG\r\n".into(),
         "INFO replication" => bulk("role:slave\r\nmaster_host:a.example\r\nmaster_port:6380\r\n"),
         _ => bulk("redis_version:7.0.15\r\n"),
     });
-    let what = refusal(&options(&source.address));
+    let what = usage_error(&options(&source.address));
     assert!(what.contains("replica of a.example:6380"), "{what}");
     assert_eq!(source.changes(), [""; 0]);
 }
 
 /// What becomes of an import into a target with a key, of a source that feeds no replica; and what was said before.
-fn into_held(options: LiveOptions, source_has_it: bool) -> (Error, Vec<String>) {
+fn import_into_non_empty(options: LiveOptions, source_has_it: bool) -> (Error, Vec<String>) {
     let source = Fake::start(move |request| match request {
         "PING" => "+PONG\r\n".into(),
         "INFO replication" => bulk("role:master\r\nmaster_repl_offset:10\r\n"),
@@ -68,17 +68,17 @@ fn into_held(options: LiveOptions, source_has_it: bool) -> (Error, Vec<String>) 
         _ => "+OK\r\n".into(),
     });
     let (source, targets) = (source.address.clone(), vec![target.address.clone()]);
-    let mut told = Told(Vec::new());
+    let mut told = Recorder(Vec::new());
     let result = import_live(&LiveOptions { source, targets, ..options }, &mut told);
     (result.expect_err("there is no copy"), told.0)
 }
 
 #[test]
-fn other_keys_of_the_target_are_told_before_the_copy_and_not_at_the_cut_over() {
+fn extra_target_keys_are_reported_before_the_snapshot() {
     let options = options(&Address::parse("127.0.0.1:1").expect("an address"));
     let replacing = LiveOptions { on_conflict: OnConflict::Replace, ..options.clone() };
     for (options, source_has_it) in [(&options, false), (&options, true), (&replacing, false)] {
-        let (error, _) = into_held(options.clone(), source_has_it);
+        let (error, _) = import_into_non_empty(options.clone(), source_has_it);
         assert!(matches!(error, Error::NotEmpty(_)), "{error}");
     }
     let elsewhere = LiveOptions { databases: Databases::new(vec![(3, 0)]), ..options.clone() };
@@ -86,9 +86,9 @@ fn other_keys_of_the_target_are_told_before_the_copy_and_not_at_the_cut_over() {
     for (options, source_has_it, warnings) in
         [(replacing, true, 0), (elsewhere, false, 0), (unseen, false, 1)]
     {
-        let (error, told) = into_held(options, source_has_it);
+        let (error, told) = import_into_non_empty(options, source_has_it);
         assert!(
-            matches!(error, Error::NoReplicas { .. }) && error.to_string().contains("--by-scan"),
+            matches!(error, Error::PsyncRejected { .. }) && error.to_string().contains("--by-scan"),
             "{error}"
         );
         assert_eq!(told.len(), warnings, "{told:?}");
@@ -122,7 +122,7 @@ fn psyncs(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<Str
     let targets = vec![target.address.clone()];
     let result = import_live(&LiveOptions { targets, databases, ..options(&source.address) }, &mut Quiet);
     let is_asked_twice =
-        matches!(&result, Err(Error::NoReplicas { text, .. }) if text.contains("that is all"));
+        matches!(&result, Err(Error::PsyncRejected { text, .. }) if text.contains("that is all"));
     assert!(is_asked_twice, "{result:?}");
     source.changes().into_iter().filter(|line| line.starts_with("PSYNC")).collect()
 }
@@ -132,7 +132,7 @@ const ELSEWHERE: &str = "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n*3\r\n$3\r\nSET\r\n$1\
                          *3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
 #[test]
-fn a_broken_stream_goes_on_behind_what_is_not_moved() {
+fn broken_stream_resumes_after_excluded_writes() {
     let behind = format!("PSYNC x {}", 11 + ELSEWHERE.len());
     assert_eq!(psyncs(|_| bulk("x 10 0")), ["PSYNC x 11", &behind]);
     // A batch was on its way.
@@ -151,9 +151,9 @@ fn an_election_of_the_target_does_not_end_an_import_whose_stream_broke() {
 }
 
 /// Wants the cut-over as soon as there is something to cut over from.
-struct Hasty;
+struct ImmediateCutOver;
 
-impl Observer for Hasty {
+impl Observer for ImmediateCutOver {
     fn progress(&mut self, _: &Progress) -> Result<(), Error> {
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Observer for Hasty {
 }
 
 #[test]
-fn a_source_that_passes_over_the_first_acknowledgement_is_told_again_during_the_cut_over() {
+fn ignored_first_ack_is_repeated_during_the_cutover() {
     const NOTHING_YET: &str = "\r\n";
     let told = AtomicUsize::new(0);
     let source = Fake::start(move |request| match request {
@@ -194,6 +194,6 @@ fn a_source_that_passes_over_the_first_acknowledgement_is_told_again_during_the_
         fence: false,
         ..options(&source.address)
     };
-    let done = import_live(&options, &mut Hasty).expect("a cut-over");
+    let done = import_live(&options, &mut ImmediateCutOver).expect("a cut-over");
     assert!(done.cut_over.paused);
 }

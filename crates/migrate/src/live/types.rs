@@ -6,11 +6,11 @@
 
 use quorate_resp::Value;
 
-use crate::rdb::{Key, named};
+use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
 
 /// Keys that are asked for at once.
-const KEYS_PER_TURN: &[u8] = b"1000";
+const KEYS_PER_PAGE: &[u8] = b"1000";
 /// What `TYPE` says of values that have a counterpart, or are gone.
 const KNOWN: [&[u8]; 7] = [b"string", b"list", b"set", b"zset", b"hash", b"stream", b"none"];
 /// The last major versions without types of their own: of Redis, and of Valkey.
@@ -21,7 +21,7 @@ const PLAIN_VALKEY: u32 = 8;
 ///
 /// # Errors
 /// There are some, or a connection broke.
-pub(super) fn look(
+pub(super) fn check(
     source: &mut Connection,
     databases: &Databases,
     observer: &mut dyn Observer,
@@ -30,7 +30,7 @@ pub(super) fn look(
         return Ok(());
     }
     match walk(source, databases, observer) {
-        Err(Error::Refused { text, .. }) => {
+        Err(Error::Rejected { text, .. }) => {
             let what = format!(
                 "cannot check the key types on the source ({text}); a key of an unsupported type will stop the import \
                  when it is reached"
@@ -38,7 +38,7 @@ pub(super) fn look(
             observer.event(Event::Warning(what));
             Ok(())
         }
-        found => found?.refuse(),
+        found => found?.ensure_none(),
     }
 }
 
@@ -64,12 +64,12 @@ fn walk(
     observer: &mut dyn Observer,
 ) -> Result<Unsupported, Error> {
     let mut found = Unsupported::default();
-    let mut progress = Progress { stage: Stage::Look, ..Progress::default() };
+    let mut progress = Progress { stage: Stage::Check, ..Progress::default() };
     for (db, _) in source.databases()?.into_iter().filter(|(db, _)| databases.to(*db).is_some()) {
         source.call(&[b"SELECT", db.to_string().as_bytes()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            let page = source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_TURN])?;
+            let page = source.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])?;
             let page = page.as_array().unwrap_or_default();
             let keys = page.get(1).and_then(Value::as_array).unwrap_or_default();
             let keys: Vec<&[u8]> = keys.iter().filter_map(Value::as_bytes).collect();
@@ -83,7 +83,7 @@ fn walk(
                 let kind = reply.as_bytes().unwrap_or_default();
                 if !KNOWN.contains(&kind) {
                     let key = Key { db, name: key.to_vec(), ..Key::default() };
-                    found.add(&key, &named(&String::from_utf8_lossy(kind)));
+                    found.add(&key, &describe_type(&String::from_utf8_lossy(kind)));
                 }
             }
             progress.keys += keys.len() as u64;
@@ -100,10 +100,10 @@ fn walk(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake::{Fake, Told, bulk};
+    use crate::fake::{Fake, Recorder, bulk};
 
     /// Looks at a source that says this of itself, with two keys, of which one has this type.
-    fn look_at(
+    fn check_source(
         server: &'static str,
         modules: &'static str,
         scan: &'static str,
@@ -118,14 +118,14 @@ mod tests {
             request if request.starts_with("SCAN") => scan.into(),
             _ => "+OK\r\n".into(),
         });
-        let mut told = Told(Vec::new());
+        let mut told = Recorder(Vec::new());
         let mut connection = Connection::open(&source.address).expect("a connection");
-        let found = look(&mut connection, &Databases::default(), &mut told);
+        let found = check(&mut connection, &Databases::default(), &mut told);
         (found.map_or_else(|error| error.to_string(), |()| told.0.concat()), source.changes().len())
     }
 
     #[test]
-    fn only_a_source_that_may_have_other_types_is_looked_through() {
+    fn only_a_source_that_may_have_other_types_is_scanned() {
         const KEYS: &str = "*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n";
         const LUA: &str = "module:name=lua,ver=1\r\n";
         const VECTORS: &str = "module:name=vectorset,ver=1\r\n";
@@ -136,13 +136,13 @@ mod tests {
             ("redis_version:7.2.4\r\n", VECTORS, true),
             ("redis_version:8.2.0\r\n", VECTORS, true),
         ] {
-            let (text, asked) = look_at(server, modules, KEYS, "vectorset");
+            let (text, asked) = check_source(server, modules, KEYS, "vectorset");
             assert_eq!(text.starts_with("key 'b' in database 0: a vector set. "), asks, "{server}: {text}");
             assert_eq!(asked > 0, asks, "{server}");
         }
-        assert_eq!(look_at("redis_version:8.2.0\r\n", VECTORS, KEYS, "hash").0, "");
+        assert_eq!(check_source("redis_version:8.2.0\r\n", VECTORS, KEYS, "hash").0, "");
         // A source that does not let us look is named, with what that means.
-        let (text, _) = look_at("redis_version:8.2.0\r\n", "", "-NOPERM no\r\n", "hash");
+        let (text, _) = check_source("redis_version:8.2.0\r\n", "", "-NOPERM no\r\n", "hash");
         assert!(text.starts_with("cannot check the key types on the source (NOPERM no)"), "{text}");
     }
 }

@@ -4,7 +4,7 @@
 
 use std::io::Read;
 
-use quorate_commands::rdb::{Source, Wrong, crc64_after};
+use quorate_commands::rdb::{Malformed, Source, crc64_update};
 
 use crate::Error;
 
@@ -62,8 +62,8 @@ impl<R: Read> Input<R> {
         self.record.take().unwrap_or_default()
     }
 
-    pub(super) fn damaged(&self, what: impl Into<String>) -> Error {
-        Error::Damaged { offset: self.offset, what: what.into() }
+    pub(super) fn corrupt(&self, what: impl Into<String>) -> Error {
+        Error::Corrupt { offset: self.offset, what: what.into() }
     }
 
     /// Whether no more bytes come.
@@ -91,11 +91,11 @@ impl<R: Read> Input<R> {
     /// Takes up to `len` bytes, at least one, and gives them to `with`.
     fn step<T>(&mut self, len: usize, with: impl FnOnce(&[u8]) -> T) -> Result<(usize, T), Error> {
         if self.at == self.end && !self.fill()? {
-            return Err(self.damaged("unexpected end of file: the file is truncated"));
+            return Err(self.corrupt("unexpected end of file: the file is truncated"));
         }
         let end = self.end.min(self.at.saturating_add(len));
         let bytes = &self.buffer[self.at..end];
-        self.crc = crc64_after(self.crc, bytes);
+        self.crc = crc64_update(self.crc, bytes);
         if let Some(record) = &mut self.record {
             record.extend_from_slice(bytes);
         }
@@ -117,7 +117,7 @@ impl<R: Read> Input<R> {
         let len = self.string_bytes()?;
         if len > STRING_BYTES_MAX {
             return Err(
-                self.damaged(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
+                self.corrupt(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
             );
         }
         self.skip(len)
@@ -126,7 +126,7 @@ impl<R: Read> Input<R> {
     /// A score as text, as Redis wrote it before 4.0.
     pub(super) fn text_score(&mut self) -> Result<f64, Error> {
         let score = self.text_double()?;
-        if score.is_nan() { Err(self.wrong(Wrong::Number)) } else { Ok(score) }
+        if score.is_nan() { Err(self.malformed(Malformed::Number)) } else { Ok(score) }
     }
 }
 
@@ -148,7 +148,7 @@ impl<R: Read> Source for Input<R> {
     fn take(&mut self, len: u64) -> Result<Vec<u8>, Error> {
         if len > STRING_BYTES_MAX {
             return Err(
-                self.damaged(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
+                self.corrupt(format!("corrupt or oversized string of {len} bytes (the limit is 1 GiB)"))
             );
         }
         let mut taken = Vec::new();
@@ -159,19 +159,19 @@ impl<R: Read> Source for Input<R> {
         Ok(taken)
     }
 
-    fn unpacks(&mut self, len: u64) -> bool {
+    fn allow_decompression(&mut self, len: u64) -> bool {
         len <= STRING_BYTES_MAX
     }
 
-    fn wrong(&self, wrong: Wrong) -> Error {
+    fn malformed(&self, wrong: Malformed) -> Error {
         match wrong {
-            Wrong::Length => self.damaged("corrupt data: invalid length encoding"),
-            Wrong::NotALength => self.damaged("corrupt data: expected a length, found an encoded string"),
-            Wrong::Encoding(encoding) => {
-                self.damaged(format!("corrupt data: unknown string encoding {encoding}"))
+            Malformed::Length => self.corrupt("corrupt data: invalid length encoding"),
+            Malformed::NotALength => self.corrupt("corrupt data: expected a length, found an encoded string"),
+            Malformed::Encoding(encoding) => {
+                self.corrupt(format!("corrupt data: unknown string encoding {encoding}"))
             }
-            Wrong::Compressed => self.damaged("corrupt LZF-compressed string"),
-            Wrong::Number => self.damaged("corrupt sorted set: a score is not a number"),
+            Malformed::Compressed => self.corrupt("corrupt LZF-compressed string"),
+            Malformed::Number => self.corrupt("corrupt sorted set: a score is not a number"),
         }
     }
 }

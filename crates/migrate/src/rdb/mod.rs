@@ -32,16 +32,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
 
-use quorate_commands::rdb::{Maker, Source as _};
+use quorate_commands::rdb::{Dialect, Source as _};
 
 use self::input::Input;
-pub(crate) use self::newer::named;
-use self::newer::{Meaning, meaning};
+pub(crate) use self::newer::describe_type;
+use self::newer::{Support, support};
 pub(crate) use self::repair::repair_stream;
 pub(crate) use self::value::FIELD_EXPIRES_MAX;
 pub use self::value::{Part, Type};
 use crate::Error;
-use crate::error::shown;
+use crate::error::quoted;
 
 /// Bytes of a value beyond which it comes in parts.
 pub const WHOLE_BYTES_MAX: usize = 1 << 20;
@@ -59,7 +59,7 @@ const TEMPLATE_BYTES_MAX: usize = 256 << 20;
 const VERSION_CHECKSUM: u16 = 5;
 
 /// The lowest byte that is no type, as far as anybody has given them out.
-const ITEM_MIN: u8 = 0xe0;
+const OPCODE_MIN: u8 = 0xe0;
 const NEVER_EVICTED: u8 = 0xf1;
 const TEMPLATE: u8 = 0xf2;
 const KEY_MODULES: u8 = 0xf3;
@@ -101,7 +101,7 @@ pub struct Key {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Item {
     /// A note about the file.
-    Note {
+    Aux {
         /// What it is about, such as `redis-ver`.
         name: Vec<u8>,
         /// The note.
@@ -141,7 +141,7 @@ pub struct Reader<R> {
     template_bytes: usize,
     /// Whose data beside keys was left out.
     modules: BTreeSet<String>,
-    open: Option<value::Open>,
+    open: Option<value::PartReader>,
     /// Keys that the file has announced so far.
     announced: u64,
     /// Whether there are no more keys.
@@ -172,11 +172,11 @@ impl<R: Read> Reader<R> {
         let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_digit));
         let version = digits.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
         let Some(version) = version else {
-            return Err(Error::Damaged {
+            return Err(Error::Corrupt {
                 offset: 0,
                 what: format!(
                     "invalid RDB header {}: expected REDIS or VALKEY and a version number",
-                    shown(&head)
+                    quoted(&head)
                 ),
             });
         };
@@ -241,13 +241,13 @@ impl<R: Read> Reader<R> {
         loop {
             key.offset = self.input.offset();
             match self.input.byte()? {
-                AUX => return Ok(Item::Note { name: self.input.string()?, value: self.input.string()? }),
+                AUX => return Ok(Item::Aux { name: self.input.string()?, value: self.input.string()? }),
                 FUNCTION => return Ok(Item::Function(self.input.string()?)),
                 MODULE => return self.module(),
                 DATABASE => {
                     let db = self.input.length()?;
                     self.db = u32::try_from(db)
-                        .map_err(|_| self.input.damaged(format!("invalid database number {db}")))?;
+                        .map_err(|_| self.input.corrupt(format!("invalid database number {db}")))?;
                 }
                 RESIZE => {
                     self.announced = self.announced.saturating_add(self.input.length()?);
@@ -271,14 +271,14 @@ impl<R: Read> Reader<R> {
                         "a function library in the format of a Redis 7 pre-release",
                     ));
                 }
-                TEMPLATE if self.is_of(Maker::Redis) => self.template()?,
-                KEY_MODULES if self.is_of(Maker::Redis) => self.key_modules()?,
-                NEVER_EVICTED if self.is_of(Maker::Redis) => {}
-                SLOT_IMPORT if self.is_of(Maker::Valkey) => {
+                TEMPLATE if self.is_of(Dialect::Redis) => self.template()?,
+                KEY_MODULES if self.is_of(Dialect::Redis) => self.key_modules()?,
+                NEVER_EVICTED if self.is_of(Dialect::Redis) => {}
+                SLOT_IMPORT if self.is_of(Dialect::Valkey) => {
                     let what = "an RDB file that was saved during a slot migration";
                     return Err(unsupported(key.offset, what));
                 }
-                item @ ITEM_MIN.. => {
+                item @ OPCODE_MIN.. => {
                     let what = format!("unknown RDB opcode {item:#04x}, probably from a newer server,");
                     return Err(unsupported(key.offset, what));
                 }
@@ -287,8 +287,8 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    fn is_of(&self, maker: Maker) -> bool {
-        Maker::of(self.version) == maker
+    fn is_of(&self, maker: Dialect) -> bool {
+        Dialect::of(self.version) == maker
     }
 
     /// Keeps the names of fields that hashes have in common.
@@ -321,18 +321,18 @@ impl<R: Read> Reader<R> {
     fn value(&mut self, kind: u8, mut key: Key) -> Result<Item, Error> {
         key.db = self.db;
         key.name = self.input.string()?;
-        let maker = Maker::of(self.version);
-        match meaning(kind, maker) {
-            Meaning::Value => {}
-            Meaning::Other(what) => {
+        let maker = Dialect::of(self.version);
+        match support(kind, maker) {
+            Support::Supported => {}
+            Support::Skippable(what) => {
                 let what = newer::skip(kind, what, &mut self.input)?;
                 return Ok(Item::Unsupported(key, what));
             }
-            Meaning::Unknown(what) => {
-                return Err(unsupported(key.offset, format!("key {}: {what}", shown(&key.name))));
+            Support::Unknown(what) => {
+                return Err(unsupported(key.offset, format!("key {}: {what}", quoted(&key.name))));
             }
         }
-        let kind = value::own(kind, self.version);
+        let kind = value::disambiguate(kind, self.version);
         Ok(match value::begin(kind, &mut self.input, &self.templates)? {
             value::Begun::Empty => Item::Empty(key),
             value::Begun::Whole(payload) => Item::Whole(key, payload),
@@ -366,7 +366,7 @@ impl<R: Read> Reader<R> {
             let what = format!(
                 "checksum mismatch: the file is corrupt (stored {found:016x}, computed {expected:016x})"
             );
-            return Err(Error::Damaged { offset, what });
+            return Err(Error::Corrupt { offset, what });
         }
         Ok(Item::End { checked: found != 0 })
     }

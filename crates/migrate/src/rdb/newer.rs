@@ -18,7 +18,7 @@
 use std::io::Read;
 
 use quorate_commands::rdb::kind::*;
-use quorate_commands::rdb::{Maker, Source as _};
+use quorate_commands::rdb::{Dialect, Source as _};
 
 use super::input::Input;
 use super::value::{MODULE_1, MODULE_2, module_name, skip_module};
@@ -31,35 +31,34 @@ pub(super) const HASH_TEMPLATE_REFERENCE: u8 = 32;
 const ARRAY: u8 = 28;
 
 /// What becomes of a value of a type.
-pub(super) enum Meaning {
+pub(super) enum Support {
     /// It is read.
-    Value,
+    Supported,
     /// It has no counterpart here, and is this.
-    Other(&'static str),
+    Skippable(&'static str),
     /// Nobody here knows how long it is, so the file ends with it.
     Unknown(String),
 }
 
-pub(super) fn meaning(kind: u8, maker: Maker) -> Meaning {
+pub(super) fn support(kind: u8, maker: Dialect) -> Support {
     match (kind, maker) {
-        (MODULE_1, _) => Meaning::Unknown("a module value in the format of a Redis 4 pre-release".into()),
-        (MODULE_2, _) => Meaning::Other("a module value"),
-        (STRING..=SORTED_SET_2 | HASH_ZIPMAP..=SHARED_MAX, _) => Meaning::Value,
-        (STREAM_4 | STREAM_5 | HASH_TEMPLATE_LISTPACK..=HASH_TEMPLATE_REFERENCE, Maker::Redis) => {
-            Meaning::Value
+        (MODULE_1, _) => Support::Unknown("a module value in the format of a Redis 4 pre-release".into()),
+        (MODULE_2, _) => Support::Skippable("a module value"),
+        (STRING..=SORTED_SET_2 | HASH_ZIPMAP..=SHARED_MAX, _) => Support::Supported,
+        (STREAM_4 | STREAM_5 | HASH_TEMPLATE_LISTPACK..=HASH_TEMPLATE_REFERENCE, Dialect::Redis) => {
+            Support::Supported
         }
-        (HASH_METADATA_BEFORE..=HASH_LISTPACK_EX, Maker::Redis) | (HASH_METADATA_BEFORE, Maker::Valkey) => {
-            Meaning::Value
-        }
-        (ARRAY, Maker::Redis) => Meaning::Other("an array"),
-        (23, Maker::Valkey) => Meaning::Other("a path hash"),
-        (24, Maker::Valkey) => Meaning::Other("a set with member expiries"),
-        _ => Meaning::Unknown(format!("unknown value type {kind}, probably from a newer server,")),
+        (HASH_METADATA_PRE_GA..=HASH_LISTPACK_EX, Dialect::Redis)
+        | (HASH_METADATA_PRE_GA, Dialect::Valkey) => Support::Supported,
+        (ARRAY, Dialect::Redis) => Support::Skippable("an array"),
+        (23, Dialect::Valkey) => Support::Skippable("a path hash"),
+        (24, Dialect::Valkey) => Support::Skippable("a set with member expiries"),
+        _ => Support::Unknown(format!("unknown value type {kind}, probably from a newer server,")),
     }
 }
 
 /// What a value is, by what `TYPE` says of it, or the name of a module's type.
-pub(crate) fn named(name: &str) -> String {
+pub(crate) fn describe_type(name: &str) -> String {
     match name {
         "vectorset" => "a vector set".into(),
         "array" => "an array".into(),
@@ -73,7 +72,7 @@ pub(super) fn skip(kind: u8, what: &str, input: &mut Input<impl Read>) -> Result
         MODULE_2 => {
             let name = module_name(input.length()?);
             skip_module(input)?;
-            return Ok(named(&name));
+            return Ok(describe_type(&name));
         }
         ARRAY => {
             let count = input.length()?;
@@ -85,7 +84,7 @@ pub(super) fn skip(kind: u8, what: &str, input: &mut Input<impl Read>) -> Result
                 match input.length()? {
                     0 | 3 => input.skip_string()?,
                     1 | 2 => input.skip(8)?,
-                    kind => return Err(input.damaged(format!("corrupt array: unknown element type {kind}"))),
+                    kind => return Err(input.corrupt(format!("corrupt array: unknown element type {kind}"))),
                 }
             }
         }

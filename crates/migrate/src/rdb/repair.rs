@@ -8,7 +8,7 @@
 use quorate_commands::rdb::{Reader, Source, crc64, kind, write_length};
 use quorate_keyspace::redis_listpack;
 
-use super::value::{is_stream, sealed};
+use super::value::{is_stream, with_footer};
 
 /// The repaired `DUMP` payload; `None` if it is not a stream, needs no repair, or is corrupt in another way.
 pub(crate) fn repair_stream(payload: &[u8]) -> Option<Vec<u8>> {
@@ -46,7 +46,7 @@ pub(crate) fn repair_stream(payload: &[u8]) -> Option<Vec<u8>> {
         write_length(reader.length().ok()?.max(entries), &mut repaired);
     }
     repaired.extend_from_slice(reader.rest());
-    Some(sealed(kind, &repaired, u16::from_le_bytes(*version)))
+    Some(with_footer(kind, &repaired, u16::from_le_bytes(*version)))
 }
 
 /// A node starts with its number of live entries. `RESTORE` checks that number against the entries.

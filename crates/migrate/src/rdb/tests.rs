@@ -3,7 +3,7 @@ use std::path::Path;
 
 use proptest::prelude::*;
 use quorate_commands::Settings;
-use quorate_commands::rdb::{Shape, crc64, restore};
+use quorate_commands::rdb::{LoadOptions, crc64, restore};
 use quorate_keyspace::Seed;
 
 use super::*;
@@ -21,9 +21,9 @@ fn file(version: u32, items: &[u8]) -> Vec<u8> {
 }
 
 /// Gives a few bytes at a time, so that whatever is read is split somewhere.
-struct Drops<'a>(&'a [u8]);
+struct ShortReads<'a>(&'a [u8]);
 
-impl Read for Drops<'_> {
+impl Read for ShortReads<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let count = self.0.len().min(3).min(buffer.len());
         buffer[..count].copy_from_slice(&self.0[..count]);
@@ -33,7 +33,7 @@ impl Read for Drops<'_> {
 }
 
 fn items(file: &[u8]) -> Result<Vec<Item>, Error> {
-    let mut reader = Reader::new(Drops(file))?;
+    let mut reader = Reader::new(ShortReads(file))?;
     let mut items = Vec::new();
     loop {
         items.push(reader.next_item()?);
@@ -46,7 +46,7 @@ fn items(file: &[u8]) -> Result<Vec<Item>, Error> {
 /// The keys of a file, each with its database and what its value is when it is restored.
 fn keys(file: &[u8]) -> String {
     let settings = Settings::default();
-    let shape = Shape { seed: Seed([7; 16]), settings: &settings };
+    let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
     let mut texts = Vec::new();
     for item in items(file).expect("a whole file") {
         if let Item::Whole(key, payload) = item {
@@ -156,9 +156,9 @@ const OTHERS: [(u32, u8, &[u8], &str); 5] = [
 ];
 
 #[test]
-fn newer_types_with_a_counterpart_are_read() {
+fn newer_supported_types_are_read() {
     let settings = Settings::default();
-    let shape = Shape { seed: Seed([7; 16]), settings: &settings };
+    let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
     let (mut hashes, mut consumers) = (Vec::new(), Vec::new());
     let mut types = Vec::new();
     for item in items(&file(15, &newer_types())).expect("a whole file") {
@@ -188,7 +188,7 @@ fn newer_types_with_a_counterpart_are_read() {
 }
 
 #[test]
-fn what_has_no_counterpart_is_told_and_gone_over() {
+fn unsupported_values_are_reported_and_skipped() {
     for (version, kind, value, expected) in OTHERS {
         let file = file(version, &[&named(&[(kind, value)]), &b"\x00\x01s\x02hi"[..]].concat());
         let found = items(&file).unwrap_or_else(|error| panic!("{expected}: {error}"));
@@ -200,7 +200,7 @@ fn what_has_no_counterpart_is_told_and_gone_over() {
 }
 
 #[test]
-fn what_redis_8_adds_around_keys_is_understood() {
+fn key_metadata_of_redis_8_is_parsed() {
     let around =
         b"\xfe\x00\xfc\x10\x20\0\0\0\0\0\0\xf1\xf3\x01\x00\x00\x10\x04\x02\x07\x05\x02hi\x00\x00\x01a\x01b";
     let found = items(&file(16, around)).expect("a whole file");
@@ -243,7 +243,7 @@ fn an_export_with_expiries_of_fields_is_read() {
 }
 
 #[test]
-fn what_stands_around_keys_is_understood() {
+fn opcodes_and_key_metadata_are_parsed() {
     let around = b"\xfa\x05ctime\xc0\x01\xfe\x00\xfb\x03\x01\xf4\x01\x02\x03\x00\x01a\x01b\
         \xfd\x10\0\0\0\x00\x01b\x01b\xfc\x10\x20\0\0\0\0\0\0\xf8\x05\xf9\x07\x00\x01c\x01b\
         \xf5\x04code\xf7\x81\x20\x00\x00\x00\x00\x00\x00\x00\x02\x01\x05\x02hi\x01\x05\x03AAAA\x04AAAAAAAA\x00\
@@ -278,7 +278,7 @@ fn values_without_elements_are_told_apart() {
 }
 
 #[test]
-fn what_is_not_read_is_named_with_its_place() {
+fn errors_name_the_cause_and_the_offset() {
     let check = |bytes: &[u8], expected: &str| {
         let error = items(bytes).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
@@ -415,7 +415,7 @@ fn fields_keep_their_expiries() {
         let found = items(&file(version, &small)).expect("a whole file");
         let Some(Item::Whole(_, payload)) = found.first() else { panic!("{found:?}") };
         let settings = Settings::default();
-        let shape = Shape { seed: Seed([7; 16]), settings: &settings };
+        let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
         let restored = restore(payload, shape).expect("a value");
         let hash = restored.as_hash().expect("a hash");
         for n in 0..3 {
@@ -457,14 +457,14 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn any_bytes_behind_a_head_are_an_answer(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_after_the_header_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         for head in [b"REDIS0011", b"REDIS0015", b"VALKEY082"] {
             let _answer = items(&[head, &bytes[..]].concat());
         }
     }
 
     #[test]
-    fn any_damage_of_a_file_is_an_answer(at in 0usize..600, byte in any::<u8>(), cut in 0usize..600) {
+    fn any_corruption_is_an_error(at in 0usize..600, byte in any::<u8>(), cut in 0usize..600) {
         let mut file = file(11, &all_types());
         let (at, cut) = (at % file.len(), cut % file.len());
         file[at] ^= byte;
@@ -475,7 +475,7 @@ proptest! {
 
     /// A file without a checksum: whatever is damaged reaches the decoders of values, and those of a node behind them.
     #[test]
-    fn damage_that_no_checksum_finds_is_an_answer(
+    fn corruption_without_a_checksum_does_not_panic(
         damage in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..6),
         is_newer in any::<bool>(),
     ) {
@@ -487,7 +487,7 @@ proptest! {
         let end = file.len() - 8;
         file[end..].fill(0);
         let settings = Settings::default();
-        let shape = Shape { seed: Seed([7; 16]), settings: &settings };
+        let shape = LoadOptions { seed: Seed([7; 16]), settings: &settings };
         for item in items(&file).unwrap_or_default() {
             if let Item::Whole(_, payload) = item {
                 let _answer = restore(&payload, shape);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use quorate_commands::Settings;
 use quorate_commands::rdb::kind::*;
-use quorate_commands::rdb::{self, Shape, Source, crc64};
+use quorate_commands::rdb::{self, LoadOptions, Source, crc64};
 use quorate_keyspace::Seed;
 
 use super::input::Input;
@@ -33,15 +33,15 @@ const PAYLOAD_VERSION_EXPIRIES: u16 = 12;
 const PAYLOAD_VERSION_VALKEY: u16 = 80;
 const PAYLOAD_VERSION_STREAM_5: u16 = 14;
 /// Valkey's hash of which fields expire: a number that Redis has given to another form.
-const HASH_VALKEY: u8 = HASH_METADATA_BEFORE | 0x80;
+const HASH_VALKEY: u8 = HASH_METADATA_PRE_GA | 0x80;
 
 /// The latest time at which a field may expire; Valkey knows later ones.
 pub(crate) const FIELD_EXPIRES_MAX: i64 = (1 << 46) - 1;
 
 /// The type, told apart by whose version the file has.
-pub(super) fn own(kind: u8, version: u16) -> u8 {
+pub(super) fn disambiguate(kind: u8, version: u16) -> u8 {
     let is_valkey = version >= PAYLOAD_VERSION_VALKEY;
-    if is_valkey && kind == HASH_METADATA_BEFORE { HASH_VALKEY } else { kind }
+    if is_valkey && kind == HASH_METADATA_PRE_GA { HASH_VALKEY } else { kind }
 }
 
 /// What a value in parts is.
@@ -92,7 +92,7 @@ pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<(), Error> {
             3 => input.skip(4)?,
             4 => input.skip(8)?,
             5 => input.skip_string()?,
-            other => return Err(input.damaged(format!("corrupt module value: unknown opcode {other}"))),
+            other => return Err(input.corrupt(format!("corrupt module value: unknown opcode {other}"))),
         }
     }
 }
@@ -101,18 +101,18 @@ pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<(), Error> {
 pub(super) enum Begun {
     Empty,
     Whole(Vec<u8>),
-    Parts(Open),
+    Parts(PartReader),
 }
 
 /// A value that is handed out in parts.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct PartReader {
     kind: u8,
     /// Elements, pairs or nodes that were not yet read.
     left: u64,
     /// The names of a hash's fields, where they stand elsewhere.
     names: Option<Arc<[Vec<u8>]>>,
-    part: Gathered,
+    part: PartBuffer,
     /// The earliest expiry of a field, from which others count.
     first: i64,
 }
@@ -128,7 +128,7 @@ pub(super) fn begin(kind: u8, input: &mut Input<impl Read>, templates: &Template
         let record = input.take_record();
         return Ok(Begun::Whole(match newer.has_released {
             false => repaired(payload(kind.min(STREAM_3), &newer.cut_from(record))),
-            true => as_older(kind, &record).ok_or_else(|| input.damaged("corrupt stream"))?,
+            true => as_older(kind, &record).ok_or_else(|| input.corrupt("corrupt stream"))?,
         }));
     }
     let first = first_expiry(kind, input)?;
@@ -146,7 +146,7 @@ pub(super) fn begin(kind: u8, input: &mut Input<impl Read>, templates: &Template
     if read == count && record.len() <= WHOLE_BYTES_MAX {
         return Ok(Begun::Whole(payload(kind, &record)));
     }
-    let mut open = Open { first, ..Open::new(kind, read) };
+    let mut open = PartReader { first, ..PartReader::new(kind, read) };
     let mut again = Input::new(&record[..], Vec::new(), offset - record.len() as u64);
     first_expiry(kind, &mut again)?;
     if is_counted(kind) {
@@ -169,7 +169,7 @@ fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Template
             1 => (0..input.length()?).map(|_| input.string()).collect::<Result<_, _>>()?,
             other => {
                 return Err(
-                    input.damaged(format!("corrupt hash: unknown encoding {other} of its field names"))
+                    input.corrupt(format!("corrupt hash: unknown encoding {other} of its field names"))
                 );
             }
         });
@@ -187,9 +187,9 @@ fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Template
         None => number.and_then(|number| templates.get(&number)).map(Arc::clone),
     };
     let Some(names) = names.filter(|names| !is_packed || names.len() == values.len()) else {
-        return Err(input.damaged("corrupt hash: its template is missing or does not match its values"));
+        return Err(input.corrupt("corrupt hash: its template is missing or does not match its values"));
     };
-    let mut open = Open::new(HASH, names.len() as u64);
+    let mut open = PartReader::new(HASH, names.len() as u64);
     if is_packed {
         open.left = 0;
         for (name, value) in names.iter().zip(values) {
@@ -219,7 +219,7 @@ fn elements(kind: u8, input: &mut Input<impl Read>) -> Result<Vec<Vec<u8>>, Erro
         found.push(element.to_vec());
         Ok(())
     });
-    walk.map_err(|error| input.damaged(error.to_string()))?;
+    walk.map_err(|error| input.corrupt(error.to_string()))?;
     Ok(found)
 }
 
@@ -228,11 +228,11 @@ const EMPTY_BYTES_MAX: usize = 64;
 
 /// Whether nothing is in the strings in which a value is kept.
 fn is_empty(kind: u8, record: &[u8], count: u64) -> bool {
-    let mut open = Open::new(kind, count);
+    let mut open = PartReader::new(kind, count);
     // As read ahead: a source would get a buffer of its own, for each small value of a file.
     let mut again = Input::new(std::io::empty(), record.to_vec(), 0);
     let is_packed =
-        !matches!(kind, STRING | LIST | SET | SORTED_SET | SORTED_SET_2 | HASH) && !has_times(kind);
+        !matches!(kind, STRING | LIST | SET | SORTED_SET | SORTED_SET_2 | HASH) && !has_field_expiries(kind);
     if first_expiry(kind, &mut again).is_err() || is_counted(kind) && again.length().is_err() {
         return false;
     }
@@ -243,16 +243,16 @@ fn is_empty(kind: u8, record: &[u8], count: u64) -> bool {
 fn payload(kind: u8, value: &[u8]) -> Vec<u8> {
     let version = match kind {
         HASH_VALKEY => PAYLOAD_VERSION_VALKEY,
-        HASH_METADATA_BEFORE..=HASH_LISTPACK_EX => PAYLOAD_VERSION_EXPIRIES,
+        HASH_METADATA_PRE_GA..=HASH_LISTPACK_EX => PAYLOAD_VERSION_EXPIRIES,
         SET_LISTPACK.. => PAYLOAD_VERSION_NEWER,
         _ => PAYLOAD_VERSION,
     };
-    sealed(kind, value, version)
+    with_footer(kind, value, version)
 }
 
-pub(super) fn sealed(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
+pub(super) fn with_footer(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
     let mut payload = Vec::with_capacity(value.len() + 11);
-    payload.push(if kind == HASH_VALKEY { HASH_METADATA_BEFORE } else { kind });
+    payload.push(if kind == HASH_VALKEY { HASH_METADATA_PRE_GA } else { kind });
     payload.extend_from_slice(value);
     payload.extend(version.to_le_bytes());
     let checksum = crc64(&payload);
@@ -262,12 +262,12 @@ pub(super) fn sealed(kind: u8, value: &[u8], version: u16) -> Vec<u8> {
 
 fn is_counted(kind: u8) -> bool {
     matches!(kind, LIST | SET | SORTED_SET | SORTED_SET_2 | HASH | LIST_QUICKLIST | LIST_QUICKLIST_2)
-        || has_times(kind)
+        || has_field_expiries(kind)
 }
 
 /// Whether it is a hash that says of one field after the other when it expires.
-fn has_times(kind: u8) -> bool {
-    matches!(kind, HASH_METADATA_BEFORE | HASH_METADATA | HASH_VALKEY)
+fn has_field_expiries(kind: u8) -> bool {
+    matches!(kind, HASH_METADATA_PRE_GA | HASH_METADATA | HASH_VALKEY)
 }
 
 /// The earliest expiry of a field, where a value begins with it.
@@ -282,7 +282,7 @@ fn skip_unit(kind: u8, input: &mut Input<impl Read>) -> Result<(), Error> {
             input.skip_string()?;
             input.skip_string()
         }
-        HASH_METADATA | HASH_METADATA_BEFORE => {
+        HASH_METADATA | HASH_METADATA_PRE_GA => {
             input.length()?;
             input.skip_string()?;
             input.skip_string()
@@ -311,7 +311,7 @@ fn skip_unit(kind: u8, input: &mut Input<impl Read>) -> Result<(), Error> {
 fn node(input: &mut Input<impl Read>) -> Result<u64, Error> {
     match input.length()? {
         node @ (NODE_PLAIN | NODE_PACKED) => Ok(node),
-        node => Err(input.damaged(format!("corrupt list: unknown node type {node}"))),
+        node => Err(input.corrupt(format!("corrupt list: unknown node type {node}"))),
     }
 }
 
@@ -423,24 +423,24 @@ fn repaired(stream: Vec<u8>) -> Vec<u8> {
 
 /// The payload of a stream with entries that consumers have released, as older servers know it.
 fn as_older(kind: u8, record: &[u8]) -> Option<Vec<u8>> {
-    let newer = repaired(sealed(kind, record, PAYLOAD_VERSION_STREAM_5));
+    let newer = repaired(with_footer(kind, record, PAYLOAD_VERSION_STREAM_5));
     let settings = Settings::default();
-    let value = rdb::restore(&newer, Shape { seed: Seed([0; 16]), settings: &settings }).ok()?;
+    let value = rdb::restore(&newer, LoadOptions { seed: Seed([0; 16]), settings: &settings }).ok()?;
     Some(rdb::dump(&value))
 }
 
 /// What comes next of a value in parts.
 #[derive(Debug, Default)]
-struct Gathered {
+struct PartBuffer {
     bytes: usize,
     elements: Vec<Vec<u8>>,
     scores: Vec<f64>,
     expiries: Vec<(Vec<u8>, i64)>,
 }
 
-impl Open {
-    fn new(kind: u8, left: u64) -> Open {
-        Open { kind, left, names: None, part: Gathered::default(), first: 0 }
+impl PartReader {
+    fn new(kind: u8, left: u64) -> PartReader {
+        PartReader { kind, left, names: None, part: PartBuffer::default(), first: 0 }
     }
 
     pub(super) fn kind(&self) -> Type {
@@ -449,7 +449,7 @@ impl Open {
             LIST | LIST_ZIPLIST | LIST_QUICKLIST | LIST_QUICKLIST_2 => Type::List,
             SET | SET_INTSET | SET_LISTPACK => Type::Set,
             HASH | HASH_ZIPMAP | HASH_ZIPLIST | HASH_LISTPACK | HASH_VALKEY => Type::Hash,
-            HASH_METADATA_BEFORE..=HASH_LISTPACK_EX => Type::Hash,
+            HASH_METADATA_PRE_GA..=HASH_LISTPACK_EX => Type::Hash,
             _ => Type::SortedSet,
         }
     }
@@ -513,10 +513,10 @@ impl Open {
                 self.push(name);
                 self.push(input.string()?);
             }
-            HASH_METADATA | HASH_METADATA_BEFORE => {
+            HASH_METADATA | HASH_METADATA_PRE_GA => {
                 let after = input.length()?;
                 let expires = rdb::expiry(self.kind, self.first, after);
-                let expires = expires.ok_or_else(|| input.damaged("corrupt hash: invalid field expiry"))?;
+                let expires = expires.ok_or_else(|| input.corrupt("corrupt hash: invalid field expiry"))?;
                 let (field, value) = (input.string()?, input.string()?);
                 self.expiring(field, value, expires.map(|at| at.0));
             }
@@ -525,13 +525,13 @@ impl Open {
                 let at = i64::from_le_bytes(input.array()?);
                 self.expiring(field, value, (at != -1).then_some(at));
             }
-            HASH_LISTPACK_EX | HASH_LISTPACK_EX_BEFORE => {
+            HASH_LISTPACK_EX | HASH_LISTPACK_EX_PRE_GA => {
                 let bytes = input.string()?;
                 let walk = rdb::records(&bytes, &mut |field, value, expires| {
                     self.expiring(field.to_vec(), value.to_vec(), expires.map(|at| at.0));
                     Ok(())
                 });
-                walk.map_err(|error| input.damaged(error.to_string()))?;
+                walk.map_err(|error| input.corrupt(error.to_string()))?;
             }
             SORTED_SET | SORTED_SET_2 => {
                 let member = input.string()?;
@@ -552,7 +552,7 @@ impl Open {
         let found = elements(self.kind, input)?;
         let has_pairs = matches!(self.kind(), Type::Hash | Type::SortedSet);
         if has_pairs && found.len() % 2 == 1 {
-            return Err(input.damaged("corrupt hash or sorted set: odd number of elements"));
+            return Err(input.corrupt("corrupt hash or sorted set: odd number of elements"));
         }
         let mut found = found.into_iter();
         while let Some(element) = found.next() {
@@ -581,7 +581,7 @@ impl Open {
 
     fn score(&mut self, score: f64, input: &Input<impl Read>) -> Result<(), Error> {
         if score.is_nan() {
-            return Err(input.damaged("corrupt sorted set: a score is not a number"));
+            return Err(input.corrupt("corrupt sorted set: a score is not a number"));
         }
         self.part.scores.push(score);
         Ok(())

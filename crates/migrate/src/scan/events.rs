@@ -32,12 +32,12 @@ const KINDS: &str = "g$lshzt";
 /// Events of what happens in the target by itself, and of reads.
 const NO_CHANGES: [&str; 3] = ["expired", "hexpired", "keymiss"];
 /// How long the events of a trial may take.
-const TRIAL_MAX: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits; how long the source may be silent before it is asked, and before it is given up.
-const TURN: Duration = Duration::from_millis(200);
-const SILENCE: Duration = Duration::from_secs(20);
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long the listener may take to catch up, and how often that is checked.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -76,29 +76,29 @@ impl Events {
         let is_known = match control.call(&[b"CONFIG", b"GET", b"notify-keyspace-events"]) {
             Ok(pair) => {
                 let kinds = pair.as_array().and_then(|pair| pair.get(1)?.as_str()).unwrap_or_default();
-                if !tells_all(kinds) {
+                if !covers_all_changes(kinds) {
                     return Ok(Err(format!(
                         "notify-keyspace-events is '{kinds}' on the source, expected AKE"
                     )));
                 }
                 true
             }
-            Err(Error::Refused { .. }) => false,
+            Err(Error::Rejected { .. }) => false,
             Err(error) => return Err(error),
         };
-        let mut ear = match Ear::open(source) {
+        let mut subscriber = match EventSubscriber::open(source) {
             Ok(ear) => ear,
-            Err(Error::Refused { text, .. }) => {
+            Err(Error::Rejected { text, .. }) => {
                 return Ok(Err(format!("the source rejected PSUBSCRIBE: {text}")));
             }
             Err(error) => return Err(error),
         };
-        if !is_known && !try_out(control, &mut ear)? {
+        if !is_known && !probe(control, &mut subscriber)? {
             return Ok(Err("the source did not send one for every test write".into()));
         }
         let shared = Arc::<Shared>::default();
         let (source, listening) = (source.clone(), Arc::clone(&shared));
-        std::thread::spawn(move || listen(&source, ear, &listening));
+        std::thread::spawn(move || listen(&source, subscriber, &listening));
         Ok(Ok(Events { shared }))
     }
 
@@ -145,15 +145,15 @@ impl Shared {
     }
 }
 
-fn tells_all(kinds: &str) -> bool {
+fn covers_all_changes(kinds: &str) -> bool {
     let has = |kind: char| kinds.contains(kind);
     (has('K') || has('E')) && (has('A') || KINDS.chars().all(has))
 }
 
-fn listen(source: &Address, mut ear: Ear, shared: &Shared) {
+fn listen(source: &Address, mut subscriber: EventSubscriber, shared: &Shared) {
     while !shared.stopped.load(Ordering::Relaxed) {
-        shared.pong.fetch_max(ear.pong, Ordering::SeqCst);
-        match ear.ping(shared.ping.load(Ordering::SeqCst)).and_then(|()| ear.next()) {
+        shared.pong.fetch_max(subscriber.pong, Ordering::SeqCst);
+        match subscriber.ping(shared.ping.load(Ordering::SeqCst)).and_then(|()| subscriber.next()) {
             Ok(Some((_, _, event))) if NO_CHANGES.contains(&event.as_str()) => {}
             Ok(None) => {}
             Ok(Some((db, key, _))) => {
@@ -169,12 +169,12 @@ fn listen(source: &Address, mut ear: Ear, shared: &Shared) {
                 // What is missed from here on is only known once somebody listens again.
                 shared.gap();
                 while !shared.stopped.load(Ordering::Relaxed) {
-                    if let Ok(again) = Ear::open(source) {
-                        ear = again;
+                    if let Ok(again) = EventSubscriber::open(source) {
+                        subscriber = again;
                         shared.gap();
                         break;
                     }
-                    std::thread::sleep(RETRY_PAUSE);
+                    std::thread::sleep(RETRY_BACKOFF);
                 }
             }
         }
@@ -182,7 +182,7 @@ fn listen(source: &Address, mut ear: Ear, shared: &Shared) {
 }
 
 /// Has the source send an event of each kind, and waits for them.
-fn try_out(control: &mut Connection, ear: &mut Ear) -> Result<bool, Error> {
+fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<bool, Error> {
     let key = format!("quorate:import:events:{}", std::process::id());
     let name = key.as_bytes();
     let mut commands: Vec<Vec<&[u8]>> = vec![
@@ -214,15 +214,15 @@ fn try_out(control: &mut Connection, ear: &mut Ear) -> Result<bool, Error> {
     match transaction() {
         Ok(true) => {}
         // A user who may not write gets to know nothing by it.
-        Ok(false) | Err(Error::Refused { .. }) => return Ok(false),
+        Ok(false) | Err(Error::Rejected { .. }) => return Ok(false),
         Err(error) => return Err(error),
     }
     let mut missing: HashSet<String> =
         commands.iter().map(|command| String::from_utf8_lossy(command[0]).to_lowercase()).collect();
     missing.insert("del".into());
-    let deadline = Instant::now() + TRIAL_MAX;
+    let deadline = Instant::now() + PROBE_TIMEOUT;
     while !missing.is_empty() && Instant::now() < deadline {
-        if let Some((_, _, event)) = ear.next()?.filter(|(_, found, _)| found == name) {
+        if let Some((_, _, event)) = subscriber.next()?.filter(|(_, found, _)| found == name) {
             missing.remove(&event);
         }
     }
@@ -230,33 +230,33 @@ fn try_out(control: &mut Connection, ear: &mut Ear) -> Result<bool, Error> {
 }
 
 /// A connection that is subscribed.
-struct Ear {
+struct EventSubscriber {
     stream: Stream,
     name: String,
     received: BytesMut,
     decoder: ValueDecoder,
-    heard: Instant,
-    asked: bool,
+    last_received: Instant,
+    is_pinged: bool,
     /// The number of the last numbered `PING` that was sent, and of the last one that was answered.
     ping: u64,
     pong: u64,
 }
 
-impl Ear {
-    fn open(source: &Address) -> Result<Ear, Error> {
+impl EventSubscriber {
+    fn open(source: &Address) -> Result<EventSubscriber, Error> {
         let mut connection = Connection::open(source)?;
         let name = connection.name().to_owned();
         let patterns: [&[u8]; 2] = [b"__keyevent@*__:*", b"__keyspace@*__:*"];
         connection.call(&[b"PSUBSCRIBE", patterns[0], patterns[1]])?;
         let (stream, ahead) = connection.into_parts();
-        stream.set_read_timeout(Some(TURN)).map_err(Error::lost(format!("reading from {name}")))?;
-        Ok(Ear {
+        stream.set_read_timeout(Some(POLL_TIMEOUT)).map_err(Error::lost(format!("reading from {name}")))?;
+        Ok(EventSubscriber {
             stream,
             name,
             received: BytesMut::from(&ahead[..]),
             decoder: ValueDecoder::new(ValueLimits::default()),
-            heard: Instant::now(),
-            asked: false,
+            last_received: Instant::now(),
+            is_pinged: false,
             ping: 0,
             pong: 0,
         })
@@ -305,16 +305,18 @@ impl Ear {
         self.received.truncate(at + *read.as_ref().unwrap_or(&0));
         match read {
             Ok(_) => {
-                (self.heard, self.asked) = (Instant::now(), false);
+                (self.last_received, self.is_pinged) = (Instant::now(), false);
                 Ok(true)
             }
             Err(error)
                 if matches!(
                     error.kind(),
                     ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
-                ) && self.heard.elapsed() < SILENCE_MAX =>
+                ) && self.last_received.elapsed() < IDLE_TIMEOUT =>
             {
-                if self.heard.elapsed() >= SILENCE && !std::mem::replace(&mut self.asked, true) {
+                if self.last_received.elapsed() >= PING_INTERVAL
+                    && !std::mem::replace(&mut self.is_pinged, true)
+                {
                     let mut out = BytesMut::new();
                     encode_request([&b"PING"[..]], &mut out);
                     self.stream.write_all(&out).and_then(|()| self.stream.flush()).map_err(lost())?;
@@ -348,7 +350,7 @@ mod tests {
     use crate::fake::{Fake, bulk};
 
     #[test]
-    fn a_source_tells_of_every_change_if_no_kind_is_missing() {
+    fn every_event_class_is_required() {
         for (kinds, expected) in [
             ("AKE", true),
             ("AK", true),
@@ -358,7 +360,7 @@ mod tests {
             ("", false),
             ("Kg$", false),
         ] {
-            assert_eq!(tells_all(kinds), expected, "{kinds}");
+            assert_eq!(covers_all_changes(kinds), expected, "{kinds}");
         }
     }
 
@@ -385,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_tried_out_where_settings_are_hidden() {
+    fn events_are_probed_if_settings_are_hidden() {
         const ALL: &[&str] = &["set", "del", "rpush", "sadd", "hset", "zadd", "xadd"];
         assert!(listened(ALL, false).0);
         assert!(!listened(&ALL[..3], false).0);

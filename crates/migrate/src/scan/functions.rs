@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::pieces::{bytes_of, items};
 use super::reconnecting::Reconnecting;
-use crate::error::shown;
-use crate::refusal::Refusal;
+use crate::error::quoted;
+use crate::rejection::Rejection;
 use crate::{Connection, Error, OnConflict};
 
 /// The code of libraries by their name.
@@ -30,42 +30,43 @@ impl Functions {
         &mut self,
         source: &mut Reconnecting,
         target: &mut Reconnecting,
-        unseen: &mut Vec<String>,
+        caveats: &mut Vec<String>,
     ) -> Result<u64, Error> {
-        let there = match source.call(libraries) {
+        let in_source = match source.call(libraries) {
             Ok(there) => there,
             // It is of 7.0.
-            Err(error) if error.refusal() == Some(Refusal::UnknownCommand) => Libraries::new(),
-            Err(Error::Refused { text, .. }) => {
+            Err(error) if error.rejection() == Some(Rejection::UnknownCommand) => Libraries::new(),
+            Err(Error::Rejected { text, .. }) => {
                 let what = format!(
                     "function libraries were not copied, because the source rejected FUNCTION LIST: {text}"
                 );
-                if !unseen.contains(&what) {
-                    unseen.push(what);
+                if !caveats.contains(&what) {
+                    caveats.push(what);
                 }
                 return Ok(0);
             }
             Err(error) => return Err(error),
         };
-        let gone: Vec<_> = self.copied.keys().filter(|name| !there.contains_key(*name)).cloned().collect();
+        let gone: Vec<_> =
+            self.copied.keys().filter(|name| !in_source.contains_key(*name)).cloned().collect();
         for name in gone {
             target.call(|target| match target.call(&[b"FUNCTION", b"DELETE", &name]) {
-                Err(error) if error.refusal() == Some(Refusal::NoLibrary) => Ok(()),
+                Err(error) if error.rejection() == Some(Rejection::NoLibrary) => Ok(()),
                 result => result.map(drop),
             })?;
         }
-        let here = if there.is_empty() { Libraries::new() } else { target.call(libraries)? };
-        for (name, code) in &there {
-            match here.get(name) {
+        let in_target = if in_source.is_empty() { Libraries::new() } else { target.call(libraries)? };
+        for (name, code) in &in_source {
+            match in_target.get(name) {
                 Some(same) if same == code => continue,
                 Some(_) if !self.replaces && !self.copied.contains_key(name) => {
-                    return Err(Error::Conflict(format!("the function library {}", shown(name))));
+                    return Err(Error::Conflict(format!("the function library {}", quoted(name))));
                 }
                 _ => target.call(|target| target.call(&[b"FUNCTION", b"LOAD", b"REPLACE", code]))?,
             };
         }
-        let count = there.len() as u64;
-        self.copied = there;
+        let count = in_source.len() as u64;
+        self.copied = in_source;
         Ok(count)
     }
 }

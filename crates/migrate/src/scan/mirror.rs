@@ -7,21 +7,21 @@
 use bytes::Bytes;
 use quorate_commands::rdb::{crc64, kind};
 
-use super::look::{Found, VERSION_BYTES, Ways, digest_in_parts, look, read_in_parts};
+use super::fetch::{Capabilities, FOOTER_BYTES, Fetched, digest_in_parts, fetch, read_in_parts};
 use super::pieces::Command;
 use super::write::{Writer, name};
-use crate::compare::{Held, Side, only_in_target, time};
+use crate::compare::{Fingerprint, Side, only_in_target, read_time};
 use crate::rdb::repair_stream;
-use crate::refusal::Refusal;
-use crate::target::building;
+use crate::rejection::Rejection;
+use crate::target::staging_key;
 use crate::{Comparison, Connection, Error};
 
 /// Bytes of a transaction from which on the next one begins.
 const TRANSACTION_BYTES: usize = 4 << 20;
 /// Keys that differed and are remembered.
-const WRONG_MAX: usize = 100_000;
+const DIFFERING_MAX: usize = 100_000;
 /// How far apart expiries may be of which one is a time to live, asked a little before or after, in milliseconds.
-const OLD_SLACK_MILLIS: u64 = 2000;
+const PTTL_TOLERANCE_MILLIS: u64 = 2000;
 /// Versions of payloads: the one that Redis 7.0 reads, and that of the types that 7.2 added.
 const PAYLOAD_VERSION: u16 = 10;
 const PAYLOAD_VERSION_NEWER: u16 = 11;
@@ -33,23 +33,23 @@ pub(super) struct Job {
     pub(super) from: u32,
     pub(super) to: u32,
     pub(super) keys: Vec<Vec<u8>>,
-    pub(super) look: Look,
+    pub(super) mode: SyncMode,
 }
 
 /// What is known of the keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum SyncMode {
     /// The target has none of them.
     New,
     /// Nothing.
-    Both,
+    Compare,
     /// The target has them; those that the source has are looked at elsewhere.
-    Strays,
+    TargetOnly,
 }
 
 /// What came of it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Tally {
+pub(super) struct SyncStats {
     /// Keys that were looked at.
     pub(super) keys: u64,
     /// Those of them that were written or removed.
@@ -59,17 +59,17 @@ pub(super) struct Tally {
     /// How the target was before.
     pub(super) comparison: Comparison,
     /// The keys that differed, with their database in the source; not all of them if they are many.
-    pub(super) wrong: Vec<(u32, Vec<u8>)>,
+    pub(super) differing: Vec<(u32, Vec<u8>)>,
 }
 
-impl Tally {
-    pub(super) fn add(&mut self, more: Tally) {
+impl SyncStats {
+    pub(super) fn add(&mut self, more: SyncStats) {
         self.keys += more.keys;
         self.changed += more.changed;
         self.bytes += more.bytes;
         self.comparison.add(more.comparison);
-        self.wrong.extend(more.wrong);
-        self.wrong.truncate(WRONG_MAX);
+        self.differing.extend(more.differing);
+        self.differing.truncate(DIFFERING_MAX);
     }
 }
 
@@ -77,44 +77,48 @@ impl Tally {
 pub(super) struct Mirror {
     pub(super) source: Connection,
     pub(super) target: Writer,
-    ways: Ways,
-    target_ways: Ways,
+    capabilities: Capabilities,
+    target_capabilities: Capabilities,
 }
 
 impl Mirror {
     /// `ways`: of the source.
-    pub(super) fn new(source: Connection, mut target: Writer, ways: Ways) -> Result<Mirror, Error> {
-        let target_ways = ways.alike(Ways::of(&mut target.connection)?);
-        Ok(Mirror { source, target, ways, target_ways })
+    pub(super) fn new(
+        source: Connection,
+        mut target: Writer,
+        capabilities: Capabilities,
+    ) -> Result<Mirror, Error> {
+        let target_capabilities = capabilities.comparable(Capabilities::probe(&mut target.connection)?);
+        Ok(Mirror { source, target, capabilities, target_capabilities })
     }
 
     /// Does it; may be done again.
-    pub(super) fn settle(&mut self, job: &Job) -> Result<Tally, Error> {
+    pub(super) fn sync(&mut self, job: &Job) -> Result<SyncStats, Error> {
         self.source.call(&[b"SELECT", job.from.to_string().as_bytes()])?;
         let strays;
-        let keys = match job.look {
-            Look::Strays => {
+        let keys = match job.mode {
+            SyncMode::TargetOnly => {
                 strays = only_in_target(&mut self.source, job.keys.clone())?;
                 &strays
             }
             _ => &job.keys,
         };
-        let mut tally = Tally { keys: keys.len() as u64, ..Tally::default() };
+        let mut stats = SyncStats { keys: keys.len() as u64, ..SyncStats::default() };
         if keys.is_empty() {
-            return Ok(tally);
+            return Ok(stats);
         }
-        let (there, now) = look(&mut self.source, &self.ways, keys)?;
-        let wrong: Vec<usize> = if job.look == Look::New {
-            (0..keys.len()).filter(|i| !matches!(there[*i], Found::Gone)).collect()
+        let (in_source, now) = fetch(&mut self.source, &self.capabilities, keys)?;
+        let differing: Vec<usize> = if job.mode == SyncMode::New {
+            (0..keys.len()).filter(|i| !matches!(in_source[*i], Fetched::Missing)).collect()
         } else {
-            self.compare(job, keys, &there, now, &mut tally.comparison)?
+            self.compare(job, keys, &in_source, now, &mut stats.comparison)?
         };
-        tally.changed = wrong.len() as u64;
-        if job.look != Look::New {
-            tally.wrong = wrong.iter().map(|i| (job.from, keys[*i].clone())).collect();
+        stats.changed = differing.len() as u64;
+        if job.mode != SyncMode::New {
+            stats.differing = differing.iter().map(|i| (job.from, keys[*i].clone())).collect();
         }
-        tally.bytes = self.write(job.to, keys, &there, &wrong)?;
-        Ok(tally)
+        stats.bytes = self.write(job.to, keys, &in_source, &differing)?;
+        Ok(stats)
     }
 
     /// The places of those keys that differ.
@@ -122,68 +126,81 @@ impl Mirror {
         &mut self,
         job: &Job,
         keys: &[Vec<u8>],
-        there: &[Found],
+        in_source: &[Fetched],
         now: i64,
         comparison: &mut Comparison,
     ) -> Result<Vec<usize>, Error> {
         let target = &mut self.target.connection;
         target.call(&[b"SELECT", job.to.to_string().as_bytes()])?;
-        let (here, _) = look(target, &self.target_ways, keys)?;
+        let (in_target, _) = fetch(target, &self.target_capabilities, keys)?;
         // Taken after both reads: whatever has expired on either side has expired by then.
         target.queue(&[b"TIME"])?;
         target.flush()?;
-        let now = now.max(time(target)?);
-        let mut wrong = Vec::new();
+        let now = now.max(read_time(target)?);
+        let mut differing = Vec::new();
         for (i, key) in keys.iter().enumerate() {
-            let (left, mut right) = self.sides(key, &there[i], &here[i], now)?;
-            if !self.ways.absolute {
+            let (left, mut right) = self.sides(key, &in_source[i], &in_target[i], now)?;
+            if !self.capabilities.absolute {
                 align(&left, &mut right);
             }
             let before = comparison.different;
-            comparison.enter(job.from, key, left, right, now);
+            comparison.record(job.from, key, left, right, now);
             if comparison.different > before {
-                wrong.push(i);
+                differing.push(i);
             }
         }
-        Ok(wrong)
+        Ok(differing)
     }
 
     /// Both sides of a key, read alike.
-    fn sides(&mut self, key: &[u8], there: &Found, here: &Found, now: i64) -> Result<(Side, Side), Error> {
-        if there.is_same_payload(here) {
-            let same = Held::other(0);
-            return Ok((Some((same, there.expires())), Some((same, here.expires()))));
+    fn sides(
+        &mut self,
+        key: &[u8],
+        in_source: &Fetched,
+        in_target: &Fetched,
+        now: i64,
+    ) -> Result<(Side, Side), Error> {
+        if in_source.is_same_payload(in_target) {
+            let same = Fingerprint::from_digest(0);
+            return Ok((Some((same, in_source.expires())), Some((same, in_target.expires()))));
         }
-        let whole = |found: &Found| match found {
-            Found::Gone => Some(None),
+        let whole = |found: &Fetched| match found {
+            Fetched::Missing => Some(None),
             found => {
                 found.digest(now).map(|digest| (!digest.is_empty_hash()).then_some((digest, found.expires())))
             }
         };
         // Digests of different ways are of different kinds.
-        let is_by_type = |found: &Found| matches!(found, Found::Pieces(..));
-        let is_payload = |found: &Found| matches!(found, Found::Payload(..));
-        let is_mixed = is_by_type(there) && is_payload(here) || is_payload(there) && is_by_type(here);
-        if let (false, Some(left), Some(right)) = (is_mixed, whole(there), whole(here)) {
+        let is_by_type = |found: &Fetched| matches!(found, Fetched::Pieces(..));
+        let is_payload = |found: &Fetched| matches!(found, Fetched::Payload(..));
+        let is_mixed =
+            is_by_type(in_source) && is_payload(in_target) || is_payload(in_source) && is_by_type(in_target);
+        if let (false, Some(left), Some(right)) = (is_mixed, whole(in_source), whole(in_target)) {
             return Ok((left, right));
         }
-        let details = self.target_ways.details;
-        let side = |server: &mut Connection, found: &Found| match found {
-            Found::Gone => Ok(None),
+        let details = self.target_capabilities.details;
+        let side = |server: &mut Connection, found: &Fetched| match found {
+            Fetched::Missing => Ok(None),
             found => {
                 Ok::<_, Error>(digest_in_parts(server, details, key)?.map(|digest| (digest, found.expires())))
             }
         };
-        Ok((side(&mut self.source, there)?, side(&mut self.target.connection, here)?))
+        Ok((side(&mut self.source, in_source)?, side(&mut self.target.connection, in_target)?))
     }
 
     /// Writes what was found of these keys; gives how many bytes that were.
-    fn write(&mut self, db: u32, keys: &[Vec<u8>], found: &[Found], wrong: &[usize]) -> Result<u64, Error> {
+    fn write(
+        &mut self,
+        db: u32,
+        keys: &[Vec<u8>],
+        found: &[Fetched],
+        differing: &[usize],
+    ) -> Result<u64, Error> {
         let (mut commands, mut owners, mut bytes, mut sum) = (Vec::new(), Vec::new(), 0, 0);
         let mut in_parts = Vec::new();
-        for (n, i) in wrong.iter().enumerate() {
+        for (n, i) in differing.iter().enumerate() {
             let of_key = match &found[*i] {
-                Found::Large(_) => {
+                Fetched::Large(_) => {
                     in_parts.push(*i);
                     Vec::new()
                 }
@@ -192,7 +209,7 @@ impl Mirror {
             bytes += of_key.iter().flatten().map(Bytes::len).sum::<usize>();
             owners.extend(of_key.iter().map(|_| *i));
             commands.extend(of_key);
-            if bytes >= TRANSACTION_BYTES || n + 1 == wrong.len() {
+            if bytes >= TRANSACTION_BYTES || n + 1 == differing.len() {
                 in_parts.extend(self.run(db, &commands, &owners)?);
                 commands.clear();
                 owners.clear();
@@ -222,11 +239,11 @@ impl Mirror {
 
     /// Copies a value by its type, under another name until it is complete.
     fn write_in_parts(&mut self, db: u32, key: &[u8], expires: Option<i64>) -> Result<u64, Error> {
-        let part = building(key);
+        let part = staging_key(key);
         let (source, target) = (&mut self.source, &mut self.target);
         target.run_all(db, &[command([b"UNLINK", &part])])?;
         let mut bytes = 0;
-        let is_there = read_in_parts(source, self.ways.details, key, &mut |piece| {
+        let is_there = read_in_parts(source, self.capabilities.details, key, &mut |piece| {
             bytes += piece.len() as u64;
             target.run_all(db, &piece.commands(&part))
         })?;
@@ -237,7 +254,7 @@ impl Mirror {
         }
         for (command, reply) in last.iter().zip(target.run(db, &last)?) {
             // All elements have gone while it was read: so has the value.
-            if !reply.as_error().is_some_and(|text| Refusal::of(text) == Refusal::NoKey) {
+            if !reply.as_error().is_some_and(|text| Rejection::of(text) == Rejection::NoKey) {
                 target.connection.checked(reply, || name(command))?;
             }
         }
@@ -246,22 +263,22 @@ impl Mirror {
 }
 
 /// What makes a key what was found of it.
-fn whole(key: &[u8], found: &Found) -> Vec<Command> {
+fn whole(key: &[u8], found: &Fetched) -> Vec<Command> {
     match found {
-        Found::Payload(payload, expires) => {
+        Fetched::Payload(payload, expires) => {
             // Nought says never, so what was due in 1970 or before was due a moment after.
             let expires = expires.map_or(0, |at| at.max(1)).to_string();
             let payload =
-                as_old_as_can_be(&repair_stream(payload).map_or_else(|| payload.clone(), Bytes::from));
+                with_oldest_version(&repair_stream(payload).map_or_else(|| payload.clone(), Bytes::from));
             vec![command([b"RESTORE", key, expires.as_bytes(), &payload, b"REPLACE", b"ABSTTL"])]
         }
-        Found::Pieces(pieces, expires) => {
+        Fetched::Pieces(pieces, expires) => {
             let mut commands = vec![command([b"UNLINK", key])];
             commands.extend(pieces.iter().flat_map(|piece| piece.commands(key)));
             commands.extend(expires.map(|at| expire(key, at)));
             commands
         }
-        Found::Gone | Found::Large(_) => vec![command([b"UNLINK", key])],
+        Fetched::Missing | Fetched::Large(_) => vec![command([b"UNLINK", key])],
     }
 }
 
@@ -275,8 +292,8 @@ fn command<const N: usize>(args: [&[u8]; N]) -> Command {
 
 /// The payload with the oldest version that has its type, so that targets read it that are older than the source. Newer
 /// versions have brought types and changed none.
-fn as_old_as_can_be(payload: &Bytes) -> Bytes {
-    let value = payload.len().checked_sub(VERSION_BYTES).map(|end| &payload[..end]);
+fn with_oldest_version(payload: &Bytes) -> Bytes {
+    let value = payload.len().checked_sub(FOOTER_BYTES).map(|end| &payload[..end]);
     let version = match value.and_then(<[u8]>::first) {
         Some(&kind) if kind < kind::SET_LISTPACK => PAYLOAD_VERSION,
         Some(&kind) if kind <= kind::STREAM_3 => PAYLOAD_VERSION_NEWER,
@@ -290,7 +307,7 @@ fn as_old_as_can_be(payload: &Bytes) -> Bytes {
 /// Takes the expiry of a source that says how long a key has to live for that of the target, where they are close.
 fn align(source: &Side, target: &mut Side) {
     if let (Some((_, Some(there))), Some((_, Some(here)))) = (source, target)
-        && here.abs_diff(*there) <= OLD_SLACK_MILLIS
+        && here.abs_diff(*there) <= PTTL_TOLERANCE_MILLIS
     {
         *here = *there;
     }

@@ -13,8 +13,8 @@
 
 mod cut_over;
 mod events;
+mod fetch;
 mod functions;
-mod look;
 mod mirror;
 mod pass;
 mod pieces;
@@ -28,18 +28,18 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use self::events::Events;
+use self::fetch::Capabilities;
 use self::functions::Functions;
 pub(crate) use self::functions::libraries;
-use self::look::Ways;
-use self::mirror::{Job, Look, Mirror};
+use self::mirror::{Job, Mirror, SyncMode};
 use self::reconnecting::Reconnecting;
-use self::workers::{Plan, Workers};
+use self::workers::{WorkerConfig, Workers};
 use self::write::{GUARD_KEY, Writer};
 use crate::check::require_databases;
-use crate::command_stats::{CommandStats, told};
+use crate::command_stats::{CommandStats, optional_info};
 use crate::deferral::{ADVICE, Deferral};
 use crate::live::cut_over::check_fence;
-use crate::others::{named, others, pairs};
+use crate::others::{database_pairs, describe_key, target_only_keys};
 use crate::{
     Address, Comparison, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage,
 };
@@ -47,14 +47,14 @@ use crate::{
 /// Connections to either side, unless others are asked for.
 pub const CONNECTIONS: usize = 4;
 /// Keys of a target that may be there besides those of the source; each is remembered.
-const OTHERS_MAX: usize = 1_000_000;
+const TARGET_ONLY_KEYS_MAX: usize = 1_000_000;
 /// Keys that are copied at once where only some are.
-const KEYS_PER_TURN: usize = 128;
+const KEYS_PER_BATCH: usize = 128;
 /// Between two passes over all keys, and between two looks at what events name.
-const PASS_PAUSE: Duration = Duration::from_secs(1);
-const EVENTS_PAUSE: Duration = Duration::from_millis(100);
+const PASS_INTERVAL: Duration = Duration::from_secs(1);
+const EVENTS_INTERVAL: Duration = Duration::from_millis(100);
 /// The time over which changes are counted.
-const COUNT_TIME: Duration = Duration::from_secs(1);
+const COUNT_DURATION: Duration = Duration::from_secs(1);
 
 /// Makes some keys of a target what they are in the source, of which each is named by its database; gives how many had to be
 /// written. `watched`: a key of the target that changes when somebody else takes over.
@@ -64,18 +64,18 @@ pub(crate) fn copy_keys(
     watched: &'static [u8],
     databases: &Databases,
     keys: BTreeMap<u32, Vec<Vec<u8>>>,
-    mut each_turn: impl FnMut() -> Result<(), Error>,
+    mut on_batch: impl FnMut() -> Result<(), Error>,
 ) -> Result<u64, Error> {
     let mut source = Connection::open(source)?;
-    let ways = Ways::of(&mut source)?;
+    let capabilities = Capabilities::probe(&mut source)?;
     let target = Reconnecting::open(targets.to_vec())?.connection;
-    let mut mirror = Mirror::new(source, Writer::watching(target, watched)?, ways)?;
+    let mut mirror = Mirror::new(source, Writer::watching(target, watched)?, capabilities)?;
     let mut changed = 0;
     for (from, keys) in keys {
         let Some(to) = databases.to(from) else { continue };
-        for keys in keys.chunks(KEYS_PER_TURN) {
-            each_turn()?;
-            changed += mirror.settle(&Job { from, to, keys: keys.to_vec(), look: Look::Both })?.changed;
+        for keys in keys.chunks(KEYS_PER_BATCH) {
+            on_batch()?;
+            changed += mirror.sync(&Job { from, to, keys: keys.to_vec(), mode: SyncMode::Compare })?.changed;
         }
     }
     Ok(changed)
@@ -128,7 +128,7 @@ pub struct ScanReport {
     /// What the last pass found.
     pub comparison: Option<Comparison>,
     /// What could not be seen, and would not have been noticed.
-    pub unseen: Vec<String>,
+    pub caveats: Vec<String>,
 }
 
 /// Copies a source until it is cut over.
@@ -145,17 +145,17 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     let mut source = Reconnecting::open(vec![options.source.clone()])?;
     let mut target = Reconnecting::open(options.targets.clone())?;
     let mut report = ScanReport::default();
-    look_at_source(&mut source, &mut report.unseen)?;
+    check_source(&mut source, &mut report.caveats)?;
     if options.fence {
         check_fence(&options.source, &mut source.connection)?;
     }
-    let ways = Ways::of(&mut source.connection)?;
-    if !ways.dump {
+    let capabilities = Capabilities::probe(&mut source.connection)?;
+    if !capabilities.dump {
         let what = "the source rejects DUMP; reading values with type-specific commands, which is slower";
         observer.event(Event::Note(what.into()));
     }
     require_databases(&mut source.connection, &mut target.connection, &options.databases)?;
-    let begun = begin(options, &mut source, &mut target, observer)?;
+    let start = begin(options, &mut source, &mut target, observer)?;
     // Before the first key is read, so that no change is missed.
     let events = match Events::listen(&options.source, &mut source.connection)? {
         Ok(events) => Some(events),
@@ -169,15 +169,19 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
         }
     };
     report.events = events.is_some();
-    let plan =
-        Plan { source: options.source.clone(), targets: options.targets.clone(), ways, guard: begun.guard };
+    let plan = WorkerConfig {
+        source: options.source.clone(),
+        targets: options.targets.clone(),
+        capabilities,
+        guard: start.guard,
+    };
     let mut import = Import {
         options,
         workers: Workers::new(&plan, options.connections),
-        functions: Functions::new(options.on_conflict, begun.look == Look::Both),
+        functions: Functions::new(options.on_conflict, start.mode == SyncMode::Compare),
         source,
         target,
-        others: begun.others,
+        target_only: start.target_only,
         events,
         command_stats: CommandStats::default(),
         flushes: None,
@@ -187,8 +191,8 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     };
     import.changed_keys()?;
     import.has_gap = false;
-    import.functions.copy(&mut import.source, &mut import.target, &mut import.report.unseen)?;
-    let first = import.pass(Stage::Load, begun.look, observer)?;
+    import.functions.copy(&mut import.source, &mut import.target, &mut import.report.caveats)?;
+    let first = import.pass(Stage::Load, start.mode, observer)?;
     import.report.keys = first.keys;
     let what = format!("{} keys are copied; tracking changes on the source", first.keys);
     observer.event(Event::Note(what));
@@ -209,15 +213,15 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
 }
 
 /// How an import begins.
-struct Begun {
-    look: Look,
+struct InitialState {
+    mode: SyncMode,
     guard: Vec<u8>,
-    others: HashSet<(u32, Vec<u8>)>,
+    target_only: HashSet<(u32, Vec<u8>)>,
 }
 
 /// What of the source is not to be seen from outside.
-fn look_at_source(source: &mut Reconnecting, unseen: &mut Vec<String>) -> Result<(), Error> {
-    let section = |source: &mut Reconnecting, name: &str| source.call(|source| told(source, name));
+fn check_source(source: &mut Reconnecting, caveats: &mut Vec<String>) -> Result<(), Error> {
+    let section = |source: &mut Reconnecting, name: &str| source.call(|source| optional_info(source, name));
     let field = |pairs: &Option<Vec<(String, String)>>, name: &str| {
         let pair = pairs.iter().flatten().find(|(key, _)| key == name);
         pair.map(|(_, value)| value.clone()).unwrap_or_default()
@@ -225,7 +229,7 @@ fn look_at_source(source: &mut Reconnecting, unseen: &mut Vec<String>) -> Result
     let cluster = section(source, "cluster")?;
     if field(&cluster, "cluster_enabled") == "1" {
         let size = source.call(|source| match source.call(&[b"CLUSTER", b"INFO"]) {
-            Err(Error::Refused { .. }) => Ok(None),
+            Err(Error::Rejected { .. }) => Ok(None),
             info => Ok(info?.as_str().and_then(|info| {
                 info.lines().find_map(|line| line.strip_prefix("cluster_size:")?.trim().parse::<u32>().ok())
             })),
@@ -238,14 +242,14 @@ fn look_at_source(source: &mut Reconnecting, unseen: &mut Vec<String>) -> Result
     }
     let replication = section(source, "replication")?;
     if field(&replication, "role") == "slave" {
-        unseen.push(
+        caveats.push(
             "the source is a replica: writes that it had not yet received from its master are missing".into(),
         );
     }
     let memory = section(source, "memory")?;
     let policy = field(&memory, "maxmemory_policy");
     if !["", "noeviction"].contains(&policy.as_str()) && field(&memory, "maxmemory") != "0" {
-        unseen.push(format!(
+        caveats.push(format!(
             "the source evicts keys ({policy}): keys that were evicted before they were copied are missing"
         ));
     }
@@ -258,7 +262,7 @@ fn begin(
     source: &mut Reconnecting,
     target: &mut Reconnecting,
     observer: &mut dyn Observer,
-) -> Result<Begun, Error> {
+) -> Result<InitialState, Error> {
     let databases = &options.databases;
     let earlier = target.call(|target| {
         target.call(&[b"SELECT", b"0"])?;
@@ -269,17 +273,17 @@ fn begin(
     let is_empty = match earlier.as_bytes() {
         Some(earlier) if earlier == empty => {
             observer.event(Event::Note("resuming an earlier import into this target".into()));
-            return Ok(Begun { look: Look::Both, guard: empty, others: HashSet::new() });
+            return Ok(InitialState { mode: SyncMode::Compare, guard: empty, target_only: HashSet::new() });
         }
         Some(_) => false,
         None => {
             let found = target.call(|target| target.databases())?;
-            let moved = pairs(databases, found.iter().map(|(db, _)| *db));
+            let moved = database_pairs(databases, found.iter().map(|(db, _)| *db));
             found.iter().all(|(db, _)| !moved.iter().any(|(_, to)| to == db))
         }
     };
     if is_empty {
-        return Ok(Begun { look: Look::New, guard: empty, others: HashSet::new() });
+        return Ok(InitialState { mode: SyncMode::New, guard: empty, target_only: HashSet::new() });
     }
     if options.on_conflict == OnConflict::Error {
         return Err(Error::NotEmpty(
@@ -292,10 +296,12 @@ fn begin(
         observer
             .event(Event::Warning(format!("another import into this target is incomplete: its {ADVICE}")));
     }
-    let others = source.call(|source| target.call(|target| others(source, target, databases, OTHERS_MAX)))?;
-    if others.len() > OTHERS_MAX {
+    let others = source.call(|source| {
+        target.call(|target| target_only_keys(source, target, databases, TARGET_ONLY_KEYS_MAX))
+    })?;
+    if others.len() > TARGET_ONLY_KEYS_MAX {
         return Err(Error::NotEmpty(format!(
-            "the target has more than {OTHERS_MAX} keys that the source does not have, which is too many to track: \
+            "the target has more than {TARGET_ONLY_KEYS_MAX} keys that the source does not have, which is too many to track: \
              empty it, or import into another database (--db FROM=TO)"
         )));
     }
@@ -303,14 +309,14 @@ fn begin(
         let mut what = format!(
             "the target has {} keys that the source does not have, such as {}; they are left unchanged",
             others.len(),
-            named(first)
+            describe_key(first)
         );
         if !earlier.is_null() {
             what += ". Some may have been copied by an earlier import and deleted on the source since";
         }
         observer.event(Event::Warning(what));
     }
-    Ok(Begun { look: Look::Both, guard: held, others: others.into_iter().collect() })
+    Ok(InitialState { mode: SyncMode::Compare, guard: held, target_only: others.into_iter().collect() })
 }
 
 /// An import under way.
@@ -321,7 +327,7 @@ struct Import<'o> {
     workers: Workers,
     functions: Functions,
     /// Keys of the target that are not the source's, with their database there.
-    others: HashSet<(u32, Vec<u8>)>,
+    target_only: HashSet<(u32, Vec<u8>)>,
     events: Option<Events>,
     command_stats: CommandStats,
     /// How often whole databases were changed, of which no event tells.
@@ -337,8 +343,8 @@ impl Import<'_> {
     fn follow(&mut self, observer: &mut dyn Observer) -> Result<(), Error> {
         loop {
             let (changed, pause) = match self.changed_keys()? {
-                Some(keys) => (self.look_again(keys, observer)?, EVENTS_PAUSE),
-                None => (self.pass(Stage::Compare, Look::Both, observer)?.changed, PASS_PAUSE),
+                Some(keys) => (self.sync_changed(keys, observer)?, EVENTS_INTERVAL),
+                None => (self.pass(Stage::Compare, SyncMode::Compare, observer)?.changed, PASS_INTERVAL),
             };
             self.report.changed += changed;
             if self.wait(changed, pause, observer)? {
@@ -348,18 +354,18 @@ impl Import<'_> {
     }
 
     /// Looks at keys that events have named, for as long as changes are counted; gives how many there were.
-    fn look_again(&mut self, mut keys: events::Keys, observer: &mut dyn Observer) -> Result<u64, Error> {
+    fn sync_changed(&mut self, mut keys: events::Keys, observer: &mut dyn Observer) -> Result<u64, Error> {
         if self.progress.stage != Stage::Follow {
             self.progress = Progress { stage: Stage::Follow, ..Progress::default() };
         }
         let start = Instant::now();
         let mut changed = 0;
         loop {
-            changed += self.keys(keys, observer)?.changed;
-            if start.elapsed() >= COUNT_TIME || observer.wants_cut_over() {
+            changed += self.sync_keys(keys, observer)?.changed;
+            if start.elapsed() >= COUNT_DURATION || observer.wants_cut_over() {
                 return Ok(changed);
             }
-            std::thread::sleep(EVENTS_PAUSE);
+            std::thread::sleep(EVENTS_INTERVAL);
             let Some(more) = self.events.as_ref().and_then(Events::take) else {
                 self.has_gap = true;
                 return Ok(changed);
@@ -380,7 +386,7 @@ impl Import<'_> {
             if start.elapsed() >= pause {
                 return Ok(false);
             }
-            std::thread::sleep(EVENTS_PAUSE);
+            std::thread::sleep(EVENTS_INTERVAL);
         }
     }
 }

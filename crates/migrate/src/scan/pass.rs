@@ -5,16 +5,16 @@
 
 use super::Import;
 use super::events::{Events, Keys};
-use super::mirror::{Look, Tally};
+use super::mirror::{SyncMode, SyncStats};
 use super::write::GUARD_KEY;
-use crate::command_stats::told;
-use crate::compare::page;
+use crate::command_stats::optional_info;
+use crate::compare::parse_scan_page;
 use crate::deferral::MARKER_KEY;
-use crate::others::pairs;
+use crate::others::database_pairs;
 use crate::{Connection, Error, Observer, Progress, Stage};
 
 /// Keys that are asked for at once.
-const KEYS_PER_TURN: &[u8] = b"500";
+const KEYS_PER_PAGE: &[u8] = b"500";
 /// Databases that are tried where the source does not say which ones it has.
 const DATABASES_MAX: u32 = 1024;
 
@@ -23,17 +23,17 @@ impl Import<'_> {
     pub(super) fn pass(
         &mut self,
         stage: Stage,
-        look: Look,
+        mode: SyncMode,
         observer: &mut dyn Observer,
-    ) -> Result<Tally, Error> {
+    ) -> Result<SyncStats, Error> {
         self.progress = Progress { stage, ..Progress::default() };
         self.report.passes += 1;
-        self.workers.begin(look);
+        self.workers.begin(mode);
         let mut found = self.source.call(databases)?;
         found.extend(self.target.call(databases)?);
-        for pair in pairs(&self.options.databases, found) {
+        for pair in database_pairs(&self.options.databases, found) {
             self.walk(pair, false, observer)?;
-            if look != Look::New {
+            if mode != SyncMode::New {
                 self.walk(pair, true, observer)?;
             }
         }
@@ -42,19 +42,19 @@ impl Import<'_> {
 
     /// Walks over a database of one side.
     fn walk(&mut self, pair: (u32, u32), is_target: bool, observer: &mut dyn Observer) -> Result<(), Error> {
-        let (line, db) = if is_target { (&mut self.target, pair.1) } else { (&mut self.source, pair.0) };
-        let mut breaks = line.breaks;
-        let mut run = if is_target { None } else { line.call(run_of)? };
+        let (server, db) = if is_target { (&mut self.target, pair.1) } else { (&mut self.source, pair.0) };
+        let mut breaks = server.reconnects;
+        let mut run = if is_target { None } else { server.call(run_id)? };
         let mut cursor = b"0".to_vec();
         loop {
-            let line = if is_target { &mut self.target } else { &mut self.source };
-            let reply = line.call(|server| {
+            let server = if is_target { &mut self.target } else { &mut self.source };
+            let reply = server.call(|server| {
                 server.call(&[b"SELECT", db.to_string().as_bytes()])?;
-                server.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_TURN])
+                server.call(&[b"SCAN", &cursor, b"COUNT", KEYS_PER_PAGE])
             })?;
-            if !is_target && line.breaks > breaks {
-                breaks = line.breaks;
-                let now = line.call(run_of)?;
+            if !is_target && server.reconnects > breaks {
+                breaks = server.reconnects;
+                let now = server.call(run_id)?;
                 // To another server, such as the replica that took its place, the cursor means something else.
                 if now.is_none() || now != run {
                     run = now;
@@ -62,13 +62,13 @@ impl Import<'_> {
                     continue;
                 }
             }
-            let (next, mut keys) = page(&reply);
+            let (next, mut keys) = parse_scan_page(&reply);
             if is_target {
                 keys.retain(|key| {
-                    key != GUARD_KEY && key != MARKER_KEY && !self.others.contains(&(db, key.clone()))
+                    key != GUARD_KEY && key != MARKER_KEY && !self.target_only.contains(&(db, key.clone()))
                 });
             }
-            self.workers.give(pair, keys, is_target, &mut self.progress, observer)?;
+            self.workers.submit(pair, keys, is_target, &mut self.progress, observer)?;
             if next.is_empty() || next == b"0" {
                 return Ok(());
             }
@@ -77,11 +77,11 @@ impl Import<'_> {
     }
 
     /// Looks at some keys, named by their database in the source.
-    pub(super) fn keys(&mut self, keys: Keys, observer: &mut dyn Observer) -> Result<Tally, Error> {
-        self.workers.begin(Look::Both);
+    pub(super) fn sync_keys(&mut self, keys: Keys, observer: &mut dyn Observer) -> Result<SyncStats, Error> {
+        self.workers.begin(SyncMode::Compare);
         for (from, keys) in keys {
             if let Some(to) = self.options.databases.to(from) {
-                self.workers.give((from, to), keys, false, &mut self.progress, observer)?;
+                self.workers.submit((from, to), keys, false, &mut self.progress, observer)?;
             }
         }
         self.workers.finish(&mut self.progress, observer)
@@ -100,14 +100,14 @@ impl Import<'_> {
 
 /// The databases that a server has.
 fn databases(server: &mut Connection) -> Result<Vec<u32>, Error> {
-    if told(server, "keyspace")?.is_some() {
+    if optional_info(server, "keyspace")?.is_some() {
         return Ok(server.databases()?.into_iter().map(|(db, _)| db).collect());
     }
     let mut found = Vec::new();
     for db in 0..DATABASES_MAX {
         match server.call(&[b"SELECT", db.to_string().as_bytes()]) {
             Ok(_) => found.push(db),
-            Err(Error::Refused { .. }) if db > 0 => break,
+            Err(Error::Rejected { .. }) if db > 0 => break,
             Err(error) => return Err(error),
         }
     }
@@ -115,8 +115,8 @@ fn databases(server: &mut Connection) -> Result<Vec<u32>, Error> {
 }
 
 /// What tells one run of a server from another; none if it does not say.
-fn run_of(server: &mut Connection) -> Result<Option<String>, Error> {
-    let pairs = told(server, "server")?.unwrap_or_default();
+fn run_id(server: &mut Connection) -> Result<Option<String>, Error> {
+    let pairs = optional_info(server, "server")?.unwrap_or_default();
     let run = pairs.into_iter().find(|(name, _)| name == "run_id").map(|(_, run)| run);
     Ok(run.filter(|run| run.bytes().any(|byte| byte != b'0')))
 }

@@ -44,16 +44,16 @@ pub(super) struct Piece {
     /// Whether their order counts.
     ordered: bool,
     /// The place in a unit that differs between two looks at the same.
-    moving: Option<usize>,
+    volatile: Option<usize>,
 }
 
 impl Piece {
     fn elements(head: &'static [&'static str], ordered: bool, units: Vec<Vec<Bytes>>) -> Piece {
-        Piece { head, units, joined: true, ordered, moving: None }
+        Piece { head, units, joined: true, ordered, volatile: None }
     }
 
     fn commands_of(head: &'static [&'static str], units: Vec<Vec<Bytes>>) -> Piece {
-        Piece { head, units, joined: false, ordered: false, moving: None }
+        Piece { head, units, joined: false, ordered: false, volatile: None }
     }
 
     /// What writes it to a key.
@@ -94,7 +94,7 @@ impl PiecesDigest {
         for unit in &piece.units {
             let mut hasher = DefaultHasher::new();
             piece.head.last().hash(&mut hasher);
-            let fixed = unit.iter().enumerate().filter(|(i, _)| Some(*i) != piece.moving);
+            let fixed = unit.iter().enumerate().filter(|(i, _)| Some(*i) != piece.volatile);
             fixed.for_each(|(_, arg)| arg.hash(&mut hasher));
             let hash = hasher.finish();
             self.count += 1;
@@ -124,7 +124,7 @@ pub(super) struct Details {
 
 /// A value on its way.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct ValueReader {
     key: Vec<u8>,
     details: Details,
     phase: Phase,
@@ -159,9 +159,9 @@ enum Scan {
 const NO_FIELD: i64 = -2;
 const START: &[u8] = b"0";
 
-impl Walk {
+impl ValueReader {
     /// Begins a value of this type; nothing if values of the type are not known.
-    pub(super) fn new(key: &[u8], kind: &[u8], details: Details) -> Option<Walk> {
+    pub(super) fn new(key: &[u8], kind: &[u8], details: Details) -> Option<ValueReader> {
         let scan = |scan| Phase::Scan(scan, Bytes::from_static(START));
         let phase = match kind {
             b"string" => Phase::Text(0),
@@ -172,7 +172,7 @@ impl Walk {
             b"stream" => Phase::Entries(Bytes::from_static(b"-")),
             _ => return None,
         };
-        Some(Walk { key: key.to_vec(), details, phase, step: STEP })
+        Some(ValueReader { key: key.to_vec(), details, phase, step: STEP })
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -180,7 +180,7 @@ impl Walk {
     }
 
     /// Asks for the next part; gives how many replies will come.
-    pub(super) fn ask(&self, server: &mut Connection) -> Result<usize, Error> {
+    pub(super) fn queue_requests(&self, server: &mut Connection) -> Result<usize, Error> {
         let key = self.key.as_slice();
         let step = self.step.to_string();
         let step = step.as_bytes();
@@ -308,7 +308,7 @@ impl Walk {
                 // A message whose entry is gone cannot be claimed.
                 let claims = claims.into_iter().zip(&replies).filter(|(_, found)| !items(found).is_empty());
                 let claims = claims.map(|(claim, _)| claim).collect();
-                vec![Piece { moving: Some(5), ..Piece::commands_of(&["XCLAIM"], claims) }]
+                vec![Piece { volatile: Some(5), ..Piece::commands_of(&["XCLAIM"], claims) }]
             }
             Phase::Done => Vec::new(),
         }
@@ -366,7 +366,7 @@ impl Walk {
 
     /// What a stream remembers beside its entries. One without any is made by a group that goes again.
     fn stream(&self, about: &Value) -> Vec<Piece> {
-        let passing = Bytes::from_static(b"quorate:import");
+        let temporary_group = Bytes::from_static(b"quorate:import");
         let [start, make] = [&b"0"[..], b"MKSTREAM"].map(Bytes::from_static);
         let mut last = vec![field(about, "last-generated-id")];
         if self.details.counters {
@@ -380,8 +380,8 @@ impl Walk {
             }
         }
         vec![
-            Piece::commands_of(&["XGROUP", "CREATE"], vec![vec![passing.clone(), start, make]]),
-            Piece::commands_of(&["XGROUP", "DESTROY"], vec![vec![passing]]),
+            Piece::commands_of(&["XGROUP", "CREATE"], vec![vec![temporary_group.clone(), start, make]]),
+            Piece::commands_of(&["XGROUP", "DESTROY"], vec![vec![temporary_group]]),
             Piece::commands_of(&["XSETID"], vec![last]),
         ]
     }

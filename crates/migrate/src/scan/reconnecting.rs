@@ -5,43 +5,43 @@
 
 use std::time::{Duration, Instant};
 
-use super::workers::may_pass;
+use super::workers::is_retryable;
 use crate::{Address, Connection, Error};
 
 /// How long a server may be away, and how long to wait between two tries.
-const AWAY_MAX: Duration = Duration::from_secs(120);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A connection to the first of some addresses that answers.
 pub(super) struct Reconnecting {
     addresses: Vec<Address>,
     pub(super) connection: Connection,
     /// How often it was made anew.
-    pub(super) breaks: u64,
+    pub(super) reconnects: u64,
 }
 
 impl Reconnecting {
     pub(super) fn open(addresses: Vec<Address>) -> Result<Reconnecting, Error> {
         let connection = Connection::open_any(&addresses)?;
-        Ok(Reconnecting { addresses, connection, breaks: 0 })
+        Ok(Reconnecting { addresses, connection, reconnects: 0 })
     }
 
     /// Asks, over a new connection if the old one breaks; the question begins with the choice of a database if it needs one.
     pub(super) fn call<T>(
         &mut self,
-        mut ask: impl FnMut(&mut Connection) -> Result<T, Error>,
+        mut request: impl FnMut(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let deadline = Instant::now() + AWAY_MAX;
-        let mut result = ask(&mut self.connection);
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
+        let mut result = request(&mut self.connection);
         while let Err(error) = &result
-            && may_pass(error)
+            && is_retryable(error)
             && Instant::now() < deadline
         {
-            std::thread::sleep(RETRY_PAUSE);
+            std::thread::sleep(RETRY_BACKOFF);
             result = Connection::open_any(&self.addresses).and_then(|connection| {
                 self.connection = connection;
-                self.breaks += 1;
-                ask(&mut self.connection)
+                self.reconnects += 1;
+                request(&mut self.connection)
             });
         }
         result

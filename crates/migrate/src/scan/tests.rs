@@ -4,9 +4,9 @@ use bytes::Bytes;
 use quorate_commands::rdb::crc64;
 use quorate_resp::Value;
 
-use super::pieces::{Details, PiecesDigest, Walk};
+use super::pieces::{Details, PiecesDigest, ValueReader};
 use super::*;
-use crate::fake::{Fake, Told, bulk};
+use crate::fake::{Fake, Recorder, bulk};
 
 fn array(items: &[&str]) -> String {
     format!("*{}\r\n{}", items.len(), items.concat())
@@ -44,7 +44,7 @@ fn with_a_string(info: &'static str) -> impl Fn(&str) -> String + Send + Sync + 
 }
 
 #[test]
-fn a_source_that_refuses_all_but_reads_is_copied_and_what_it_hides_is_said() {
+fn read_only_source_is_copied_with_caveats() {
     let source = Fake::start(with_a_string("redis_version:7.0.0\r\nrole:slave\r\n"));
     let held = with_a_string("");
     let target = Fake::start(move |request| match request {
@@ -55,15 +55,15 @@ fn a_source_that_refuses_all_but_reads_is_copied_and_what_it_hides_is_said() {
         _ if ["SET", "WATCH", "DEL"].iter().any(|name| request.starts_with(name)) => "+OK\r\n".into(),
         _ => held(request),
     });
-    let report = import_by_scan(&options(&source, &target), &mut Told(Vec::new())).expect("a copy");
+    let report = import_by_scan(&options(&source, &target), &mut Recorder(Vec::new())).expect("a copy");
     assert_eq!((report.keys, report.changed, report.fenced, report.paused), (1, 0, false, false));
     let compared = report.comparison.expect("a comparison");
     assert_eq!((compared.same, compared.different), (1, 0));
     for expected in ["is a replica", "write counters", "still accepts writes", "function libraries"] {
         assert!(
-            report.unseen.iter().any(|unseen| unseen.contains(expected)),
+            report.caveats.iter().any(|unseen| unseen.contains(expected)),
             "{expected}: {:?}",
-            report.unseen
+            report.caveats
         );
     }
     let written = target.changes();
@@ -81,11 +81,11 @@ fn a_target_with_keys_is_refused_before_anything_is_read() {
         _ => held(request),
     });
     let options = options(&source, &target);
-    let error = import_by_scan(&options, &mut Told(Vec::new())).expect_err("it has keys");
+    let error = import_by_scan(&options, &mut Recorder(Vec::new())).expect_err("it has keys");
     assert!(matches!(error, Error::NotEmpty(_)), "{error}");
     assert!(!source.changes().iter().any(|line| line.starts_with("SCAN")), "{:?}", source.changes());
     let skipping = ScanOptions { on_conflict: OnConflict::Skip, ..options };
-    let error = import_by_scan(&skipping, &mut Told(Vec::new())).expect_err("there is no skip");
+    let error = import_by_scan(&skipping, &mut Recorder(Vec::new())).expect_err("there is no skip");
     assert!(matches!(error, Error::Usage(_)), "{error}");
 }
 
@@ -97,12 +97,12 @@ fn one_of_several_masters_is_refused() {
         _ => held(request),
     });
     let target = Fake::start(with_a_string(""));
-    let error = import_by_scan(&options(&source, &target), &mut Told(Vec::new())).expect_err("a part");
+    let error = import_by_scan(&options(&source, &target), &mut Recorder(Vec::new())).expect_err("a part");
     assert!(error.to_string().contains("several masters"), "{error}");
 }
 
 #[test]
-fn a_write_that_others_have_voided_is_sent_again() {
+fn aborted_transaction_is_retried() {
     let ends = AtomicUsize::new(0);
     let target = Fake::start(move |request| match request {
         "EXEC" if ends.fetch_add(1, Ordering::Relaxed) == 0 => "*-1\r\n".into(),
@@ -140,12 +140,13 @@ fn a_payload_that_the_target_does_not_read_is_copied_by_its_type() {
         "EXEC" => "*3\r\n+OK\r\n+OK\r\n+OK\r\n".into(),
         _ => "+OK\r\n".into(),
     });
-    let ways = Ways::of(&mut Connection::open(&source.address).expect("a source")).expect("its ways");
+    let ways =
+        Capabilities::probe(&mut Connection::open(&source.address).expect("a source")).expect("its ways");
     let writer = Writer::open(std::slice::from_ref(&target.address), b"x").expect("a target");
     let mut mirror =
         Mirror::new(Connection::open(&source.address).expect("a source"), writer, ways).expect("both");
-    let job = Job { from: 0, to: 0, keys: vec![b"a".to_vec()], look: Look::New };
-    assert_eq!(mirror.settle(&job).expect("a copy").changed, 1);
+    let job = Job { from: 0, to: 0, keys: vec![b"a".to_vec()], mode: SyncMode::New };
+    assert_eq!(mirror.sync(&job).expect("a copy").changed, 1);
     let building: Vec<_> =
         target.changes().into_iter().filter(|line| line.contains("quorate:import:a")).collect();
     assert_eq!(
@@ -156,7 +157,7 @@ fn a_payload_that_the_target_does_not_read_is_copied_by_its_type() {
 
 /// The digest of a value whose parts come as told.
 fn digest(kind: &str, replies: &[Value]) -> u64 {
-    let mut walk = Walk::new(b"a", kind.as_bytes(), Details::default()).expect("a type");
+    let mut walk = ValueReader::new(b"a", kind.as_bytes(), Details::default()).expect("a type");
     let mut digest = PiecesDigest::default();
     for reply in replies {
         assert!(!walk.is_done(), "there is more of {kind}");
@@ -180,5 +181,5 @@ fn values_are_equal_however_their_parts_come() {
     assert_ne!(whole, digest("zset", &[page("0", &["a", "1.5", "b", "1"])]));
     assert_ne!(digest("hash", &[page("0", &["a", "b"])]), digest("hash", &[page("0", &["b", "a"])]));
     assert_ne!(digest("list", &[texts(&["a", "b"])]), digest("list", &[texts(&["b", "a"])]));
-    assert!(Walk::new(b"a", b"vectorset", Details::default()).is_none());
+    assert!(ValueReader::new(b"a", b"vectorset", Details::default()).is_none());
 }

@@ -18,11 +18,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
 use std::time::{Duration, Instant};
 
-use super::look::Ways;
-use super::mirror::{Job, Look, Mirror, Tally};
+use super::fetch::Capabilities;
+use super::mirror::{Job, Mirror, SyncMode, SyncStats};
 use super::write::Writer;
-use crate::refusal::Refusal;
-use crate::target::building;
+use crate::rejection::Rejection;
+use crate::target::staging_key;
 use crate::{Address, Connection, Error, Event, Observer, Progress, Stage};
 
 /// Keys of a job.
@@ -30,89 +30,94 @@ const KEYS_MAX: usize = 128;
 /// Jobs that wait in a lane.
 const JOBS_MAX: usize = 4;
 /// How long a source or a target may be away, and how long to wait between two tries.
-const AWAY_MAX: Duration = Duration::from_secs(120);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// How often the observer is told something.
-const TURN: Duration = Duration::from_millis(50);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What every lane needs to know.
 #[derive(Debug, Clone)]
-pub(super) struct Plan {
+pub(super) struct WorkerConfig {
     pub(super) source: Address,
     pub(super) targets: Vec<Address>,
     /// How the source is asked.
-    pub(super) ways: Ways,
+    pub(super) capabilities: Capabilities,
     /// What the key says that every connection to the target watches.
     pub(super) guard: Vec<u8>,
 }
 
-enum Told {
-    Done(Tally),
+enum WorkerEvent {
+    Done(SyncStats),
     /// A connection broke, and it goes on.
-    Trouble(String),
+    Retrying(String),
     Failed(Error),
 }
 
 /// The lanes.
 pub(super) struct Workers {
     lanes: Vec<SyncSender<Job>>,
-    told: Receiver<Told>,
+    events: Receiver<WorkerEvent>,
     stopped: Arc<AtomicBool>,
     /// Jobs that are not done.
     open: usize,
     /// Keys that make no whole job yet, by their lane, their databases and what is known of them.
     waiting: HashMap<(usize, u32, u32, bool), Vec<Vec<u8>>>,
-    look: Look,
-    tally: Tally,
+    mode: SyncMode,
+    stats: SyncStats,
 }
 
 impl Workers {
-    pub(super) fn new(plan: &Plan, lanes: usize) -> Workers {
-        let (tell, told) = channel();
+    pub(super) fn new(config: &WorkerConfig, lanes: usize) -> Workers {
+        let (sender, events) = channel();
         let stopped = Arc::new(AtomicBool::new(false));
         let lanes = (0..lanes.max(1)).map(|_| {
             let (lane, jobs) = sync_channel(JOBS_MAX);
-            let (plan, tell, stopped) = (plan.clone(), tell.clone(), Arc::clone(&stopped));
+            let (plan, tell, stopped) = (config.clone(), sender.clone(), Arc::clone(&stopped));
             // None is waited for in the end: it may be in the middle of a long question to a server that is away.
             std::thread::spawn(move || work(&plan, &jobs, &tell, &stopped));
             lane
         });
         Workers {
             lanes: lanes.collect(),
-            told,
+            events,
             stopped,
             open: 0,
             waiting: HashMap::new(),
-            look: Look::Both,
-            tally: Tally::default(),
+            mode: SyncMode::Compare,
+            stats: SyncStats::default(),
         }
     }
 
     /// Says what is known of the keys that follow.
-    pub(super) fn begin(&mut self, look: Look) {
-        self.look = look;
-        self.tally = Tally::default();
+    pub(super) fn begin(&mut self, mode: SyncMode) {
+        self.mode = mode;
+        self.stats = SyncStats::default();
     }
 
     /// Has keys looked at; `strays`: the target has them.
-    pub(super) fn give(
+    pub(super) fn submit(
         &mut self,
         (from, to): (u32, u32),
         keys: Vec<Vec<u8>>,
-        strays: bool,
+        from_target: bool,
         progress: &mut Progress,
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
         for key in keys {
             let lane = self.lane(from, &key);
-            let group = self.waiting.entry((lane, from, to, strays)).or_default();
+            let group = self.waiting.entry((lane, from, to, from_target)).or_default();
             group.push(key);
             if group.len() >= KEYS_MAX {
                 let keys = std::mem::take(group);
-                self.send(lane, Job { from, to, keys, look: self.look_of(strays) }, progress, observer)?;
+                self.send(
+                    lane,
+                    Job { from, to, keys, mode: self.mode_for(from_target) },
+                    progress,
+                    observer,
+                )?;
             }
         }
-        self.hear(Duration::ZERO, progress, observer)
+        self.poll_events(Duration::ZERO, progress, observer)
     }
 
     /// Waits until all keys have been looked at; gives what came of it since [`Self::begin`].
@@ -120,25 +125,30 @@ impl Workers {
         &mut self,
         progress: &mut Progress,
         observer: &mut dyn Observer,
-    ) -> Result<Tally, Error> {
-        for ((lane, from, to, strays), keys) in std::mem::take(&mut self.waiting) {
+    ) -> Result<SyncStats, Error> {
+        for ((lane, from, to, from_target), keys) in std::mem::take(&mut self.waiting) {
             if !keys.is_empty() {
-                self.send(lane, Job { from, to, keys, look: self.look_of(strays) }, progress, observer)?;
+                self.send(
+                    lane,
+                    Job { from, to, keys, mode: self.mode_for(from_target) },
+                    progress,
+                    observer,
+                )?;
             }
         }
         while self.open > 0 {
-            self.hear(TURN, progress, observer)?;
+            self.poll_events(PROGRESS_INTERVAL, progress, observer)?;
         }
-        Ok(std::mem::take(&mut self.tally))
+        Ok(std::mem::take(&mut self.stats))
     }
 
-    fn look_of(&self, strays: bool) -> Look {
-        if strays { Look::Strays } else { self.look }
+    fn mode_for(&self, from_target: bool) -> SyncMode {
+        if from_target { SyncMode::TargetOnly } else { self.mode }
     }
 
     /// A value that is being built belongs to the lane of its key.
     fn lane(&self, db: u32, key: &[u8]) -> usize {
-        let key = key.strip_prefix(&building(b"")[..]).unwrap_or(key);
+        let key = key.strip_prefix(&staging_key(b"")[..]).unwrap_or(key);
         let mut hasher = DefaultHasher::new();
         (db, key).hash(&mut hasher);
         (hasher.finish() % self.lanes.len() as u64) as usize
@@ -161,33 +171,33 @@ impl Workers {
                 // It has said why, or is about to.
                 Err(TrySendError::Disconnected(back)) => job = back,
             }
-            self.hear(TURN, progress, observer)?;
+            self.poll_events(PROGRESS_INTERVAL, progress, observer)?;
         }
     }
 
     /// Takes what lanes have to tell; waits for the first of it.
-    fn hear(
+    fn poll_events(
         &mut self,
         mut wait: Duration,
         progress: &mut Progress,
         observer: &mut dyn Observer,
     ) -> Result<(), Error> {
         loop {
-            match self.told.recv_timeout(wait) {
-                Ok(Told::Done(tally)) => {
+            match self.events.recv_timeout(wait) {
+                Ok(WorkerEvent::Done(tally)) => {
                     self.open -= 1;
                     progress.keys += tally.keys;
                     progress.bytes += tally.bytes;
                     if progress.stage == Stage::Follow {
                         progress.commands += tally.changed;
                     }
-                    self.tally.add(tally);
+                    self.stats.add(tally);
                 }
-                Ok(Told::Trouble(what)) => observer.event(Event::Warning(what)),
-                Ok(Told::Failed(error)) => return Err(error),
+                Ok(WorkerEvent::Retrying(what)) => observer.event(Event::Warning(what)),
+                Ok(WorkerEvent::Failed(error)) => return Err(error),
                 Err(RecvTimeoutError::Timeout) => return observer.progress(progress),
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::Differs(
+                    return Err(Error::Diverged(
                         "an import worker thread exited unexpectedly; run the import again".into(),
                     ));
                 }
@@ -203,62 +213,62 @@ impl Drop for Workers {
     }
 }
 
-fn work(plan: &Plan, jobs: &Receiver<Job>, tell: &Sender<Told>, stopped: &AtomicBool) {
+fn work(config: &WorkerConfig, jobs: &Receiver<Job>, events: &Sender<WorkerEvent>, stopped: &AtomicBool) {
     let mut mirror = None;
     while let Ok(job) = jobs.recv() {
-        let told = match settle(plan, &mut mirror, &job, tell, stopped) {
-            Ok(tally) => Told::Done(tally),
-            Err(error) => Told::Failed(error),
+        let event = match run_job(config, &mut mirror, &job, events, stopped) {
+            Ok(tally) => WorkerEvent::Done(tally),
+            Err(error) => WorkerEvent::Failed(error),
         };
-        let has_failed = matches!(told, Told::Failed(_));
-        if tell.send(told).is_err() || has_failed {
+        let has_failed = matches!(event, WorkerEvent::Failed(_));
+        if events.send(event).is_err() || has_failed {
             return;
         }
     }
 }
 
 /// Does a job, over new connections if need be.
-fn settle(
-    plan: &Plan,
+fn run_job(
+    config: &WorkerConfig,
     mirror: &mut Option<Mirror>,
     job: &Job,
-    tell: &Sender<Told>,
+    events: &Sender<WorkerEvent>,
     stopped: &AtomicBool,
-) -> Result<Tally, Error> {
-    let deadline = Instant::now() + AWAY_MAX;
-    let mut is_told = false;
+) -> Result<SyncStats, Error> {
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
+    let mut has_warned = false;
     loop {
         if stopped.load(Ordering::Relaxed) {
-            return Err(Error::Ended);
+            return Err(Error::Interrupted);
         }
         let open = || {
-            let target = Writer::open(&plan.targets, &plan.guard)?;
-            Mirror::new(Connection::open(&plan.source)?, target, plan.ways)
+            let target = Writer::open(&config.targets, &config.guard)?;
+            Mirror::new(Connection::open(&config.source)?, target, config.capabilities)
         };
         let result = match mirror {
-            Some(mirror) => mirror.settle(job),
-            None => open().and_then(|new| mirror.insert(new).settle(job)),
+            Some(mirror) => mirror.sync(job),
+            None => open().and_then(|new| mirror.insert(new).sync(job)),
         };
         let error = match result {
-            Err(error) if may_pass(&error) && Instant::now() < deadline => error,
+            Err(error) if is_retryable(&error) && Instant::now() < deadline => error,
             result => return result,
         };
         // It may owe replies, whatever was wrong.
         *mirror = None;
-        if !std::mem::replace(&mut is_told, true) && !is_of_change(&error) {
+        if !std::mem::replace(&mut has_warned, true) && !is_concurrent_change(&error) {
             // Nobody listens once the import has ended.
-            let _told = tell.send(Told::Trouble(format!("{error}; retrying")));
+            let _told = events.send(WorkerEvent::Retrying(format!("{error}; retrying")));
         }
-        std::thread::sleep(RETRY_PAUSE);
+        std::thread::sleep(RETRY_BACKOFF);
     }
 }
 
 /// Whether the same may go well a little later.
-pub(super) fn may_pass(error: &Error) -> bool {
-    error.is_passing() || is_of_change(error)
+pub(super) fn is_retryable(error: &Error) -> bool {
+    error.is_transient() || is_concurrent_change(error)
 }
 
 /// Whether a value has gone, or become one of another type, while it was read.
-fn is_of_change(error: &Error) -> bool {
-    matches!(error.refusal(), Some(Refusal::WrongType | Refusal::NoGroup | Refusal::NoKey))
+fn is_concurrent_change(error: &Error) -> bool {
+    matches!(error.rejection(), Some(Rejection::WrongType | Rejection::NoGroup | Rejection::NoKey))
 }

@@ -59,7 +59,7 @@ impl Writer {
                 return Ok(replies);
             }
         }
-        Err(Error::Differs(
+        Err(Error::Diverged(
             "another client keeps changing the key quorate:import:scan; check that only one import is running against \
              this target".into(),
         ))
@@ -86,11 +86,11 @@ impl Writer {
         connection.queue(&[b"SELECT", b"0"])?;
         connection.queue(&[b"WATCH", self.watched])?;
         connection.flush()?;
-        let mut refused = None;
+        let mut rejected = None;
         for i in 0..commands.len() + 3 {
             let reply = connection.receive()?;
-            if reply.as_error().is_some() && refused.is_none() {
-                refused = Some((i.checked_sub(2).and_then(|i| commands.get(i)), reply));
+            if reply.as_error().is_some() && rejected.is_none() {
+                rejected = Some((i.checked_sub(2).and_then(|i| commands.get(i)), reply));
             }
         }
         let replies = connection.receive()?;
@@ -98,7 +98,7 @@ impl Writer {
             let reply = connection.receive()?;
             connection.checked(reply, || request.into())?;
         }
-        if let Some((command, reply)) = refused {
+        if let Some((command, reply)) = rejected {
             connection.checked(reply, || command.map_or("a transaction".into(), name))?;
         }
         match connection.checked(replies, || "EXEC".into())? {

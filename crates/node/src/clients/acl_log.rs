@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_commands::Denial;
+use quorate_commands::DenialReason;
 use quorate_resp::Reply;
 
 use crate::host::clock::unix_time;
 
 /// Denials that are alike are one entry for as long as each comes within this time after the last, in milliseconds.
-const MERGING_MILLIS: u64 = 60_000;
+const MERGE_WINDOW_MILLIS: u64 = 60_000;
 /// The newest entries, among which one that is alike is looked for.
-const MERGING_ENTRIES: usize = 10;
+const MERGE_SCAN_ENTRIES: usize = 10;
 /// Most bytes that are kept of a key or channel.
 const OBJECT_BYTES_MAX: usize = 1024;
 
@@ -30,7 +30,7 @@ pub(crate) enum Context {
 /// Something that was denied.
 #[derive(Debug, Clone)]
 pub(crate) struct DeniedEntry {
-    pub(crate) denial: Denial,
+    pub(crate) denial: DenialReason,
     pub(crate) context: Context,
     /// The command, the key or the channel.
     pub(crate) object: Bytes,
@@ -40,7 +40,7 @@ pub(crate) struct DeniedEntry {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct MergedEntry {
     entry: DeniedEntry,
     id: u64,
     count: u64,
@@ -52,29 +52,29 @@ struct Kept {
 /// The log, the newest entries first.
 #[derive(Debug, Default)]
 pub(crate) struct AclLog {
-    kept: Mutex<(VecDeque<Kept>, u64)>,
+    entries: Mutex<(VecDeque<MergedEntry>, u64)>,
 }
 
 impl AclLog {
     /// Notes a denial, and forgets the oldest entries beyond `entries_max`.
-    pub(crate) fn note(&self, mut entry: DeniedEntry, entries_max: usize) {
+    pub(crate) fn record(&self, mut entry: DeniedEntry, entries_max: usize) {
         entry.object.truncate(OBJECT_BYTES_MAX);
         let now = unix_millis();
-        let (entries, next_id) = &mut *self.kept.lock();
-        let is_alike = |kept: &Kept| {
+        let (entries, next_id) = &mut *self.entries.lock();
+        let is_similar = |kept: &MergedEntry| {
             let DeniedEntry { denial, context, object, user, .. } = &kept.entry;
             (*denial, *context) == (entry.denial, entry.context)
                 && *object == entry.object
                 && *user == entry.user
-                && now.abs_diff(kept.updated) <= MERGING_MILLIS
+                && now.abs_diff(kept.updated) <= MERGE_WINDOW_MILLIS
         };
-        let alike = entries.iter().take(MERGING_ENTRIES).position(is_alike);
-        let kept = match alike.and_then(|at| entries.remove(at)) {
-            Some(kept) => Kept { entry, count: kept.count + 1, updated: now, ..kept },
+        let similar = entries.iter().take(MERGE_SCAN_ENTRIES).position(is_similar);
+        let kept = match similar.and_then(|at| entries.remove(at)) {
+            Some(kept) => MergedEntry { entry, count: kept.count + 1, updated: now, ..kept },
             None => {
                 let id = *next_id;
                 *next_id += 1;
-                Kept { entry, id, count: 1, created: now, updated: now }
+                MergedEntry { entry, id, count: 1, created: now, updated: now }
             }
         };
         entries.push_front(kept);
@@ -83,15 +83,15 @@ impl AclLog {
 
     /// Forgets everything.
     pub(crate) fn reset(&self) {
-        self.kept.lock().0.clear();
+        self.entries.lock().0.clear();
     }
 
     /// Shows the newest entries.
     pub(crate) fn write(&self, count: usize, reply: &mut Reply) {
         let now = unix_millis();
-        let (entries, _) = &*self.kept.lock();
+        let (entries, _) = &*self.entries.lock();
         reply.array(count.min(entries.len()));
-        for Kept { entry, id, count, created, updated } in entries.iter().take(count) {
+        for MergedEntry { entry, id, count, created, updated } in entries.iter().take(count) {
             let integer = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
             let context = match entry.context {
                 Context::Toplevel => "toplevel",
@@ -132,10 +132,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_alike_is_one_entry() {
+    fn similar_denials_are_merged() {
         let log = AclLog::default();
         let entry = |object: &'static str, context| DeniedEntry {
-            denial: Denial::Key,
+            denial: DenialReason::Key,
             context,
             object: Bytes::from_static(object.as_bytes()),
             user: Bytes::from_static(b"u"),
@@ -147,17 +147,17 @@ mod tests {
             ("b", Context::Toplevel),
             ("a", Context::Toplevel),
         ] {
-            log.note(entry(object, context), 3);
+            log.record(entry(object, context), 3);
         }
         let shown = |log: &AclLog| -> Vec<_> {
-            let kept = log.kept.lock();
+            let kept = log.entries.lock();
             kept.0.iter().map(|kept| (kept.entry.object.clone(), kept.count, kept.id)).collect()
         };
         assert_eq!(
             shown(&log),
             [(Bytes::from("a"), 2, 0), (Bytes::from("b"), 1, 2), (Bytes::from("a"), 1, 1)]
         );
-        log.note(entry("c", Context::Lua), 2);
+        log.record(entry("c", Context::Lua), 2);
         assert_eq!(shown(&log).len(), 2);
         log.reset();
         assert!(shown(&log).is_empty());

@@ -5,7 +5,7 @@
 //!
 //! Invariant: no line holds a password or a password hash.
 
-use quorate_commands::{Args, Command, Hidden};
+use quorate_commands::{Args, Command, Redaction};
 
 use super::registry::ConnectedClient;
 
@@ -64,7 +64,7 @@ fn log(client: Option<&ConnectedClient>, action: &str, result: &str) {
 }
 
 fn redacted<'a>(command: &Command, args: &'a [&'a [u8]]) -> Vec<&'a [u8]> {
-    let Hidden::From(first) = command.hidden else { return command.hidden.shown(Args::new(args)) };
+    let Redaction::From(first) = command.hidden else { return command.hidden.apply(Args::new(args)) };
     // MONITOR hides all arguments of ACL commands. An audit needs the names and the rules, without the passwords.
     let mut shown = args.to_vec();
     for rule in shown.iter_mut().skip(first) {

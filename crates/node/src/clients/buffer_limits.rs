@@ -21,7 +21,7 @@ impl LimitDisconnections {
         if client.over_input_limit.load(Relaxed) {
             self.input.fetch_add(1, Relaxed);
         }
-        if client.over_limit.load(Relaxed) {
+        if client.over_output_limit.load(Relaxed) {
             self.output.fetch_add(1, Relaxed);
         }
     }
@@ -40,6 +40,6 @@ impl ConnectedClient {
     }
 
     pub fn note_output_limit_exceeded(&self) {
-        self.over_limit.store(true, Relaxed);
+        self.over_output_limit.store(true, Relaxed);
     }
 }

@@ -29,7 +29,7 @@ const GRAPH_THIRDS: [char; 3] = ['_', 'o', '#'];
 
 /// The delays of a node.
 #[derive(Debug, Default)]
-pub struct Delays {
+pub struct LatencyMonitor {
     events: Mutex<BTreeMap<&'static str, Series>>,
 }
 
@@ -53,16 +53,16 @@ pub(crate) fn event_of(command: &Command) -> &'static str {
     if command.flags.has(Flag::Fast) { "fast-command" } else { "command" }
 }
 
-impl Delays {
+impl LatencyMonitor {
     /// Notes a delay.
-    pub(crate) fn note(&self, event: &'static str, took: Duration) {
+    pub(crate) fn record(&self, event: &'static str, took: Duration) {
         let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let sample = Sample { unix_seconds: unix_time().as_secs(), millis };
         self.events.lock().entry(event).or_default().add(sample);
     }
 
     /// What is kept of an event.
-    pub(crate) fn of(&self, event: &[u8]) -> Option<(&'static str, Series)> {
+    pub(crate) fn series(&self, event: &[u8]) -> Option<(&'static str, Series)> {
         let events = self.events.lock();
         events.iter().find(|(name, _)| name.as_bytes() == event).map(|(name, series)| (*name, series.clone()))
     }
@@ -236,16 +236,16 @@ mod tests {
     }
 
     #[test]
-    fn events_are_forgotten_by_name() {
-        let delays = Delays::default();
+    fn events_are_reset_by_name() {
+        let monitor = LatencyMonitor::default();
         for event in ["command", "fast-command", "command"] {
-            delays.note(event, Duration::from_millis(20));
+            monitor.record(event, Duration::from_millis(20));
         }
-        assert_eq!(delays.all().keys().copied().collect::<Vec<_>>(), ["command", "fast-command"]);
-        assert_eq!(delays.reset(&[b"nothing"]), 0);
-        assert_eq!(delays.reset(&[b"COMMAND", b"command"]), 1);
-        assert!(delays.of(b"command").is_none() && delays.of(b"fast-command").is_some());
-        assert_eq!((delays.reset(&[]), delays.reset(&[])), (1, 0));
+        assert_eq!(monitor.all().keys().copied().collect::<Vec<_>>(), ["command", "fast-command"]);
+        assert_eq!(monitor.reset(&[b"nothing"]), 0);
+        assert_eq!(monitor.reset(&[b"COMMAND", b"command"]), 1);
+        assert!(monitor.series(b"command").is_none() && monitor.series(b"fast-command").is_some());
+        assert_eq!((monitor.reset(&[]), monitor.reset(&[])), (1, 0));
     }
 
     #[test]

@@ -162,7 +162,7 @@ impl NodeMemory {
     /// Before and after a command that may allocate much: if the process is so full that it could pass its limit, waits until
     /// removed values are freed, and calls `purge` to return freed memory to the system. Before a command that
     /// `may_copy` a large value it also waits for the end of a snapshot. Blocks: never call it on the consensus thread.
-    pub(crate) fn make_room(&self, state: &State, may_copy: bool, purge: impl Fn()) {
+    pub(crate) fn reclaim(&self, state: &State, may_copy: bool, purge: impl Fn()) {
         let limit = self.limit_bytes.load(Relaxed);
         let mut checks = self.checks.lock();
         if limit == 0 || !may_copy && checks.last.is_some_and(|at| at.elapsed() < RESIDENT_CHECK_INTERVAL) {

@@ -24,7 +24,7 @@ pub enum PauseScope {
 #[derive(Debug, Default)]
 pub struct Pause {
     /// False if no pause can be in force; spares requests the lock.
-    maybe: AtomicBool,
+    may_be_paused: AtomicBool,
     current: Mutex<Option<(PauseScope, Instant)>>,
     changed: Notify,
 }
@@ -35,23 +35,23 @@ impl Pause {
         // Far enough away, and never beyond what the clock can tell.
         let until = Instant::now() + length.min(Duration::from_secs(100 * 365 * 86_400));
         let mut current = self.current.lock();
-        *current = match self.live(*current) {
+        *current = match self.unexpired(*current) {
             Some((old_scope, old_until)) => Some((scope.max(old_scope), until.max(old_until))),
             None => Some((scope, until)),
         };
-        self.maybe.store(true, Relaxed);
+        self.may_be_paused.store(true, Relaxed);
     }
 
     /// Ends the pause, if there is one.
     pub fn end(&self) {
         *self.current.lock() = None;
-        self.maybe.store(false, Relaxed);
+        self.may_be_paused.store(false, Relaxed);
         self.changed.notify_waiters();
     }
 
     /// Whether a command is to wait.
     pub fn holds(&self, writes: bool) -> bool {
-        self.maybe.load(Relaxed) && self.until(writes).is_some()
+        self.may_be_paused.load(Relaxed) && self.until(writes).is_some()
     }
 
     /// Waits for the end of the pause for such a command.
@@ -70,15 +70,15 @@ impl Pause {
 
     fn until(&self, writes: bool) -> Option<Instant> {
         let mut current = self.current.lock();
-        *current = self.live(*current);
+        *current = self.unexpired(*current);
         if current.is_none() {
-            self.maybe.store(false, Relaxed);
+            self.may_be_paused.store(false, Relaxed);
         }
         let (scope, until) = (*current)?;
         (scope == PauseScope::All || writes).then_some(until)
     }
 
-    fn live(&self, pause: Option<(PauseScope, Instant)>) -> Option<(PauseScope, Instant)> {
+    fn unexpired(&self, pause: Option<(PauseScope, Instant)>) -> Option<(PauseScope, Instant)> {
         pause.filter(|&(_, until)| Instant::now() < until)
     }
 }

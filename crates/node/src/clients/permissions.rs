@@ -8,57 +8,59 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Denial, Denied, SubscriptionKind, User, Users};
+use quorate_commands::{AclDenied, Args, Command, DenialReason, SubscriptionKind, User, Users};
 
 use super::acl_log::{AclLog, Context, DeniedEntry};
-use super::front::Front;
+use super::context::ServerContext;
 use super::registry::ConnectedClient;
 
 /// What was denied on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Denials {
     pub(crate) log: AclLog,
-    /// How often, by [`Denial`].
+    /// How often, by [`DenialReason`].
     counts: [AtomicU64; 4],
 }
 
 impl Denials {
     /// How often each was denied since the start: authentication, commands, keys, channels.
     pub(crate) fn counts(&self) -> [u64; 4] {
-        [Denial::Auth, Denial::Command, Denial::Key, Denial::Channel]
+        [DenialReason::Auth, DenialReason::Command, DenialReason::Key, DenialReason::Channel]
             .map(|denial| self.counts[denial as usize].load(Relaxed))
     }
 }
 
-impl Front {
+impl ServerContext {
     /// Notes what a client was denied.
-    pub(crate) fn note_denied(
+    pub(crate) fn record_denial(
         &self,
         context: Context,
         user: &Bytes,
-        denied: Denied,
+        denied: AclDenied,
         command: &'static Command,
         args: Args<'_>,
         client: String,
     ) {
-        self.denials.counts[denied.denial as usize].fetch_add(1, Relaxed);
-        let object = match denied.denial {
-            Denial::Command => Bytes::from(command.full_name()),
-            Denial::Key | Denial::Channel | Denial::Auth => Bytes::copy_from_slice(args.at(denied.at)),
+        self.denials.counts[denied.reason as usize].fetch_add(1, Relaxed);
+        let object = match denied.reason {
+            DenialReason::Command => Bytes::from(command.full_name()),
+            DenialReason::Key | DenialReason::Channel | DenialReason::Auth => {
+                Bytes::copy_from_slice(args.at(denied.arg_index))
+            }
         };
-        let entry = DeniedEntry { denial: denied.denial, context, object, user: user.clone(), client };
-        self.denials.log.note(entry, self.tunables().denials_max);
+        let entry = DeniedEntry { denial: denied.reason, context, object, user: user.clone(), client };
+        self.denials.log.record(entry, self.tunables().denials_max);
     }
 
     /// Ends the connections of users who are gone, and of those who listen to what they may not any more; tells those
     /// of users who have changed.
-    pub(crate) fn retire_users(&self, before: &Users, now: &Users) {
+    pub(crate) fn apply_user_changes(&self, before: &Users, now: &Users) {
         for user in before.iter() {
             let next = now.get(user.name()).filter(|next| next.born() == user.born());
             if next.is_some_and(|next| Arc::ptr_eq(next, user)) {
                 continue;
             }
-            let listens_too_much = |client: &ConnectedClient, next: &User| {
+            let has_forbidden_subscription = |client: &ConnectedClient, next: &User| {
                 self.notifications.any_subscription(client.id, |kind, name| {
                     !next.may_listen(name, kind == SubscriptionKind::Pattern)
                 })
@@ -68,8 +70,10 @@ impl Front {
                 let is_theirs = own.name() == user.name() && own.born() == user.born();
                 match next {
                     _ if !is_theirs => {}
-                    Some(next) if next.listens_to_all_of(user) || !listens_too_much(&client, next) => {
-                        client.rights_changed.notify_one();
+                    Some(next)
+                        if next.listens_to_all_of(user) || !has_forbidden_subscription(&client, next) =>
+                    {
+                        client.permissions_changed.notify_one();
                     }
                     _ => client.revoke(),
                 }

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::buffer_limits::LimitDisconnections;
-use super::mailbox::{Mailbox, OUTPUT_BYTES_UNCOUNTED};
+use super::push_queue::{OUTPUT_BYTES_UNCOUNTED, PushQueue};
 use super::stats::{Stats, StatsIndex};
 use crate::clients::notifications::outbox::Relay;
 use crate::clients::replicas::Replica;
@@ -71,7 +71,7 @@ pub struct ConnectedClient {
     names: Mutex<Names>,
     user: Mutex<Arc<User>>,
     /// Somebody has changed what its user may do: what it waits for may not be allowed any more.
-    pub(crate) rights_changed: Notify,
+    pub(crate) permissions_changed: Notify,
     /// Its requests are being executed.
     executing: AtomicBool,
     /// Its user is gone, or may not listen to what it listens to: it ends with what is being executed.
@@ -86,14 +86,14 @@ pub struct ConnectedClient {
     pub(crate) closing: AtomicBool,
     pub(crate) blocked: AtomicBool,
     /// What it waits for comes from the log, which may have given it something that is on its way.
-    pub(crate) is_seated: AtomicBool,
+    pub(crate) is_blocked_in_log: AtomicBool,
     /// A request of it waits, all replies before that one are taken, and its own is not there yet: it can be told
     /// things meanwhile. Its own task's alone.
     pub(crate) is_between_replies: AtomicBool,
     /// The ticket that it waits under; 0 else.
     pub(crate) ticket: AtomicU64,
     /// The ticket under which it was given something, until its session has taken that over; 0 else.
-    pub(crate) given: AtomicU64,
+    pub(crate) served_ticket: AtomicU64,
     /// The tickets of what it was given and is being written.
     pub(crate) unwritten: Mutex<Vec<Ticket>>,
     /// Whether there are any.
@@ -105,17 +105,17 @@ pub struct ConnectedClient {
     /// The client has sent its last byte, which to one that waits means that it is gone.
     pub input_ended: AtomicBool,
     /// It has left more unread than it may, and is being disconnected for it.
-    pub(crate) over_limit: AtomicBool,
+    pub(crate) over_output_limit: AtomicBool,
     /// It is being disconnected for exceeding `client-query-buffer-limit`.
     pub(crate) over_input_limit: AtomicBool,
     /// What waits for it besides replies.
-    pub(crate) mailbox: Mailbox,
+    pub(crate) push_queue: PushQueue,
     /// How it tracks keys: one more than the client that is told instead, or 0 if it does not track.
     pub(crate) tracking: AtomicU64,
     pub(crate) tracks_by_prefix: AtomicBool,
     pub(crate) broken_redirect: AtomicBool,
     /// What the script under way reads is remembered for it.
-    pub(crate) keeps_script_reads: AtomicBool,
+    pub(crate) tracks_script_reads: AtomicBool,
     pub(crate) monitoring: AtomicBool,
     /// The stock replica that it is, if it is one.
     pub(crate) replica: OnceLock<Arc<Replica>>,
@@ -142,7 +142,7 @@ pub struct ConnectedClient {
 }
 
 /// A client's id as all nodes know it.
-pub(crate) fn in_cluster(id: u64, number: u32) -> u64 {
+pub(crate) fn cluster_wide_id(id: u64, number: u32) -> u64 {
     id | u64::from(number) << NODE_SHIFT
 }
 
@@ -189,7 +189,7 @@ impl ClientRegistry {
             active_millis: AtomicU64::new(0),
             names: Mutex::default(),
             user: Mutex::new(Arc::clone(Users::default().default_user())),
-            rights_changed: Notify::new(),
+            permissions_changed: Notify::new(),
             executing: AtomicBool::new(false),
             revoked: AtomicBool::new(false),
             last_command: AtomicU32::new(0),
@@ -200,22 +200,22 @@ impl ClientRegistry {
             no_touch: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
-            is_seated: AtomicBool::new(false),
+            is_blocked_in_log: AtomicBool::new(false),
             is_between_replies: AtomicBool::new(false),
             ticket: AtomicU64::new(0),
-            given: AtomicU64::new(0),
+            served_ticket: AtomicU64::new(0),
             unwritten: Mutex::default(),
             has_unwritten: AtomicBool::new(false),
             has_waited: AtomicBool::new(false),
             unblock: Mutex::default(),
             input_ended: AtomicBool::new(false),
-            over_limit: AtomicBool::new(false),
+            over_output_limit: AtomicBool::new(false),
             over_input_limit: AtomicBool::new(false),
-            mailbox: Mailbox::default(),
+            push_queue: PushQueue::default(),
             tracking: AtomicU64::new(0),
             tracks_by_prefix: AtomicBool::new(false),
             broken_redirect: AtomicBool::new(false),
-            keeps_script_reads: AtomicBool::new(false),
+            tracks_script_reads: AtomicBool::new(false),
             monitoring: AtomicBool::new(false),
             replica: OnceLock::new(),
             subscriptions: Default::default(),
@@ -260,11 +260,11 @@ impl ClientRegistry {
     /// The node has a number, which the ids of new connections say.
     pub(crate) fn set_number(&self, number: u32) {
         self.number.store(number, Relaxed);
-        self.last_id.fetch_or(in_cluster(0, number), Relaxed);
+        self.last_id.fetch_or(cluster_wide_id(0, number), Relaxed);
     }
 
     /// The number of the node that a client of that id is connected to, if it is another one.
-    pub(crate) fn elsewhere(&self, id: u64) -> Option<u32> {
+    pub(crate) fn remote_node_of(&self, id: u64) -> Option<u32> {
         Some(node_of(id)).filter(|number| *number != 0 && *number != self.number())
     }
 
@@ -295,7 +295,7 @@ impl Drop for Registration {
         if self.registry.clients.lock().remove(&self.client.id).is_some() {
             self.registry.open.fetch_sub(1, Relaxed);
         }
-        self.client.mailbox.close();
+        self.client.push_queue.close();
     }
 }
 
@@ -352,12 +352,12 @@ impl ConnectedClient {
 
     /// Bytes that wait for it: mail and unwritten replies.
     pub(crate) fn unread_bytes(&self) -> usize {
-        self.mailbox.bytes() + self.output_bytes.load(Relaxed)
+        self.push_queue.bytes() + self.output_bytes.load(Relaxed)
     }
 
     /// Whether it takes no mail any more: it is gone, or is being disconnected for what it leaves unread.
-    pub(crate) fn is_deaf(&self) -> bool {
-        self.mailbox.is_closed()
+    pub(crate) fn is_push_queue_closed(&self) -> bool {
+        self.push_queue.is_closed()
     }
 
     /// The version of the protocol that it has asked for.
@@ -366,7 +366,7 @@ impl ConnectedClient {
     }
 
     /// Shows how many channels, patterns and shard channels it is subscribed to.
-    pub(crate) fn show_subscriptions(&self, counts: [usize; 3]) {
+    pub(crate) fn set_subscription_counts(&self, counts: [usize; 3]) {
         for (shown, count) in self.subscriptions.iter().zip(counts) {
             shown.store(count, Relaxed);
         }
@@ -374,7 +374,7 @@ impl ConnectedClient {
 
     /// Shows the client that is told of changed keys in its place, 0 for none, and whether it tracks by prefix; or
     /// that it does not track.
-    pub(crate) fn show_tracking(&self, mode: Option<(u64, bool)>) {
+    pub(crate) fn set_tracking_mode(&self, mode: Option<(u64, bool)>) {
         self.tracking.store(mode.map_or(0, |(redirect, _)| redirect.saturating_add(1)), Relaxed);
         self.tracks_by_prefix.store(mode.is_some_and(|(_, bcast)| bcast), Relaxed);
         self.broken_redirect.store(false, Relaxed);
@@ -390,7 +390,7 @@ impl ConnectedClient {
     }
 
     /// Shows whether it watches commands.
-    pub(crate) fn show_monitoring(&self, on: bool) {
+    pub(crate) fn set_monitoring(&self, on: bool) {
         self.monitoring.store(on, Relaxed);
     }
 
@@ -419,8 +419,8 @@ impl ConnectedClient {
     }
 
     /// Whether it waits for something that only this node knows of, so that nothing is lost if its connection ends.
-    pub fn may_be_let_go(&self) -> bool {
-        self.is_blocked() && !self.is_seated.load(Relaxed)
+    pub fn is_blocked_locally(&self) -> bool {
+        self.is_blocked() && !self.is_blocked_in_log.load(Relaxed)
     }
 
     /// What the client says of itself.
@@ -441,7 +441,7 @@ impl ConnectedClient {
     pub(crate) fn touch(&self, now: Instant, command: StatsIndex) {
         let millis = now.saturating_duration_since(self.created).as_millis();
         self.active_millis.store(u64::try_from(millis).unwrap_or(u64::MAX), Relaxed);
-        self.last_command.store(command.place() + 1, Relaxed);
+        self.last_command.store(command.get() + 1, Relaxed);
     }
 
     /// Seconds since the connection was made.
@@ -517,16 +517,19 @@ impl fmt::Display for Line<'_> {
         write!(f, " watch={} qbuf={input} qbuf-free={free}", client.watched_keys.load(Relaxed))?;
         write!(f, " argv-mem={request} multi-mem={queued_bytes} rbs={output} rbp={output}")?;
         // What Redis keeps in a client's own buffer, and the pieces in its list behind that.
-        let first = output.min(OUTPUT_BYTES_UNCOUNTED);
-        let behind = output - first + client.mailbox.bytes();
-        let pieces =
-            if behind == 0 { 0 } else { client.output_pieces.load(Relaxed).max(1) + client.mailbox.pieces() };
-        write!(f, " obl={first} oll={pieces} omem={behind}")?;
-        let room = client.room_bytes.load(Relaxed);
+        let static_bytes = output.min(OUTPUT_BYTES_UNCOUNTED);
+        let list_bytes = output - static_bytes + client.push_queue.bytes();
+        let pieces = if list_bytes == 0 {
+            0
+        } else {
+            client.output_pieces.load(Relaxed).max(1) + client.push_queue.chunk_count()
+        };
+        write!(f, " obl={static_bytes} oll={pieces} omem={list_bytes}")?;
+        let capacity = client.room_bytes.load(Relaxed);
         write!(
             f,
             " tot-mem={}",
-            input + free + room + first + behind + queued_bytes + size_of::<ConnectedClient>()
+            input + free + capacity + static_bytes + list_bytes + queued_bytes + size_of::<ConnectedClient>()
         )?;
         let redirect = i64::try_from(client.tracking.load(Relaxed)).map_or(i64::MAX, |redirect| redirect - 1);
         let resp = client.resp.load(Relaxed);
@@ -561,8 +564,11 @@ mod tests {
         assert_eq!((early.id, late.id), (1, (5 << NODE_SHIFT) + 2));
         let found = |id| registry.get(id).map(|client| client.id);
         assert_eq!(found(late.id), Some(late.id));
-        assert_eq!([1, in_cluster(1, 5), in_cluster(1, 6)].map(found), [Some(1), Some(1), None]);
-        assert_eq!([1, late.id, in_cluster(1, 6)].map(|id| registry.elsewhere(id)), [None, None, Some(6)]);
+        assert_eq!([1, cluster_wide_id(1, 5), cluster_wide_id(1, 6)].map(found), [Some(1), Some(1), None]);
+        assert_eq!(
+            [1, late.id, cluster_wide_id(1, 6)].map(|id| registry.remote_node_of(id)),
+            [None, None, Some(6)]
+        );
     }
 
     #[test]

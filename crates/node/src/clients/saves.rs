@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// What clients have asked to be saved.
 #[derive(Debug, Default)]
-pub(crate) struct Saves {
+pub(crate) struct SaveStatus {
     /// Where the RDB file goes; nowhere unless the node is told.
     pub(crate) file: Option<PathBuf>,
     pub(crate) is_running: AtomicBool,
@@ -16,8 +16,8 @@ pub(crate) struct Saves {
     pub(crate) ended_unix_seconds: AtomicU64,
 }
 
-impl Saves {
-    pub(crate) fn new(file: Option<PathBuf>) -> Saves {
-        Saves { file, ..Saves::default() }
+impl SaveStatus {
+    pub(crate) fn new(file: Option<PathBuf>) -> SaveStatus {
+        SaveStatus { file, ..SaveStatus::default() }
     }
 }

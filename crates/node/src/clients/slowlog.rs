@@ -56,7 +56,7 @@ impl Slowlog {
             id: self.next_id.fetch_add(1, Relaxed),
             unix_seconds: unix_time().as_secs(),
             micros: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-            args: cut(args),
+            args: truncate_args(args),
             addr: addr.to_owned(),
             name,
         };
@@ -86,17 +86,17 @@ impl Slowlog {
     }
 }
 
-fn cut<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Bytes> {
+fn truncate_args<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Bytes> {
     let count = args.len();
     let kept = if count > ARGS_MAX { ARGS_MAX - 1 } else { count };
-    let mut cut: Vec<_> = args.take(kept).map(cut_arg).collect();
+    let mut truncated: Vec<_> = args.take(kept).map(truncate_arg).collect();
     if kept < count {
-        cut.push(format!("... ({} more arguments)", count - kept).into());
+        truncated.push(format!("... ({} more arguments)", count - kept).into());
     }
-    cut
+    truncated
 }
 
-fn cut_arg(arg: &[u8]) -> Bytes {
+fn truncate_arg(arg: &[u8]) -> Bytes {
     match arg.split_at_checked(ARG_BYTES_MAX) {
         Some((head, rest)) if !rest.is_empty() => {
             [head, format!("... ({} more bytes)", rest.len()).as_bytes()].concat().into()
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_cut_as_in_redis() {
+    fn entries_are_truncated_as_in_redis() {
         let long = vec![b'x'; 200];
         let args: Vec<&[u8]> =
             std::iter::once(long.as_slice()).chain(std::iter::repeat_n(b"a".as_slice(), 39)).collect();

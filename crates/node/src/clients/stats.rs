@@ -103,11 +103,11 @@ struct Rates {
 }
 
 impl StatsIndex {
-    pub(crate) fn at(place: u32) -> StatsIndex {
-        StatsIndex(place)
+    pub(crate) fn at(index: u32) -> StatsIndex {
+        StatsIndex(index)
     }
 
-    pub(crate) fn place(self) -> u32 {
+    pub(crate) fn get(self) -> u32 {
         self.0
     }
 }
@@ -151,8 +151,8 @@ impl Default for Stats {
 impl Stats {
     /// The place of a command's counters; the same as long as the process lives.
     pub fn index(&self, command: &'static Command) -> StatsIndex {
-        let place = self.index.binary_search_by_key(&address(command), |&(row, _)| row);
-        StatsIndex(place.map_or(0, |at| self.index[at].1))
+        let found = self.index.binary_search_by_key(&address(command), |&(row, _)| row);
+        StatsIndex(found.map_or(0, |at| self.index[at].1))
     }
 
     /// The command whose counters are there.

@@ -10,7 +10,7 @@
 //!
 //! Called by: the admin API and the peer service (`call`, `status`, `admit`).
 
-mod care;
+mod reconciler;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,32 +19,32 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use quorate_raft::{CallError, Members, NodeId, NodeInfo, Raft, Refused};
+use quorate_raft::{CallError, LeaderRejection, Members, NodeId, NodeInfo, Raft};
 
 use crate::membership::admin::{
     Addresses, Call, ClusterStatus, Done, NodeReport, NodeStatus, Refusal, RefusalKind, Role,
 };
-use crate::membership::rules::{self, Known, refuse};
+use crate::membership::rules::{self, LeaderView, reject};
 use crate::replication::leader::Leader;
 use crate::replication::peers::{JOIN, Join, Joined, Peers};
-use crate::requests::pipeline::Pipeline;
+use crate::requests::batcher::Batcher;
 use crate::state::shared::SharedState;
 
 /// How long a call waits for a leader, and for the change to commit.
-const CALL_MAX: Duration = Duration::from_secs(15);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a leader has to apply what was committed before it lets anybody in.
-const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a leader could not confirm itself.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// How often an heir is asked whether it is still there.
-const ASK_HEIR: Duration = Duration::from_millis(50);
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a leader that has handed over waits for the first stamp of the next.
-const STAMP_MAX: Duration = Duration::from_secs(1);
+const TIMESTAMP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a status waits for another node's report.
-const REPORT_MAX: Duration = Duration::from_millis(700);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// What this node contributes that the cluster's code cannot know.
-pub(crate) trait Local: Send + Sync + 'static {
+pub(crate) trait LocalNode: Send + Sync + 'static {
     /// What this node tells of itself.
     fn report(&self) -> NodeReport;
     /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
@@ -64,11 +64,11 @@ pub(crate) struct Cluster {
     pub(crate) raft: Raft,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) peers: Peers,
-    pub(crate) local: Arc<dyn Local>,
+    pub(crate) local: Arc<dyn LocalNode>,
     pub(crate) leader: Arc<Leader>,
-    pub(crate) pipeline: Arc<Pipeline>,
+    pub(crate) pipeline: Arc<Batcher>,
     /// One change at a time.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) change_lock: tokio::sync::Mutex<()>,
 }
 
 impl Cluster {
@@ -81,45 +81,45 @@ impl Cluster {
     async fn dispatch(&self, call: Call) -> Result<Done, Refusal> {
         match call {
             Call::Drain { node, on } if node == self.me.0 => self.drain(on).await,
-            Call::Drain { node, .. } => self.elsewhere(NodeId(node), &call).await,
+            Call::Drain { node, .. } => self.forward_to(NodeId(node), &call).await,
             Call::Snapshot { node: Some(node) } if node == self.me.0 => self.snapshot().await,
-            Call::Snapshot { node: Some(node) } => self.elsewhere(NodeId(node), &call).await,
+            Call::Snapshot { node: Some(node) } => self.forward_to(NodeId(node), &call).await,
             Call::Snapshot { node: None } => self.snapshot_all().await,
             call => self.on_leader(call).await,
         }
     }
 
-    async fn elsewhere(&self, node: NodeId, call: &Call) -> Result<Done, Refusal> {
+    async fn forward_to(&self, node: NodeId, call: &Call) -> Result<Done, Refusal> {
         if !self.raft.members().nodes.contains_key(&node) {
-            return Err(refuse(
+            return Err(reject(
                 RefusalKind::NotFound,
                 format!("node {} is not a member of the cluster", node.0),
             ));
         }
-        self.peers.call(node, call, CALL_MAX).await
+        self.peers.call(node, call, CALL_TIMEOUT).await
     }
 
     /// Asks the leader. One that is to stop voting hands its leadership over first, and refuses: then its heir is asked.
     async fn on_leader(&self, call: Call) -> Result<Done, Refusal> {
-        for _ in 0..HANDOVERS_MAX {
-            let Some(leader) = self.leader_other_than(None, CALL_MAX).await else {
+        for _ in 0..TRANSFERS_MAX {
+            let Some(leader) = self.leader_other_than(None, CALL_TIMEOUT).await else {
                 let detail = "no leader is known; check that a majority of the voters is running";
-                return Err(refuse(RefusalKind::Unavailable, detail));
+                return Err(reject(RefusalKind::Unavailable, detail));
             };
             let outcome = if leader == self.me {
                 self.change(call.clone()).await
             } else {
-                self.peers.call(leader, &call, CALL_MAX).await
+                self.peers.call(leader, &call, CALL_TIMEOUT).await
             };
             let is_busy = matches!(&outcome, Err(refusal) if refusal.kind == RefusalKind::Busy);
             if !is_busy || !call.ends_vote_of(leader.0) {
                 return outcome;
             }
-            if self.leader_other_than(Some(leader), HEARS_WITHIN).await.is_none() {
+            if self.leader_other_than(Some(leader), NEW_LEADER_TIMEOUT).await.is_none() {
                 return outcome;
             }
         }
-        Err(refuse(RefusalKind::Busy, "the leader changed repeatedly during the request; try again later"))
+        Err(reject(RefusalKind::Busy, "the leader changed repeatedly during the request; try again later"))
     }
 
     /// Who leads, as soon as this node knows of one that is not `old`.
@@ -132,20 +132,20 @@ impl Cluster {
     /// Carries out a change on the leader.
     pub(crate) async fn change(&self, call: Call) -> Result<Done, Refusal> {
         let changed = async {
-            let _one_at_a_time = self.changing.lock().await;
-            self.change_now(call).await
+            let _one_at_a_time = self.change_lock.lock().await;
+            self.change_locked(call).await
         };
-        tokio::time::timeout(CALL_MAX, changed).await.unwrap_or_else(|_| {
-            Err(refuse(
+        tokio::time::timeout(CALL_TIMEOUT, changed).await.unwrap_or_else(|_| {
+            Err(reject(
                 RefusalKind::Timeout,
                 "the change did not commit in time and may still take effect; check the cluster status",
             ))
         })
     }
 
-    async fn change_now(&self, call: Call) -> Result<Done, Refusal> {
+    async fn change_locked(&self, call: Call) -> Result<Done, Refusal> {
         let members = self.raft.members();
-        let known = self.known().await;
+        let known = self.leader_view().await;
         let ids = |nodes: &[u64]| nodes.iter().map(|id| NodeId(*id)).collect::<Vec<_>>();
         match call {
             Call::Add { number, addresses } => {
@@ -163,7 +163,7 @@ impl Cluster {
             Call::Demote { nodes, force } => {
                 let target = rules::without(&members, &known, &ids(&nodes), force)?;
                 let Some(target) = target else { return Ok(unchanged("the nodes are not voters", nodes)) };
-                self.step_aside(&ids(&nodes)).await?;
+                self.transfer_if_leaving(&ids(&nodes)).await?;
                 self.raft.change_voters(target, true).await.map_err(failed)?;
                 Ok(done(format!("demoted to learner: {}", list(&nodes)), nodes))
             }
@@ -173,7 +173,7 @@ impl Cluster {
                 let Some(target) = target else {
                     return Ok(unchanged("the node has already been replaced", vec![new]));
                 };
-                self.step_aside(&[NodeId(old)]).await?;
+                self.transfer_if_leaving(&[NodeId(old)]).await?;
                 self.raft.change_voters(target, true).await.map_err(failed)?;
                 self.raft.remove_nodes([NodeId(old)].into()).await.map_err(failed)?;
                 Ok(done(format!("node {new} replaced node {old}"), vec![old, new]))
@@ -182,7 +182,7 @@ impl Cluster {
                 self.set_addresses(&members, NodeId(node), addresses).await
             }
             Call::Transfer { to } => self.transfer(&members, &known, to.map(NodeId)).await,
-            Call::Snapshot { .. } | Call::Drain { .. } => Err(refuse(
+            Call::Snapshot { .. } | Call::Drain { .. } => Err(reject(
                 RefusalKind::Internal,
                 "this request must be sent to a specific node, not to the leader",
             )),
@@ -194,12 +194,13 @@ impl Cluster {
         let leader = self.raft.leadership().borrow().leader;
         if let Some(leader) = leader.filter(|leader| *leader != self.me) {
             let peer = self.peers.transport().address_of(leader).unwrap_or_default();
-            let unreachable = |error: CallError| refuse(RefusalKind::Unavailable, error.to_string());
-            let joined = self.peers.ask::<Result<Joined, Refusal>>(&peer, JOIN, &join, CALL_MAX).await;
+            let unreachable = |error: CallError| reject(RefusalKind::Unavailable, error.to_string());
+            let joined =
+                self.peers.call_address::<Result<Joined, Refusal>>(&peer, JOIN, &join, CALL_TIMEOUT).await;
             return Ok(NodeId(joined.map_err(unreachable)??.node));
         }
         // Held while the level is raised as well, so that nobody is let in by the one before.
-        let _one_at_a_time = self.changing.lock().await;
+        let _one_at_a_time = self.change_lock.lock().await;
         self.catch_up().await?;
         let level = self.shared.level();
         if join.feature_level < level {
@@ -208,7 +209,7 @@ impl Cluster {
                  upgrade that node",
                 join.feature_level
             );
-            return Err(refuse(RefusalKind::Invalid, detail));
+            return Err(reject(RefusalKind::Invalid, detail));
         }
         self.add(join.number, join.addresses, true).await.map(|(id, _)| id)
     }
@@ -220,14 +221,14 @@ impl Cluster {
             loop {
                 match self.raft.read_index().await {
                     Ok(index) => break self.shared.wait_applied(index).await,
-                    Err(Refused::Retry(_)) => tokio::time::sleep(PAUSE).await,
-                    Err(refused) => return Err(refuse(RefusalKind::Unavailable, refused.to_string())),
+                    Err(LeaderRejection::Retry(_)) => tokio::time::sleep(RETRY_BACKOFF).await,
+                    Err(refused) => return Err(reject(RefusalKind::Unavailable, refused.to_string())),
                 }
             }
             Ok(())
         };
-        let late = |_| refuse(RefusalKind::Unavailable, "the leader has not caught up yet; try again later");
-        tokio::time::timeout(CATCH_UP_MAX, caught_up).await.map_err(late)?
+        let late = |_| reject(RefusalKind::Unavailable, "the leader has not caught up yet; try again later");
+        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.map_err(late)?
     }
 
     /// Adds a node; returns its id. `disk_lost`: it had the number, and lost its disk.
@@ -238,7 +239,8 @@ impl Cluster {
         disk_lost: bool,
     ) -> Result<(NodeId, Done), Refusal> {
         let members = self.raft.members();
-        let (id, present) = rules::admit(&members, &self.known().await, number, &addresses.peer, disk_lost)?;
+        let (id, present) =
+            rules::admit(&members, &self.leader_view().await, number, &addresses.peer, disk_lost)?;
         if present {
             return Ok((id, unchanged("the node is already a member", vec![id.0])));
         }
@@ -256,7 +258,7 @@ impl Cluster {
     async fn remove(
         &self,
         members: &Members,
-        known: &Known,
+        known: &LeaderView,
         nodes: Vec<u64>,
         force: bool,
     ) -> Result<Done, Refusal> {
@@ -266,7 +268,7 @@ impl Cluster {
             return Ok(unchanged("the nodes are not members", nodes));
         }
         let target = rules::without(members, known, &present, force)?;
-        self.step_aside(&present).await?;
+        self.transfer_if_leaving(&present).await?;
         if let Some(target) = target {
             self.raft.change_voters(target, true).await.map_err(failed)?;
         }
@@ -275,102 +277,116 @@ impl Cluster {
     }
 
     /// A leader that is to leave hands over first; the caller's node then asks the new one.
-    async fn step_aside(&self, leaving: &[NodeId]) -> Result<(), Refusal> {
+    async fn transfer_if_leaving(&self, leaving: &[NodeId]) -> Result<(), Refusal> {
         if !leaving.contains(&self.me) {
             return Ok(());
         }
-        let heir = self.heir(&self.raft.members(), &self.known().await, leaving).await?;
-        self.hand_over(heir).await?;
+        let heir = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
+        self.transfer_to(heir).await?;
         // The change itself is the new leader's.
-        Err(refuse(RefusalKind::Busy, HANDED_OVER))
+        Err(reject(RefusalKind::Busy, HANDED_OVER))
     }
 
     /// The voter that lacks least of the log, of those that stay. Who has just stopped still counts as heard of, so
     /// each is asked.
-    async fn heir(&self, members: &Members, known: &Known, leaving: &[NodeId]) -> Result<NodeId, Refusal> {
+    async fn pick_successor(
+        &self,
+        members: &Members,
+        known: &LeaderView,
+        leaving: &[NodeId],
+    ) -> Result<NodeId, Refusal> {
         let voters = rules::voters(members).into_iter().filter(|id| !leaving.contains(id));
         let alive = voters.filter_map(|id| Some((*known.lag.get(&id)?, id)));
         let asked = alive.map(|(lag, id)| async move {
-            let report = self.peers.report(id, REPORT_MAX).await?;
+            let report = self.peers.report(id, REPORT_TIMEOUT).await?;
             (!report.draining).then_some((lag, id))
         });
         let heir = join_all(asked).await.into_iter().flatten().min();
         let nobody =
-            || refuse(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
+            || reject(RefusalKind::Unavailable, "cannot transfer leadership: no other voter is available");
         heir.map(|(_, heir)| heir).ok_or_else(nobody)
     }
 
     /// Resolves when a node says that it stops, or takes no connections any more.
-    async fn leaves(&self, node: NodeId) {
+    async fn until_leaving(&self, node: NodeId) {
         loop {
-            let report = self.peers.report(node, REPORT_MAX).await;
-            let is_gone = || self.peers.transport().trouble_with(node).is_some();
+            let report = self.peers.report(node, REPORT_TIMEOUT).await;
+            let is_gone = || self.peers.transport().connect_error(node).is_some();
             if report.map_or_else(is_gone, |report| report.draining) {
                 return;
             }
-            tokio::time::sleep(ASK_HEIR).await;
+            tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
         }
     }
 
-    async fn hand_over(&self, heir: NodeId) -> Result<(), Refusal> {
-        self.raft.transfer_leader(heir).await.map_err(failed)?;
+    async fn transfer_to(&self, successor: NodeId) -> Result<(), Refusal> {
+        self.raft.transfer_leader(successor).await.map_err(failed)?;
         let mut leadership = self.raft.leadership();
         let moved =
             async { leadership.wait_for(|now| now.leader.is_some() && !now.leader_is_me).await.is_ok() };
         match tokio::time::timeout(Duration::from_secs(5), moved).await {
             Ok(true) => {
-                self.until_time_goes_on().await;
+                self.await_successor_timestamp().await;
                 Ok(())
             }
-            _ => {
-                Err(refuse(RefusalKind::Timeout, format!("leadership transfer to node {} timed out", heir.0)))
-            }
+            _ => Err(reject(
+                RefusalKind::Timeout,
+                format!("leadership transfer to node {} timed out", successor.0),
+            )),
         }
     }
 
     /// Waits until another leader has made a stamp. Before that it asks this node what time it is, which may be about
     /// to end.
-    async fn until_time_goes_on(&self) {
+    async fn await_successor_timestamp(&self) {
         let mut applied = self.shared.applied.subscribe();
         let by_another = |_: &u64| self.shared.proposers().stamped.node != self.me.0;
         let goes_on = async { applied.wait_for(by_another).await.is_ok() };
         // Without an answer the new leader waits for a moment; nothing else is lost.
-        let _late = tokio::time::timeout(STAMP_MAX, goes_on).await;
+        let _late = tokio::time::timeout(TIMESTAMP_TIMEOUT, goes_on).await;
     }
 
-    async fn transfer(&self, members: &Members, known: &Known, to: Option<NodeId>) -> Result<Done, Refusal> {
+    async fn transfer(
+        &self,
+        members: &Members,
+        known: &LeaderView,
+        to: Option<NodeId>,
+    ) -> Result<Done, Refusal> {
         let voters = rules::voters(members);
-        let heir = match to {
+        let successor = match to {
             Some(to) if to == self.me => return Ok(unchanged("the node is already the leader", vec![to.0])),
             Some(to) if !members.nodes.contains_key(&to) => {
-                return Err(refuse(
+                return Err(reject(
                     RefusalKind::NotFound,
                     format!("node {} is not a member of the cluster", to.0),
                 ));
             }
             Some(to) if !voters.contains(&to) => {
-                return Err(refuse(
+                return Err(reject(
                     RefusalKind::Invalid,
                     format!("node {} is a learner and cannot become the leader; promote it first", to.0),
                 ));
             }
             Some(to) => to,
-            None => self.heir(members, known, &[self.me]).await?,
+            None => self.pick_successor(members, known, &[self.me]).await?,
         };
         // A target that lags, or is dead, would cost a whole election.
-        if known.lag.get(&heir).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
-            return Err(refuse(
+        if known.lag.get(&successor).is_none_or(|lag| *lag > rules::LAG_ENTRIES_MAX) {
+            return Err(reject(
                 RefusalKind::Busy,
-                format!("cannot transfer leadership: node {} is unreachable or has not caught up", heir.0),
+                format!(
+                    "cannot transfer leadership: node {} is unreachable or has not caught up",
+                    successor.0
+                ),
             ));
         }
-        self.hand_over(heir).await?;
-        Ok(done(format!("node {} is now the leader", heir.0), vec![heir.0]))
+        self.transfer_to(successor).await?;
+        Ok(done(format!("node {} is now the leader", successor.0), vec![successor.0]))
     }
 
     async fn set_addresses(&self, members: &Members, node: NodeId, new: Addresses) -> Result<Done, Refusal> {
         let Some(old) = members.nodes.get(&node) else {
-            return Err(refuse(
+            return Err(reject(
                 RefusalKind::NotFound,
                 format!("node {} is not a member of the cluster", node.0),
             ));
@@ -396,7 +412,7 @@ impl Cluster {
         if on && leads {
             let members = self.raft.members();
             if rules::voters(&members).len() > 1 {
-                self.hand_over_to_anybody(&members).await?;
+                self.transfer_to_any(&members).await?;
             }
         }
         let nodes = vec![self.me.0];
@@ -412,33 +428,33 @@ impl Cluster {
 
     /// Hands the leadership to a voter that stays. Where all nodes stop together nobody takes over, and an election
     /// would be waited for in vain.
-    async fn hand_over_to_anybody(&self, members: &Members) -> Result<(), Refusal> {
+    async fn transfer_to_any(&self, members: &Members) -> Result<(), Refusal> {
         let mut left = Vec::new();
         loop {
-            let known = self.known().await;
-            let heir = self.heir(members, &known, &[&[self.me], &left[..]].concat()).await?;
+            let known = self.leader_view().await;
+            let heir = self.pick_successor(members, &known, &[&[self.me], &left[..]].concat()).await?;
             tokio::select! {
                 biased;
                 moved = self.transfer(members, &known, Some(heir)) => return moved.map(drop),
-                () = self.leaves(heir) => left.push(heir),
+                () = self.until_leaving(heir) => left.push(heir),
             }
         }
     }
 
     /// What the leader knows of the members: who is alive, and how far behind.
-    async fn known(&self) -> Known {
+    async fn leader_view(&self) -> LeaderView {
         let metrics = self.raft.metrics();
         let last = metrics.last_log.unwrap_or(0);
         let others = metrics.replication.iter().filter(|(node, _)| **node != self.me);
         let asked = others.map(|(node, matched)| async move {
             // A node that leads or has started a moment ago has not heard of everybody yet.
-            let is_alive = self.peers.heard_of(*node) || self.peers.ping(*node, REPORT_MAX).await.is_ok();
+            let is_alive = self.peers.is_alive(*node) || self.peers.ping(*node, REPORT_TIMEOUT).await.is_ok();
             is_alive.then(|| (*node, last.saturating_sub(matched.map_or(0, |id| id.index))))
         });
         let mut lag: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
         lag.insert(self.me, 0);
-        let highest_ids = self.shared.read_patiently(|replicated| replicated.highest_ids.clone()).await;
-        Known { lag, highest_ids }
+        let highest_ids = self.shared.read_async(|replicated| replicated.highest_ids.clone()).await;
+        LeaderView { lag, highest_ids }
     }
 
     /// The cluster as this node sees it, with the reports of all nodes that answer in time.
@@ -449,7 +465,7 @@ impl Cluster {
             if *node == self.me {
                 Some(self.local.report())
             } else {
-                self.peers.report(*node, REPORT_MAX).await
+                self.peers.report(*node, REPORT_TIMEOUT).await
             }
         }))
         .await;
@@ -469,7 +485,7 @@ impl Cluster {
                 let addresses = addresses(info);
                 let trouble = match report {
                     Some(_) => String::new(),
-                    None => self.peers.transport().trouble_with(*id).unwrap_or_default(),
+                    None => self.peers.transport().connect_error(*id).unwrap_or_default(),
                 };
                 let status = NodeStatus {
                     id: id.0,
@@ -501,7 +517,7 @@ impl Cluster {
     }
 
     /// What a node that was removed can still say: nothing of the cluster, and of itself that it is outside.
-    pub(crate) fn status_outside(&self) -> ClusterStatus {
+    pub(crate) fn removed_status(&self) -> ClusterStatus {
         let report = self.local.report();
         let number = rules::number_of(self.me);
         let info = self.raft.members().nodes.get(&self.me).cloned().unwrap_or_default();
@@ -531,9 +547,9 @@ impl Cluster {
 }
 
 /// How often a call follows a leadership that moves.
-const HANDOVERS_MAX: usize = 3;
+const TRANSFERS_MAX: usize = 3;
 /// A node hears of a new leader this long after the old one has, at most.
-const HEARS_WITHIN: Duration = Duration::from_secs(1);
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Do not reword: a node of version 0.1.0 retries on the new leader only after exactly this text.
 const HANDED_OVER: &str = "the leadership has been handed over first; ask again";
 
@@ -558,7 +574,7 @@ fn failed(error: quorate_raft::Error) -> Refusal {
         Error::Timeout(_) => RefusalKind::Timeout,
         _ => RefusalKind::Internal,
     };
-    refuse(kind, error.to_string())
+    reject(kind, error.to_string())
 }
 
 /// A member's info from announced addresses; its number is the caller's to set.

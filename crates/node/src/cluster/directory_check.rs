@@ -31,20 +31,20 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::cluster::formation::Membership;
-use crate::replication::peers::{PAST, Peers};
+use crate::replication::peers::{HISTORY, Peers};
 use crate::state::shared::SharedState;
 
 /// How long a peer has for an answer. One whose host is off costs a start as much.
-const ASK_MAX: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connections of a host that lost its power are closed well within this.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before others are asked again.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A node that starts says who its data directory says it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Start {
+pub(crate) struct HistoryQuery {
     /// Its cluster's id in hexadecimal.
     pub(crate) cluster: String,
     /// Its id.
@@ -54,7 +54,7 @@ pub(crate) struct Start {
 /// What another one knows of that node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Past {
+pub(crate) struct NodeHistory {
     /// The highest number of starts that it has heard of; 0 if of none.
     pub(crate) incarnation: u64,
     /// Whether a node with that identity is there.
@@ -74,18 +74,18 @@ pub(crate) struct Past {
 
 /// What a node learns of its past.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Recalled {
+pub(crate) struct CheckResult {
     /// Why its data is not to be used, if so.
     pub(crate) lost: Option<String>,
     /// The last vote that others remember of it.
     pub(crate) vote: LeaderId,
     /// The last entry that others know to be committed. This node's log may have lost it.
-    pub(crate) remembered: Option<LogId>,
+    pub(crate) committed: Option<LogId>,
 }
 
 /// What the node's data says.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Mine {
+pub(crate) struct LocalLog {
     /// The last entry of its log, or that its snapshot covers.
     pub(crate) last: LogId,
     /// The last term in which it has voted. What a leader of an earlier one knows may have been replaced since.
@@ -96,15 +96,15 @@ pub(crate) struct Mine {
 ///
 /// # Errors
 /// Another node with this identity stays.
-pub(crate) async fn recall(
+pub(crate) async fn check(
     membership: &Membership,
     peers: &Peers,
     me: PeerIdentity,
-    mine: Mine,
-    tell: impl Fn(String),
-) -> io::Result<Recalled> {
-    let start = Start { cluster: format!("{:032x}", me.cluster), node: me.node.0 };
-    let places: Vec<&String> = match membership {
+    local: LocalLog,
+    report: impl Fn(String),
+) -> io::Result<CheckResult> {
+    let start = HistoryQuery { cluster: format!("{:032x}", me.cluster), node: me.node.0 };
+    let addresses: Vec<&String> = match membership {
         // Its own place as well: a copy may have been given another address.
         Membership::Static { peers, .. } => peers.values().collect(),
         Membership::Join { through, .. } => through.iter().collect(),
@@ -112,9 +112,11 @@ pub(crate) async fn recall(
     let began = Instant::now();
     let mut answers = Vec::new();
     loop {
-        let asked = places.iter().map(|place| peers.ask::<Past>(place, PAST, &start, ASK_MAX));
+        let asked = addresses
+            .iter()
+            .map(|place| peers.call_address::<NodeHistory>(place, HISTORY, &start, RPC_TIMEOUT));
         // Who cannot be reached, or is starting as well, knows nothing.
-        let now: Vec<Past> = join_all(asked).await.into_iter().flatten().collect();
+        let now: Vec<NodeHistory> = join_all(asked).await.into_iter().flatten().collect();
         let is_there = now.iter().any(|past| past.is_there);
         // Who is asked again may not answer any more.
         answers.extend(now);
@@ -129,27 +131,27 @@ pub(crate) async fn recall(
             });
             let votes = answers.iter().map(|past| LeaderId { term: past.voted.0, node: past.voted.1 });
             let vote = votes.max().unwrap_or_default();
-            let lost = older.or_else(|| lost_end(&answers, mine)).filter(|_| !Mutation::OldDisk.is_on());
-            return Ok(Recalled { lost, vote, remembered: remembered(&answers) });
+            let lost = older.or_else(|| lost_tail(&answers, local)).filter(|_| !Mutation::OldDisk.is_on());
+            return Ok(CheckResult { lost, vote, committed: last_committed(&answers) });
         }
-        if began.elapsed() > ENDS_WITHIN {
+        if began.elapsed() > DUPLICATE_TIMEOUT {
             let why = "the data directory was cloned; stop one of the two processes, or start this one with an \
                  empty directory";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
-        tell(format!("another process is running as node {}", me.node));
-        tokio::time::sleep(PAUSE).await;
+        report(format!("another process is running as node {}", me.node));
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// Whether a leader has counted on entries that are not there any more: they may be acknowledged, and a vote on the
 /// strength of this log could lose them.
-fn lost_end(answers: &[Past], Mine { last, term }: Mine) -> Option<String> {
-    let entry = |past: &Past| LogId::new(past.confirmed_of.0, past.confirmed_of.1, past.confirmed);
+fn lost_tail(answers: &[NodeHistory], LocalLog { last, term }: LocalLog) -> Option<String> {
+    let entry = |past: &NodeHistory| LogId::new(past.confirmed_of.0, past.confirmed_of.1, past.confirmed);
     let mut confirmed = answers.iter().filter(|past| past.term >= term).map(entry);
     // An older log may be as long, with entries that have been replaced since.
     confirmed.find(|entry| entry.index > last.index || *entry > last).map(|confirmed| {
-        let (confirmed, last) = (in_words(confirmed), in_words(last));
+        let (confirmed, last) = (describe(confirmed), describe(last));
         format!(
             "the end of the log is lost: this node acknowledged entry {confirmed} to the leader, but its \
              log ends at {last}"
@@ -157,30 +159,30 @@ fn lost_end(answers: &[Past], Mine { last, term }: Mine) -> Option<String> {
     })
 }
 
-fn in_words(entry: LogId) -> String {
+fn describe(entry: LogId) -> String {
     format!("{} of term {}", entry.index, entry.leader.term)
 }
 
 /// The last entry that any of them knows to be committed.
-fn remembered(answers: &[Past]) -> Option<LogId> {
+fn last_committed(answers: &[NodeHistory]) -> Option<LogId> {
     let known = answers.iter().map(|past| past.committed).filter(|entry| *entry != (0, 0, 0));
     known.max().map(|(term, node, index)| LogId::new(term, node, index))
 }
 
 /// Answers a node that starts; `running` is there once this one knows who it is.
-pub(crate) fn known(
+pub(crate) fn history_of(
     peers: &Peers,
     running: Option<(&Raft, &SharedState)>,
-    has_told_of_copy: &AtomicBool,
-    start: &Start,
-) -> Past {
+    warned_of_clone: &AtomicBool,
+    start: &HistoryQuery,
+) -> NodeHistory {
     let transport = peers.transport();
     let (me, node) = (transport.identity(), NodeId(start.node));
     if start.cluster != format!("{:032x}", me.cluster) {
-        return Past::default();
+        return NodeHistory::default();
     }
     let is_me = me.node == node;
-    if is_me && !has_told_of_copy.swap(true, Ordering::Relaxed) {
+    if is_me && !warned_of_clone.swap(true, Ordering::Relaxed) {
         tracing::warn!("rejected another process that runs with a copy of this node's data directory");
     }
     let wrote =
@@ -190,7 +192,7 @@ pub(crate) fn known(
     let committed = running.and_then(|(raft, _)| raft.committed()).unwrap_or_default();
     // There are none but on a leader.
     let confirmed = metrics.as_ref().and_then(|metrics| *metrics.replication.get(&node)?);
-    Past {
+    NodeHistory {
         incarnation: wrote.max(transport.last_incarnation(node)),
         is_there: is_me || transport.is_connected(node),
         confirmed: confirmed.map_or(0, |id| id.index),
@@ -212,7 +214,7 @@ mod tests {
     use crate::{Components, Node, NodeOptions};
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_node_that_starts_hears_what_is_committed() {
+    async fn a_starting_node_learns_the_last_committed_entry() {
         let held = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = held.local_addr().expect("bound").to_string();
         drop(held);
@@ -226,24 +228,26 @@ mod tests {
 
         let cluster = format!("{:032x}", source.peers.transport().identity().cluster);
         let running = Some((&source.raft, &*source.shared));
-        let past = known(&source.peers, running, &AtomicBool::default(), &Start { cluster, node: 9 });
-        assert!(remembered(&[Past::default(), past, Past::default()]) >= committed);
-        assert_eq!(remembered(&[Past::default()]), None, "version 0.1.0 says nothing of it");
+        let past =
+            history_of(&source.peers, running, &AtomicBool::default(), &HistoryQuery { cluster, node: 9 });
+        assert!(last_committed(&[NodeHistory::default(), past, NodeHistory::default()]) >= committed);
+        assert_eq!(last_committed(&[NodeHistory::default()]), None, "version 0.1.0 says nothing of it");
         node.kill().await;
     }
 
     #[test]
     fn a_log_is_compared_with_what_a_leader_counted_on() {
-        let mine = Mine { last: LogId::new(3, 1, 10), term: 3 };
-        let leader = |confirmed, term| Past { confirmed, term, ..Past::default() };
-        assert_eq!(lost_end(&[], mine), None);
-        assert_eq!(lost_end(&[leader(10, 3), Past::default()], mine), None);
+        let mine = LocalLog { last: LogId::new(3, 1, 10), term: 3 };
+        let leader = |confirmed, term| NodeHistory { confirmed, term, ..NodeHistory::default() };
+        assert_eq!(lost_tail(&[], mine), None);
+        assert_eq!(lost_tail(&[leader(10, 3), NodeHistory::default()], mine), None);
         assert!(
-            lost_end(&[Past::default(), leader(11, 3)], mine).is_some_and(|why| why.contains("ends at 10"))
+            lost_tail(&[NodeHistory::default(), leader(11, 3)], mine)
+                .is_some_and(|why| why.contains("ends at 10"))
         );
-        assert_eq!(lost_end(&[leader(12, 2)], mine), None, "what that leader knew may have been replaced");
-        let of = |confirmed_of| Past { confirmed_of, ..leader(9, 4) };
-        assert_eq!(lost_end(&[of((3, 1))], mine), None);
-        assert!(lost_end(&[of((4, 2))], mine).is_some(), "a longer log of an earlier leader");
+        assert_eq!(lost_tail(&[leader(12, 2)], mine), None, "what that leader knew may have been replaced");
+        let of = |confirmed_of| NodeHistory { confirmed_of, ..leader(9, 4) };
+        assert_eq!(lost_tail(&[of((3, 1))], mine), None);
+        assert!(lost_tail(&[of((4, 2))], mine).is_some(), "a longer log of an earlier leader");
     }
 }

@@ -33,9 +33,9 @@ use crate::replication::peers::{
 };
 
 /// How long a peer has for an answer.
-const ASK_MAX: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two rounds of asking.
-const PAUSE: Duration = Duration::from_millis(150);
+const RETRY_BACKOFF: Duration = Duration::from_millis(150);
 
 /// How a node finds its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub enum Membership {
 
 impl Membership {
     /// Whether there is no address at which this node could find a cluster.
-    pub(crate) fn names_nobody(&self) -> bool {
+    pub(crate) fn has_no_addresses(&self) -> bool {
         match self {
             Self::Static { peers, .. } => peers.is_empty(),
             Self::Join { through, .. } => through.is_empty(),
@@ -82,38 +82,40 @@ pub(crate) struct Newcomer<'a> {
 
 /// Who this node is from now on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct AssignedIdentity {
     pub(crate) cluster_id: u128,
     pub(crate) node_id: NodeId,
 }
 
 /// Looks for an identity until it has one. `tell` hears why it takes long; `formed` brings the FORM that
 /// a peer sends. Without a new cluster's id, this node can only join.
-pub(crate) async fn find(
+pub(crate) async fn obtain_identity(
     newcomer: &Newcomer<'_>,
     peers: &Peers,
     new_cluster_id: Option<u128>,
     formed: &mut mpsc::Receiver<FormRequest>,
-    mut tell: impl FnMut(String),
-) -> (Found, Option<oneshot::Sender<()>>) {
+    mut report: impl FnMut(String),
+) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
     loop {
         let attempt = match newcomer.membership {
             Membership::Static { number, peers: all } => {
-                among_peers(*number, all, peers, new_cluster_id, newcomer, &mut tell).await
+                form_or_rejoin(*number, all, peers, new_cluster_id, newcomer, &mut report).await
             }
-            Membership::Join { through, number } => join(peers, through, *number, newcomer, &mut tell).await,
+            Membership::Join { through, number } => {
+                join(peers, through, *number, newcomer, &mut report).await
+            }
         };
         if let Some(found) = attempt {
             return (found, None);
         }
         tokio::select! {
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(RETRY_BACKOFF) => {}
             Some(FormRequest { cluster_id, durable }) = formed.recv() => {
                 if let (Membership::Static { number, peers: all }, Some(_)) = (newcomer.membership, new_cluster_id)
                     && former_cluster::members(*number, all, peers).is_empty()
                 {
                     let number = *number;
-                    return (Found { cluster_id, node_id: rules::first_id(number) }, Some(durable));
+                    return (AssignedIdentity { cluster_id, node_id: rules::first_id(number) }, Some(durable));
                 }
             }
         }
@@ -133,7 +135,9 @@ pub(crate) async fn first_members(
     let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
     let discover = Discover { number: Some(number) };
     let answers = join_all(
-        others.iter().map(|(_, address)| peers.ask::<Discovered>(address, DISCOVER, &discover, ASK_MAX)),
+        others
+            .iter()
+            .map(|(_, address)| peers.call_address::<Discovered>(address, DISCOVER, &discover, RPC_TIMEOUT)),
     )
     .await;
     let mut members = BTreeMap::new();
@@ -148,28 +152,32 @@ pub(crate) async fn first_members(
         members.insert(rules::first_id(*other), info);
     }
     let form = Form { cluster: format!("{cluster:032x}") };
-    let told =
-        join_all(others.iter().map(|(_, address)| peers.ask::<()>(address, FORM, &form, ASK_MAX))).await;
+    let told = join_all(
+        others.iter().map(|(_, address)| peers.call_address::<()>(address, FORM, &form, RPC_TIMEOUT)),
+    )
+    .await;
     told.iter().all(Result::is_ok).then_some(members)
 }
 
 /// Whether this node is the one that forms the cluster.
-pub(crate) fn forms(number: u32, all: &BTreeMap<u32, String>) -> bool {
+pub(crate) fn is_founder(number: u32, all: &BTreeMap<u32, String>) -> bool {
     all.keys().next() == Some(&number)
 }
 
-async fn among_peers(
+async fn form_or_rejoin(
     number: u32,
     all: &BTreeMap<u32, String>,
     peers: &Peers,
     new_cluster_id: Option<u128>,
     newcomer: &Newcomer<'_>,
-    tell: &mut impl FnMut(String),
-) -> Option<Found> {
+    report: &mut impl FnMut(String),
+) -> Option<AssignedIdentity> {
     let others: Vec<_> = all.iter().filter(|(other, _)| **other != number).collect();
     let discover = Discover { number: Some(number) };
     let answers = join_all(
-        others.iter().map(|(_, address)| peers.ask::<Discovered>(address, DISCOVER, &discover, ASK_MAX)),
+        others
+            .iter()
+            .map(|(_, address)| peers.call_address::<Discovered>(address, DISCOVER, &discover, RPC_TIMEOUT)),
     )
     .await;
     let mut missing = Vec::new();
@@ -178,14 +186,14 @@ async fn among_peers(
         match answer {
             Ok(known) if known.number.is_some_and(|said| said != **other) => {
                 let said = known.number.unwrap_or_default();
-                tell(format!(
+                report(format!(
                     "{address} should be node {other} but identifies as node {said}; check the settings \
                      node and peers on both hosts"
                 ));
                 return None;
             }
             Ok(known) if known.formed => {
-                return ask_to_join(peers, address, Some(number), newcomer, tell).await;
+                return join_through(peers, address, Some(number), newcomer, report).await;
             }
             // Another one may still know of a cluster.
             Ok(known) if known.undecided => {
@@ -203,7 +211,7 @@ async fn among_peers(
             join(peers, &invitations, Some(number), newcomer, &mut |why| refusal = format!(" ({why})")).await;
         if found.is_none() {
             let ids = former.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            tell(format!(
+            report(format!(
                 "this node has no data, but members of its former cluster are contacting it: {ids}; \
                  waiting to rejoin them{refusal}. If this persists, add them to peers. To form a new \
                  cluster instead, stop them and restart this node"
@@ -212,7 +220,7 @@ async fn among_peers(
         return found;
     }
     let Some(new_cluster_id) = new_cluster_id else {
-        tell(
+        report(
             "this node has quarantined its data and is waiting for its former cluster, which no reachable \
              peer belongs to; to form a new cluster, remove aside-* from the data directories and restart"
                 .into(),
@@ -220,20 +228,20 @@ async fn among_peers(
         return None;
     };
     if !missing.is_empty() {
-        tell(format!("waiting for all peers to form a new cluster; missing: {}", missing.join(", ")));
+        report(format!("waiting for all peers to form a new cluster; missing: {}", missing.join(", ")));
         return None;
     }
     if former_cluster::is_listening(number, all, peers) {
-        tell("checking whether this node belongs to an existing cluster".into());
+        report("checking whether this node belongs to an existing cluster".into());
         return None;
     }
-    if !forms(number, all) {
-        tell("waiting for the lowest-numbered node to form the cluster".into());
+    if !is_founder(number, all) {
+        report("waiting for the lowest-numbered node to form the cluster".into());
         return None;
     }
     if begun.len() > 1 {
         let ids = Vec::from_iter(begun).join(", ");
-        tell(format!(
+        report(format!(
             "cannot form a cluster: the other nodes have different cluster IDs, and none of these \
              clusters has started: {ids}"
         ));
@@ -242,7 +250,7 @@ async fn among_peers(
     // This node told its peers of a cluster, and lost its disk before that had begun. They take no other id, and nothing
     // was ever written under this one.
     let cluster_id = begun.first().map_or(Some(new_cluster_id), |id| cluster_id(id))?;
-    Some(Found { cluster_id, node_id: rules::first_id(number) })
+    Some(AssignedIdentity { cluster_id, node_id: rules::first_id(number) })
 }
 
 async fn join(
@@ -250,36 +258,36 @@ async fn join(
     through: &[String],
     number: Option<u32>,
     newcomer: &Newcomer<'_>,
-    tell: &mut impl FnMut(String),
-) -> Option<Found> {
+    report: &mut impl FnMut(String),
+) -> Option<AssignedIdentity> {
     for address in through {
-        if let Some(found) = ask_to_join(peers, address, number, newcomer, tell).await {
+        if let Some(found) = join_through(peers, address, number, newcomer, report).await {
             return Some(found);
         }
     }
     None
 }
 
-async fn ask_to_join(
+async fn join_through(
     peers: &Peers,
     address: &str,
     number: Option<u32>,
     newcomer: &Newcomer<'_>,
-    tell: &mut impl FnMut(String),
-) -> Option<Found> {
+    report: &mut impl FnMut(String),
+) -> Option<AssignedIdentity> {
     let addresses = newcomer.addresses.clone();
     let join = Join { number, addresses, feature_level: newcomer.feature_level };
-    match peers.ask::<Result<Joined, Refusal>>(address, JOIN, &join, Duration::from_secs(20)).await {
+    match peers.call_address::<Result<Joined, Refusal>>(address, JOIN, &join, Duration::from_secs(20)).await {
         Ok(Ok(joined)) => {
             let cluster_id = cluster_id(&joined.cluster)?;
-            Some(Found { cluster_id, node_id: NodeId(joined.node) })
+            Some(AssignedIdentity { cluster_id, node_id: NodeId(joined.node) })
         }
         Ok(Err(refusal)) => {
-            tell(format!("cannot join through {address} yet: {refusal}"));
+            report(format!("cannot join through {address} yet: {refusal}"));
             None
         }
         Err(error) => {
-            tell(format!("cannot reach {address}: {error}"));
+            report(format!("cannot reach {address}: {error}"));
             None
         }
     }
@@ -343,7 +351,7 @@ mod tests {
         // All that the first life of node 1 has come to say.
         let form = Form { cluster: format!("{:032x}", 7) };
         // The first answer is lost: who has an identity closes the connections of before.
-        while three.inner.peers.ask::<()>(&peers[&2], FORM, &form, ASK_MAX).await.is_err() {
+        while three.inner.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
             tokio::task::yield_now().await;
         }
 

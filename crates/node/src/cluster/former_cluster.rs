@@ -46,15 +46,15 @@ pub(crate) fn members(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -
 /// Invites the node that has rejected a connection for `member`, in case it is that member without its data.
 pub(crate) async fn invite(peers: &Peers, member: NodeId, own_address: &str) {
     let Some(address) = peers.transport().address_of(member) else { return };
-    let invitation = Invitation { node: member.0, through: addresses::told(own_address).to_owned() };
+    let invitation = Invitation { node: member.0, through: addresses::advertised(own_address).to_owned() };
     // The next rejected ping repeats it.
-    let _repeated = peers.ask::<()>(&address, INVITE, &invitation, INVITE_TIMEOUT).await;
+    let _repeated = peers.call_address::<()>(&address, INVITE, &invitation, INVITE_TIMEOUT).await;
 }
 
 /// Keeps an invitation if it is meant for this node, whose number is `number`, and the node has no identity.
-pub(crate) fn invited(peers: &Peers, number: u32, from: NodeId, invitation: &Invitation) {
+pub(crate) fn accept_invitation(peers: &Peers, number: u32, from: NodeId, invitation: &Invitation) {
     let is_wanted = rules::number_of(NodeId(invitation.node)) == number;
-    if let Some(address) = addresses::heard(invitation.through.as_bytes())
+    if let Some(address) = addresses::parse_advertised(invitation.through.as_bytes())
         && is_wanted
         && peers.transport().identity().cluster == 0
     {

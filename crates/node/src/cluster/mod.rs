@@ -10,4 +10,4 @@ pub(crate) mod directory_check;
 pub(crate) mod formation;
 pub(crate) mod former_cluster;
 
-pub(crate) use self::administration::{Cluster, Local};
+pub(crate) use self::administration::{Cluster, LocalNode};

@@ -6,7 +6,7 @@
 //! - [`LeaderClock`] is the agreed time itself. It runs on the monotonic clock, and goes towards the middle of the voters'
 //!   clocks by running a little faster or slower: by a sixteenth at most, so it neither leaps nor waits.
 //!
-//! What it leaves to others: who hands out time, and how it goes on when the leader changes (`agreed_time`).
+//! What it leaves to others: who hands out time, and how it goes on when the leader changes (`cluster_clock`).
 //!
 //! Invariants: a [`LeaderClock`] never runs backwards, and never faster or slower than by a sixteenth, whatever wall
 //! clocks say.
@@ -33,12 +33,12 @@ pub const GRANT: Duration = Duration::from_millis(450);
 pub const APART_MAX: Duration = Duration::from_secs(1);
 
 /// How long a sample of another node's clock counts.
-const SAMPLE_LIFE: Duration = Duration::from_secs(30);
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
 /// The agreed time is faster or slower than the monotonic clock by one part in so many, at most.
-const CORRECTION: i128 = 16;
+const SLEW_DIVISOR: i128 = 16;
 const NANOS_PER_MILLI: i128 = 1_000_000;
 /// Nothing is corrected that is no more than this, in nanoseconds: samples of other clocks are not better.
-const NEAR_ENOUGH: i128 = 10 * NANOS_PER_MILLI;
+const TOLERANCE_NANOS: i128 = 10 * NANOS_PER_MILLI;
 
 /// A source of wall-clock time; a test or a simulation hands in its own.
 pub trait WallClock: Send + Sync + 'static {
@@ -91,9 +91,9 @@ impl SharedClock {
     }
 
     /// Notes what another voter's wall clock said in an exchange that took `round_trip`.
-    pub fn sample(&self, node: NodeId, said: Millis, round_trip: Duration) {
+    pub fn sample(&self, node: NodeId, reported: Millis, round_trip: Duration) {
         let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
-        let offset = said.0.saturating_add(half).saturating_sub(self.monotonic());
+        let offset = reported.0.saturating_add(half).saturating_sub(self.monotonic());
         let mut samples = self.samples.lock();
         // A host that has lost its disk is back under a new id, with the same clock.
         samples.retain(|other, _| rules::number_of(*other) != rules::number_of(node));
@@ -104,7 +104,7 @@ impl SharedClock {
 
     /// How many voters other than this node have a fresh sample.
     pub fn sampled(&self) -> usize {
-        self.samples.lock().values().filter(|sample| sample.taken.elapsed() < SAMPLE_LIFE).count()
+        self.samples.lock().values().filter(|sample| sample.taken.elapsed() < SAMPLE_AGE_MAX).count()
     }
 
     /// Waits until so many other voters have a fresh sample.
@@ -115,7 +115,7 @@ impl SharedClock {
     /// Waits until the clocks of so many other voters are known, or those that are differ by `apart` at most.
     pub(crate) async fn until_certain(&self, others: usize, apart: Duration) {
         let agree = || {
-            let (least, most) = self.middle();
+            let (least, most) = self.median_range();
             most.0.saturating_sub(least.0) <= apart.as_millis() as i64
         };
         self.until(|| agree() || self.sampled() >= others).await;
@@ -135,7 +135,7 @@ impl SharedClock {
     fn others(&self) -> BTreeMap<NodeId, Millis> {
         let monotonic = self.monotonic();
         let samples = self.samples.lock();
-        let fresh = samples.iter().filter(|(_, sample)| sample.taken.elapsed() < SAMPLE_LIFE);
+        let fresh = samples.iter().filter(|(_, sample)| sample.taken.elapsed() < SAMPLE_AGE_MAX);
         fresh.map(|(node, sample)| (*node, Millis(monotonic.saturating_add(sample.offset)))).collect()
     }
 
@@ -148,7 +148,7 @@ impl SharedClock {
 
     /// The clock in the middle; of an even number the two in the middle, the one that is behind first. While fewer
     /// clocks are wrong than right, the right time is not before the first and not after the second.
-    pub(crate) fn middle(&self) -> (Millis, Millis) {
+    pub(crate) fn median_range(&self) -> (Millis, Millis) {
         let mut clocks: Vec<Millis> = self.others().into_values().collect();
         clocks.push(self.wall.now());
         clocks.sort_unstable();
@@ -157,23 +157,24 @@ impl SharedClock {
 
     /// The time that the known clocks agree on, the nearest to `time`. It is that of this node's own clock, if that is right:
     /// samples of the others are not as good.
-    pub(crate) fn near(&self, time: Millis) -> Millis {
-        let (least, most) = self.middle();
+    pub(crate) fn clamp_to_median(&self, time: Millis) -> Millis {
+        let (least, most) = self.median_range();
         let (own, middle) = (self.wall.now(), time.clamp(least, most));
-        let is_right = i128::from(own.0).abs_diff(i128::from(middle.0)) * 1_000_000 <= NEAR_ENOUGH as u128;
+        let is_right =
+            i128::from(own.0).abs_diff(i128::from(middle.0)) * 1_000_000 <= TOLERANCE_NANOS as u128;
         if is_right { own } else { middle }
     }
 
     /// Where a clock should go that shows `time`, if so many other voters have a fresh sample. Of two clocks one may be
     /// wrong, and nobody knows which: then any time between them is as good, and it stays.
-    pub(crate) fn agreed(&self, others: usize, time: Millis) -> Option<Millis> {
-        let (least, most) = self.middle();
+    pub(crate) fn slew_target(&self, others: usize, time: Millis) -> Option<Millis> {
+        let (least, most) = self.median_range();
         (self.sampled() >= others).then(|| time.clamp(least, most))
     }
 
     /// The median of the voters' clocks, this node's own among them; of an even number the lower middle.
     pub fn now(&self) -> Millis {
-        self.middle().0
+        self.median_range().0
     }
 }
 
@@ -189,11 +190,11 @@ pub struct LeaderClock {
 impl LeaderClock {
     /// The clock of a leader that knows nothing but the newest stamp: above whatever barriers may have told.
     pub fn new(applied: Millis) -> LeaderClock {
-        LeaderClock::showing(plus_grant(applied), Instant::now())
+        LeaderClock::new_at(plus_grant(applied), Instant::now())
     }
 
     /// A clock that showed this then.
-    pub(crate) fn showing(time: Millis, at: Instant) -> LeaderClock {
+    pub(crate) fn new_at(time: Millis, at: Instant) -> LeaderClock {
         LeaderClock { nanos: i128::from(time.0) * NANOS_PER_MILLI, at }
     }
 
@@ -211,10 +212,10 @@ impl LeaderClock {
     pub fn stamp(&mut self, now: Option<Millis>) -> Millis {
         let at = Instant::now();
         let elapsed = self.elapsed(at) / if Mutation::TimeLost.is_on() { 2 } else { 1 };
-        let (even, correction) = (self.nanos + elapsed, elapsed / CORRECTION);
-        let wish = now.map(|now| i128::from(now.0) * NANOS_PER_MILLI);
-        let wish = wish.filter(|wish| (wish - even).abs() > NEAR_ENOUGH).unwrap_or(even);
-        self.nanos = wish.clamp(even - correction, even + correction);
+        let (even, correction) = (self.nanos + elapsed, elapsed / SLEW_DIVISOR);
+        let target = now.map(|now| i128::from(now.0) * NANOS_PER_MILLI);
+        let target = target.filter(|wish| (wish - even).abs() > TOLERANCE_NANOS).unwrap_or(even);
+        self.nanos = target.clamp(even - correction, even + correction);
         self.at = at;
         millis(self.nanos)
     }
@@ -226,17 +227,18 @@ impl LeaderClock {
 
     /// Hears what the leader's clock showed a moment ago. It shows no less than this one would at its slowest: what
     /// says less took long to arrive.
-    pub(crate) fn hear(&mut self, time: Millis) {
+    pub(crate) fn observe(&mut self, time: Millis) {
         let now = Instant::now();
         let elapsed = self.elapsed(now);
-        let heard = LeaderClock::showing(time, now);
-        *self = LeaderClock { nanos: heard.nanos.max(self.nanos + elapsed - elapsed / CORRECTION), at: now };
+        let heard = LeaderClock::new_at(time, now);
+        *self =
+            LeaderClock { nanos: heard.nanos.max(self.nanos + elapsed - elapsed / SLEW_DIVISOR), at: now };
     }
 
     /// Never shows less than this from now on.
     pub(crate) fn raise(&mut self, least: Millis) {
         if self.now() < least {
-            *self = LeaderClock::showing(least, Instant::now());
+            *self = LeaderClock::new_at(least, Instant::now());
         }
     }
 }
@@ -265,9 +267,9 @@ mod tests {
 
     use super::*;
 
-    struct Hand(Arc<AtomicI64>);
+    struct ManualClock(Arc<AtomicI64>);
 
-    impl WallClock for Hand {
+    impl WallClock for ManualClock {
         fn now(&self) -> Millis {
             Millis(self.0.load(Ordering::Relaxed))
         }
@@ -276,24 +278,27 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_wrong_clock_moves_nothing() {
         let own = Arc::new(AtomicI64::new(1_000_000));
-        let clock = SharedClock::new(Box::new(Hand(own.clone())));
+        let clock = SharedClock::new(Box::new(ManualClock(own.clone())));
         clock.sample(NodeId(2), Millis(1_000_002), Duration::ZERO);
         clock.sample(NodeId(3), Millis(999_999), Duration::ZERO);
         assert_eq!(clock.now(), Millis(1_000_000));
 
         own.store(1_000_005, Ordering::Relaxed);
-        assert_eq!(clock.near(Millis(0)), Millis(1_000_005), "our own clock is right");
+        assert_eq!(clock.clamp_to_median(Millis(0)), Millis(1_000_005), "our own clock is right");
 
         own.store(99_000_000, Ordering::Relaxed);
         assert_eq!(clock.now(), Millis(1_000_002), "our own clock leapt");
-        assert_eq!(clock.near(Millis(0)), Millis(1_000_002));
+        assert_eq!(clock.clamp_to_median(Millis(0)), Millis(1_000_002));
         own.store(5, Ordering::Relaxed);
         assert_eq!(clock.now(), Millis(999_999), "our own clock fell back");
         own.store(1_000_000, Ordering::Relaxed);
         clock.sample(NodeId(2), Millis(99_000_000), Duration::ZERO);
         assert_eq!(clock.now(), Millis(1_000_000), "another node's clock leapt");
         assert_eq!(clock.sampled(), 2);
-        assert_eq!((clock.agreed(2, Millis(7)), clock.agreed(3, Millis(7))), (Some(Millis(1_000_000)), None));
+        assert_eq!(
+            (clock.slew_target(2, Millis(7)), clock.slew_target(3, Millis(7))),
+            (Some(Millis(1_000_000)), None)
+        );
 
         advance(Duration::from_secs(31)).await;
         own.store(1_031_000, Ordering::Relaxed);
@@ -302,7 +307,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_host_under_two_ids_has_one_clock() {
-        let clock = SharedClock::new(Box::new(Hand(Arc::new(AtomicI64::new(1_000)))));
+        let clock = SharedClock::new(Box::new(ManualClock(Arc::new(AtomicI64::new(1_000)))));
         clock.sample(NodeId(2), Millis(9_000), Duration::ZERO);
         clock.sample(NodeId(1002), Millis(9_000), Duration::ZERO);
         assert_eq!((clock.sampled(), clock.now()), (1, Millis(1_000)));
@@ -310,9 +315,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn between_two_clocks_any_time_is_as_good() {
-        let clock = SharedClock::new(Box::new(Hand(Arc::new(AtomicI64::new(5_000)))));
+        let clock = SharedClock::new(Box::new(ManualClock(Arc::new(AtomicI64::new(5_000)))));
         clock.sample(NodeId(2), Millis(1_000), Duration::ZERO);
-        let wishes = [500, 1_500, 7_000].map(|time| clock.agreed(1, Millis(time)));
+        let wishes = [500, 1_500, 7_000].map(|time| clock.slew_target(1, Millis(time)));
         assert_eq!(wishes, [Some(Millis(1_000)), Some(Millis(1_500)), Some(Millis(5_000))]);
     }
 
@@ -327,12 +332,12 @@ mod tests {
             (Some(1_650), 1_650),
         ];
         for (wish, expected) in cases {
-            let mut clock = LeaderClock::showing(Millis(0), Instant::now());
+            let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
             advance(Duration::from_millis(1_600)).await;
             assert_eq!(clock.stamp(wish.map(Millis)), Millis(expected), "towards {wish:?}");
         }
         // Nothing is lost by looking often.
-        let mut clock = LeaderClock::showing(Millis(0), Instant::now());
+        let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
         for _ in 0..10_000 {
             advance(Duration::from_micros(100)).await;
             clock.stamp(Some(Millis(i64::MAX)));
@@ -341,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_barrier_stays_within_the_grant_and_a_stamp_follows_it() {
+    async fn a_read_time_stays_within_the_grant_and_below_later_timestamps() {
         let mut clock = LeaderClock::new(Millis(0));
         let stamp = clock.stamp(None);
         assert_eq!(stamp, plus_grant(Millis(0)), "barriers before may have told as much");
@@ -354,14 +359,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_time_that_is_heard_stays_near_that_of_a_leader() {
+    async fn a_follower_clock_stays_near_the_leader_clock() {
         // At its slowest, at its fastest, and with messages that take from 1 to 40 ms.
         for rate in [15, 16, 17] {
-            let mut clock = LeaderClock::showing(Millis(0), Instant::now());
+            let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
             for count in 1..1_000 {
                 let (late, shown) = (1 + count * 7 % 40, count * 256 * rate / 16);
                 advance(Duration::from_millis(256)).await;
-                clock.hear(Millis(shown - late));
+                clock.observe(Millis(shown - late));
                 let behind = shown - clock.now().0;
                 assert!((0..=40).contains(&behind), "at {rate}/16, {behind} ms behind after {count} stamps");
             }

@@ -26,30 +26,35 @@ use quorate_raft::NodeId;
 use super::process;
 
 /// What another node has said of itself holds for so long.
-const HEARD_MAX: Duration = Duration::from_secs(5);
+const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// A machine's memory counts where this process takes at least so much of it: otherwise it is filled by others.
 const SHARE_MIN_PERCENT: u64 = 20;
 
 /// How much a node has left.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(crate) enum Room {
+pub(crate) enum MemoryPressure {
     /// Enough.
     #[default]
-    Enough,
+    Normal,
     /// It is time to do something about it.
-    Little,
+    Warning,
     /// None for more data.
-    NoData,
+    RejectData,
     /// None for scripts either, which may add data without saying so.
-    NoScripts,
+    RejectScripts,
 }
 
-impl Room {
-    const ALL: [Room; 4] = [Room::Enough, Room::Little, Room::NoData, Room::NoScripts];
+impl MemoryPressure {
+    const ALL: [MemoryPressure; 4] = [
+        MemoryPressure::Normal,
+        MemoryPressure::Warning,
+        MemoryPressure::RejectData,
+        MemoryPressure::RejectScripts,
+    ];
 
-    fn at(place: u8) -> Room {
-        *Room::ALL.get(usize::from(place)).unwrap_or(&Room::NoScripts)
+    fn from_byte(byte: u8) -> MemoryPressure {
+        *MemoryPressure::ALL.get(usize::from(byte)).unwrap_or(&MemoryPressure::RejectScripts)
     }
 }
 
@@ -67,74 +72,74 @@ impl Usage {
         self.used.saturating_mul(100) / self.max.max(1)
     }
 
-    fn room(&self) -> Room {
+    fn pressure(&self) -> MemoryPressure {
         match self.percent() {
-            ..80 => Room::Enough,
-            80..90 => Room::Little,
-            90..95 => Room::NoData,
-            95.. => Room::NoScripts,
+            ..80 => MemoryPressure::Normal,
+            80..90 => MemoryPressure::Warning,
+            90..95 => MemoryPressure::RejectData,
+            95.. => MemoryPressure::RejectScripts,
         }
     }
 }
 
 /// What is known of the nodes' memory.
 #[derive(Debug, Default)]
-pub(crate) struct Rooms {
+pub(crate) struct ClusterMemory {
     own: AtomicU8,
-    others: Mutex<BTreeMap<NodeId, (Room, Instant)>>,
+    others: Mutex<BTreeMap<NodeId, (MemoryPressure, Instant)>>,
     /// What holds for requests.
-    verdict: AtomicU8,
+    effective: AtomicU8,
 }
 
-impl Rooms {
+impl ClusterMemory {
     /// Looks how this node is; `max` is the setting, 0 for none.
-    pub(crate) fn look(&self, max: u64) {
+    pub(crate) fn measure(&self, max: u64) {
         let Some(tightest) = usages(max).into_iter().max_by_key(Usage::percent) else { return };
-        let room = tightest.room();
-        let before = Room::at(self.own.swap(room as u8, Ordering::Relaxed));
+        let pressure = tightest.pressure();
+        let before = MemoryPressure::from_byte(self.own.swap(pressure as u8, Ordering::Relaxed));
         let (percent, max_bytes, limit) = (tightest.percent(), tightest.max, tightest.limit);
-        if room > before {
+        if pressure > before {
             tracing::warn!(
                 percent,
                 max_bytes,
                 "memory usage is close to {limit}; at 90%, commands that add data are rejected. Delete \
                  data, set maxmemory and an eviction policy, or give every node more memory"
             );
-        } else if room == Room::Enough && before > room {
+        } else if pressure == MemoryPressure::Normal && before > pressure {
             tracing::info!(percent, max_bytes, "memory usage is back to normal");
         }
     }
 
     /// How this node is.
-    pub(crate) fn own(&self) -> Room {
-        Room::at(self.own.load(Ordering::Relaxed))
+    pub(crate) fn own(&self) -> MemoryPressure {
+        MemoryPressure::from_byte(self.own.load(Ordering::Relaxed))
     }
 
     /// Another node has said how it is; one of an older version says nothing.
-    pub(crate) fn heard(&self, node: NodeId, said: &[u8]) {
-        let room = said.first().map_or(Room::Enough, |place| Room::at(*place));
+    pub(crate) fn record_peer(&self, node: NodeId, report: &[u8]) {
+        let room = report.first().map_or(MemoryPressure::Normal, |place| MemoryPressure::from_byte(*place));
         self.others.lock().insert(node, (room, Instant::now()));
     }
 
     /// Decides what requests are refused, by these voters.
-    pub(crate) fn judge(&self, voters: impl IntoIterator<Item = NodeId>, me: NodeId) {
+    pub(crate) fn update_effective(&self, voters: impl IntoIterator<Item = NodeId>, me: NodeId) {
         let others = self.others.lock();
         let of = |node: NodeId| match others.get(&node) {
             _ if node == me => self.own(),
-            Some((room, at)) if at.elapsed() < HEARD_MAX => *room,
+            Some((room, at)) if at.elapsed() < REPORT_AGE_MAX => *room,
             // It holds nobody up.
-            _ => Room::Enough,
+            _ => MemoryPressure::Normal,
         };
-        let mut rooms: Vec<Room> = voters.into_iter().map(of).collect();
+        let mut rooms: Vec<MemoryPressure> = voters.into_iter().map(of).collect();
         rooms.sort_unstable();
         // The last of the smallest majority: that many have at least as much left.
         let verdict = rooms.get(rooms.len() / 2).copied().unwrap_or_default();
-        self.verdict.store(verdict as u8, Ordering::Relaxed);
+        self.effective.store(verdict as u8, Ordering::Relaxed);
     }
 
     /// What the cluster has left.
-    pub(crate) fn verdict(&self) -> Room {
-        Room::at(self.verdict.load(Ordering::Relaxed))
+    pub(crate) fn effective(&self) -> MemoryPressure {
+        MemoryPressure::from_byte(self.effective.load(Ordering::Relaxed))
     }
 }
 
@@ -142,11 +147,11 @@ impl Rooms {
 /// memory. `None` if none of them is known.
 pub(crate) fn limit(setting: u64) -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let groups = group_usages(&groups, read_group_file).into_iter().map(|usage| usage.max);
+    let groups = cgroup_usages(&groups, read_cgroup_file).into_iter().map(|usage| usage.max);
     groups.chain([setting, process::machine_bytes()]).filter(|bytes| *bytes > 0).min()
 }
 
-fn read_group_file(file: &Path) -> Option<String> {
+fn read_cgroup_file(file: &Path) -> Option<String> {
     fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok()
 }
 
@@ -154,7 +159,7 @@ fn usages(max: u64) -> Vec<Usage> {
     let resident = process::resident_bytes();
     let own = (max > 0).then_some(Usage { used: resident, max, limit: "process-memory-max" });
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = group_usage(&groups, read_group_file);
+    let group = tightest_cgroup(&groups, read_cgroup_file);
     let machine = machine_usage(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
     let machine = machine.filter(|machine| resident >= machine.max / 100 * SHARE_MIN_PERCENT);
     [own, group, machine].into_iter().flatten().collect()
@@ -171,12 +176,12 @@ fn machine_usage(meminfo: &str) -> Option<Usage> {
 
 /// What the control groups have left, of either version: the tightest of the process's own and those around it. Within
 /// a container the own one is where the files are mounted, whatever its name is outside.
-fn group_usage(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<Usage> {
-    group_usages(groups, read).into_iter().max_by_key(Usage::percent)
+fn tightest_cgroup(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<Usage> {
+    cgroup_usages(groups, read).into_iter().max_by_key(Usage::percent)
 }
 
 /// The process's cgroup and those around it, as far as they have a limit.
-fn group_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usage> {
+fn cgroup_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usage> {
     let (mut files, mut name) = (("memory.max", "memory.current", ""), None);
     for line in groups.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
@@ -210,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tightest_group_counts_without_what_is_cached() {
+    fn the_tightest_cgroup_counts_without_its_page_cache() {
         let files = BTreeMap::from([
             ("pod/node/memory.max", "max\n"),
             ("pod/node/memory.current", "80000\n"),
@@ -228,40 +233,40 @@ mod tests {
                 let file = file.to_str().filter(|file| *file != without)?;
                 files.get(file).map(|text| (*text).to_owned())
             };
-            group_usage(groups, read).map(|usage| (usage.used, usage.room()))
+            tightest_cgroup(groups, read).map(|usage| (usage.used, usage.pressure()))
         };
-        assert_eq!(room("0::/pod/node\n", "memory.max"), Some((85_000, Room::Little)));
+        assert_eq!(room("0::/pod/node\n", "memory.max"), Some((85_000, MemoryPressure::Warning)));
         // In a container the group has another name than outside, and its files are where those of all groups begin.
-        assert_eq!(room("0::/elsewhere/x\n", ""), Some((46_000, Room::NoData)));
-        assert_eq!(room("4:memory:/old\n1:cpu:/\n0::/\n", ""), Some((960, Room::NoScripts)));
+        assert_eq!(room("0::/elsewhere/x\n", ""), Some((46_000, MemoryPressure::RejectData)));
+        assert_eq!(room("4:memory:/old\n1:cpu:/\n0::/\n", ""), Some((960, MemoryPressure::RejectScripts)));
         assert_eq!(room("", ""), None);
     }
 
     #[test]
-    fn a_machine_without_figures_has_no_limit() {
+    fn incomplete_meminfo_gives_no_limit() {
         let found =
             machine_usage("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:   150 kB\n").expect("figures");
-        assert_eq!((found.percent(), found.room()), (85, Room::Little));
+        assert_eq!((found.percent(), found.pressure()), (85, MemoryPressure::Warning));
         assert_eq!(machine_usage("MemTotal: 7 kB"), None);
     }
 
     #[test]
-    fn a_majority_that_has_room_decides() {
-        let rooms = Rooms::default();
+    fn a_majority_of_voters_decides_the_pressure() {
+        let rooms = ClusterMemory::default();
         let voters = [1, 2, 3].map(NodeId);
         let verdict = |said: [&[u8]; 2]| {
-            rooms.heard(NodeId(2), said[0]);
-            rooms.heard(NodeId(3), said[1]);
-            rooms.judge(voters, NodeId(1));
-            rooms.verdict()
+            rooms.record_peer(NodeId(2), said[0]);
+            rooms.record_peer(NodeId(3), said[1]);
+            rooms.update_effective(voters, NodeId(1));
+            rooms.effective()
         };
-        assert_eq!(verdict([&[], &[]]), Room::Enough, "older programs say nothing");
-        assert_eq!(verdict([&[3], &[]]), Room::Enough, "one small host is not the cluster");
-        assert_eq!(verdict([&[3], &[2]]), Room::NoData);
-        assert_eq!(verdict([&[9], &[3]]), Room::NoScripts);
-        rooms.own.store(Room::NoData as u8, Ordering::Relaxed);
-        assert_eq!(verdict([&[0], &[0]]), Room::Enough);
-        rooms.judge([NodeId(1)], NodeId(1));
-        assert_eq!(rooms.verdict(), Room::NoData, "a node alone");
+        assert_eq!(verdict([&[], &[]]), MemoryPressure::Normal, "older programs say nothing");
+        assert_eq!(verdict([&[3], &[]]), MemoryPressure::Normal, "one small host is not the cluster");
+        assert_eq!(verdict([&[3], &[2]]), MemoryPressure::RejectData);
+        assert_eq!(verdict([&[9], &[3]]), MemoryPressure::RejectScripts);
+        rooms.own.store(MemoryPressure::RejectData as u8, Ordering::Relaxed);
+        assert_eq!(verdict([&[0], &[0]]), MemoryPressure::Normal);
+        rooms.update_effective([NodeId(1)], NodeId(1));
+        assert_eq!(rooms.effective(), MemoryPressure::RejectData, "a node alone");
     }
 }

@@ -38,16 +38,16 @@ pub(crate) fn machine_bytes() -> u64 {
 
 /// Processor time of the process.
 pub(crate) fn cpu_time() -> CpuTime {
-    cpu_time_of(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
+    parse_cpu_time(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
 }
 
 /// Processor time of its main thread alone.
 pub(crate) fn main_thread_cpu_time() -> CpuTime {
     let stat = format!("/proc/self/task/{}/stat", std::process::id());
-    cpu_time_of(&fs::read_to_string(stat).unwrap_or_default())
+    parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default())
 }
 
-fn cpu_time_of(stat: &str) -> CpuTime {
+fn parse_cpu_time(stat: &str) -> CpuTime {
     // The name in parentheses may hold anything, spaces and parentheses included.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let micros = |place: usize| {
@@ -77,11 +77,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_found_behind_any_name() {
+    fn cpu_time_is_parsed_after_any_process_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 9 0 0 0 250 50 3 4 20 0 1 0 1 1 1";
         let expected =
             CpuTime { user: 2_500_000, system: 500_000, children_user: 30_000, children_system: 40_000 };
-        assert_eq!(cpu_time_of(stat), expected);
-        assert_eq!(cpu_time_of(""), CpuTime::default());
+        assert_eq!(parse_cpu_time(stat), expected);
+        assert_eq!(parse_cpu_time(""), CpuTime::default());
     }
 }

@@ -49,7 +49,7 @@ pub(crate) const FORMAT_VERSION: u8 = 1;
 const KIND_BATCH: u8 = 1;
 const KIND_TICK: u8 = 2;
 const KIND_CHECK: u8 = 3;
-const KIND_SILENCE: u8 = 4;
+const KIND_NODE_TIMEOUT: u8 = 4;
 const KIND_LEVEL: u8 = 5;
 const STAMPED_BYTES: usize = 24;
 const HEADER_BYTES: usize = 48;
@@ -63,7 +63,7 @@ pub(crate) const REQUESTS_MAX: usize = (1 << POSITION_BITS) - 2;
 
 /// What the leader adds to an entry: the agreed time and a random seed, the same for every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct Timestamp {
     /// The agreed time.
     pub time: Millis,
     /// Seeds every random choice of the entry's requests.
@@ -98,10 +98,10 @@ pub(crate) enum DecodeError {
 }
 
 /// A silence, still without its stamp: the waiters of a node since this start are to go, as nobody hears of it.
-pub(crate) fn silence(origin: Origin) -> BytesMut {
+pub(crate) fn node_timeout(origin: Origin) -> BytesMut {
     let mut data = BytesMut::zeroed(HEADER_BYTES);
     data[0] = FORMAT_VERSION;
-    data[1] = KIND_SILENCE;
+    data[1] = KIND_NODE_TIMEOUT;
     data[24..32].copy_from_slice(&origin.node.0.to_le_bytes());
     data[32..40].copy_from_slice(&origin.incarnation.to_le_bytes());
     data
@@ -126,13 +126,13 @@ pub(crate) fn raises_to(data: &[u8]) -> Option<u32> {
 ///
 /// # Errors
 /// The bytes are none of these, or not of a version that this program knows.
-pub(crate) fn stamp(data: &mut [u8], stamp: Stamp) -> Result<(), DecodeError> {
+pub(crate) fn set_timestamp(data: &mut [u8], stamp: Timestamp) -> Result<(), DecodeError> {
     let head = data.get_mut(..STAMPED_BYTES).ok_or(DecodeError::Malformed(0))?;
     if head[0] != FORMAT_VERSION {
         return Err(DecodeError::Version(head[0]));
     }
     let kind = head[1];
-    if !matches!(kind, KIND_BATCH | KIND_SILENCE | KIND_LEVEL) {
+    if !matches!(kind, KIND_BATCH | KIND_NODE_TIMEOUT | KIND_LEVEL) {
         return Err(DecodeError::Kind(kind));
     }
     if kind != KIND_LEVEL && data.len() < HEADER_BYTES {
@@ -151,16 +151,16 @@ pub(crate) fn sequence_of(data: &[u8]) -> Option<u64> {
 }
 
 /// A tick: nothing but a stamp, so that time goes on in an idle cluster.
-pub(crate) fn tick(stamp: Stamp) -> Bytes {
-    stamp_alone(KIND_TICK, stamp)
+pub(crate) fn tick(stamp: Timestamp) -> Bytes {
+    timestamp_only(KIND_TICK, stamp)
 }
 
 /// A check: every node computes the digest of its state at this entry ([`crate::state::divergence`]).
-pub(crate) fn check(stamp: Stamp) -> Bytes {
-    stamp_alone(KIND_CHECK, stamp)
+pub(crate) fn check(stamp: Timestamp) -> Bytes {
+    timestamp_only(KIND_CHECK, stamp)
 }
 
-fn stamp_alone(kind: u8, stamp: Stamp) -> Bytes {
+fn timestamp_only(kind: u8, stamp: Timestamp) -> Bytes {
     let mut data = BytesMut::zeroed(STAMPED_BYTES);
     data[0] = FORMAT_VERSION;
     data[1] = kind;
@@ -171,11 +171,11 @@ fn stamp_alone(kind: u8, stamp: Stamp) -> Bytes {
 
 /// An entry's data, read.
 #[derive(Debug, Clone)]
-pub(crate) enum Data<'a> {
+pub(crate) enum EntryData<'a> {
     /// Requests of clients.
     Batch {
         /// The leader's stamp.
-        stamp: Stamp,
+        stamp: Timestamp,
         /// Who sent it.
         origin: Origin,
         /// Its number, without gaps per origin.
@@ -184,23 +184,23 @@ pub(crate) enum Data<'a> {
         requests: Requests<'a>,
     },
     /// Time alone.
-    Tick(Stamp),
+    Tick(Timestamp),
     /// Time, and a digest of the state here.
-    Check(Stamp),
+    Check(Timestamp),
     /// Time, and the end of a node's waiters.
-    Silence(Stamp, Origin),
+    NodeTimedOut(Timestamp, Origin),
     /// Time, and the feature level of the cluster from here on.
-    Level(Stamp, u32),
+    Level(Timestamp, u32),
 }
 
-impl<'a> Data<'a> {
+impl<'a> EntryData<'a> {
     /// The leader's stamp.
-    pub(crate) fn stamp(&self) -> Stamp {
-        let (Data::Batch { stamp, .. }
-        | Data::Tick(stamp)
-        | Data::Check(stamp)
-        | Data::Silence(stamp, _)
-        | Data::Level(stamp, _)) = self;
+    pub(crate) fn timestamp(&self) -> Timestamp {
+        let (EntryData::Batch { stamp, .. }
+        | EntryData::Tick(stamp)
+        | EntryData::Check(stamp)
+        | EntryData::NodeTimedOut(stamp, _)
+        | EntryData::Level(stamp, _)) = self;
         *stamp
     }
 
@@ -208,25 +208,27 @@ impl<'a> Data<'a> {
     ///
     /// # Errors
     /// The header is malformed or of a newer version. Damage further on shows in [`Requests`].
-    pub(crate) fn decode(data: &'a [u8]) -> Result<Data<'a>, DecodeError> {
+    pub(crate) fn decode(data: &'a [u8]) -> Result<EntryData<'a>, DecodeError> {
         let head = data.get(..STAMPED_BYTES).ok_or(DecodeError::Malformed(0))?;
         if head[0] != FORMAT_VERSION {
             return Err(DecodeError::Version(head[0]));
         }
-        let stamp = Stamp { time: Millis(u64_at(head, 8) as i64), seed: u64_at(head, 16) };
+        let stamp = Timestamp { time: Millis(u64_at(head, 8) as i64), seed: u64_at(head, 16) };
         match head[1] {
-            KIND_TICK => Ok(Data::Tick(stamp)),
-            KIND_CHECK => Ok(Data::Check(stamp)),
-            KIND_LEVEL => Ok(Data::Level(stamp, u32::from_le_bytes([head[4], head[5], head[6], head[7]]))),
-            kind @ (KIND_BATCH | KIND_SILENCE) => {
+            KIND_TICK => Ok(EntryData::Tick(stamp)),
+            KIND_CHECK => Ok(EntryData::Check(stamp)),
+            KIND_LEVEL => {
+                Ok(EntryData::Level(stamp, u32::from_le_bytes([head[4], head[5], head[6], head[7]])))
+            }
+            kind @ (KIND_BATCH | KIND_NODE_TIMEOUT) => {
                 let head = data.get(..HEADER_BYTES).ok_or(DecodeError::Malformed(STAMPED_BYTES))?;
                 let count = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
                 let origin = Origin { node: NodeId(u64_at(head, 24)), incarnation: u64_at(head, 32) };
-                if kind == KIND_SILENCE {
-                    return Ok(Data::Silence(stamp, origin));
+                if kind == KIND_NODE_TIMEOUT {
+                    return Ok(EntryData::NodeTimedOut(stamp, origin));
                 }
                 let requests = Requests { data, position: HEADER_BYTES, left: count };
-                Ok(Data::Batch { stamp, origin, sequence: u64_at(head, 40), requests })
+                Ok(EntryData::Batch { stamp, origin, sequence: u64_at(head, 40), requests })
             }
             kind => Err(DecodeError::Kind(kind)),
         }

@@ -46,8 +46,8 @@ impl Origins {
         if origin.incarnation < last.incarnation {
             return Order::Stale;
         }
-        let is_same_start = origin.incarnation == last.incarnation || Mutation::StartOverlooked.is_on();
-        let expected = if is_same_start { last.sequence + 1 } else { 1 };
+        let is_same_incarnation = origin.incarnation == last.incarnation || Mutation::StartOverlooked.is_on();
+        let expected = if is_same_incarnation { last.sequence + 1 } else { 1 };
         if sequence < expected && !Mutation::BatchTwice.is_on() {
             return Order::Repeat;
         }

@@ -44,11 +44,11 @@ pub const LEVEL: u32 = 5;
 pub(crate) const NEW: u32 = 0;
 
 /// From here on every member keeps the promises behind a lease.
-pub(crate) const READERS_LEVEL: u32 = 3;
+pub(crate) const LEASES: u32 = 3;
 
 /// From this level on a key exists until a stamp that is at or after its expiry has been applied. Before, a read goes by
 /// what its barrier tells, because older nodes do.
-pub(crate) const STAMPS_DECIDE: u32 = 3;
+pub(crate) const EXPIRY_BY_LOG: u32 = 3;
 
 /// From this level on nodes report their memory limits, and commands are checked against the ceiling.
 pub(crate) const MEMORY_CEILING: u32 = 4;

@@ -14,13 +14,13 @@ use crate::membership::admin::{Refusal, RefusalKind};
 
 /// The largest number that a node may have.
 pub(crate) const NUMBER_MAX: u32 = 999;
-const LIFE: u64 = 1000;
+const ID_STRIDE: u64 = 1000;
 /// A learner that lacks no more entries than this has caught up.
 pub(crate) const LAG_ENTRIES_MAX: u64 = 1000;
 
 /// The number of a node id.
 pub(crate) fn number_of(id: NodeId) -> u32 {
-    u32::try_from(id.0 % LIFE).unwrap_or(0)
+    u32::try_from(id.0 % ID_STRIDE).unwrap_or(0)
 }
 
 /// The first id of a number.
@@ -29,20 +29,20 @@ pub(crate) fn first_id(number: u32) -> NodeId {
 }
 
 /// The id that the node gets when it begins anew with an empty disk.
-pub(crate) fn next_life(id: NodeId) -> NodeId {
-    NodeId(id.0 + LIFE)
+pub(crate) fn rejoin_id(id: NodeId) -> NodeId {
+    NodeId(id.0 + ID_STRIDE)
 }
 
 /// What the leader knows beyond the membership.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Known {
+pub(crate) struct LeaderView {
     /// How many entries each member lacks; absent if it has not been heard of lately.
     pub lag: BTreeMap<NodeId, u64>,
     /// The highest id that each number ever had, members or not.
     pub highest_ids: BTreeMap<u32, NodeId>,
 }
 
-impl Known {
+impl LeaderView {
     fn alive(&self, id: NodeId) -> bool {
         self.lag.contains_key(&id)
     }
@@ -52,7 +52,7 @@ impl Known {
     }
 }
 
-pub(crate) fn refuse(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
+pub(crate) fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
     Refusal { kind, detail: detail.into() }
 }
 
@@ -67,28 +67,28 @@ pub(crate) fn others_in_quorum(members: &Members) -> usize {
 }
 
 /// Refuses while a change is half done.
-fn settled(members: &Members) -> Result<(), Refusal> {
+fn check_not_joint(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
-        return Err(refuse(RefusalKind::Busy, "another membership change is in progress; try again later"));
+        return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));
     }
     Ok(())
 }
 
-fn known_node(members: &Members, id: NodeId) -> Result<(), Refusal> {
+fn check_member(members: &Members, id: NodeId) -> Result<(), Refusal> {
     if members.nodes.contains_key(&id) {
         return Ok(());
     }
     let ids: Vec<_> = members.nodes.keys().map(|id| id.0.to_string()).collect();
-    Err(refuse(
+    Err(reject(
         RefusalKind::NotFound,
         format!("node {} is not a member of the cluster; members: {}", id.0, ids.join(", ")),
     ))
 }
 
 /// Refuses a set of voters that is even or that has no living majority.
-fn sound(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
+fn check_voters(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Refusal> {
     if target.is_empty() {
-        return Err(refuse(RefusalKind::Invalid, "a cluster needs at least one voter"));
+        return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
     }
     if target.len().is_multiple_of(2) {
         let detail = format!(
@@ -97,12 +97,12 @@ fn sound(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
             target.len(),
             target.len() - 1
         );
-        return Err(refuse(RefusalKind::Unsafe, detail));
+        return Err(reject(RefusalKind::Unsafe, detail));
     }
-    has_living_majority(target, known)
+    check_live_majority(target, known)
 }
 
-fn has_living_majority(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), Refusal> {
+fn check_live_majority(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Refusal> {
     let alive = target.iter().filter(|id| known.alive(**id)).count();
     if alive <= target.len() / 2 {
         let detail = format!(
@@ -110,7 +110,7 @@ fn has_living_majority(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), R
                  start the other nodes first",
             target.len()
         );
-        return Err(refuse(RefusalKind::Unsafe, detail));
+        return Err(reject(RefusalKind::Unsafe, detail));
     }
     Ok(())
 }
@@ -118,42 +118,42 @@ fn has_living_majority(target: &BTreeSet<NodeId>, known: &Known) -> Result<(), R
 /// The voters after promoting learners; `None` if they vote already.
 pub(crate) fn promote(
     members: &Members,
-    known: &Known,
+    known: &LeaderView,
     nodes: &[NodeId],
     force: bool,
 ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
-    settled(members)?;
+    check_not_joint(members)?;
     let mut target = voters(members);
     for id in nodes {
-        known_node(members, *id)?;
+        check_member(members, *id)?;
         if target.insert(*id) && !force {
-            caught_up(*id, known)?;
+            check_caught_up(*id, known)?;
         }
     }
     if target == voters(members) {
         return Ok(None);
     }
     if !force {
-        sound(&target, known)?;
+        check_voters(&target, known)?;
     }
     Ok(Some(target))
 }
 
-fn caught_up(id: NodeId, known: &Known) -> Result<(), Refusal> {
+fn check_caught_up(id: NodeId, known: &LeaderView) -> Result<(), Refusal> {
     let detail = || format!("node {} has not caught up with the log yet; try again later", id.0);
-    if known.caught_up(id) { Ok(()) } else { Err(refuse(RefusalKind::Busy, detail())) }
+    if known.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
 }
 
 /// The voters after demoting or removing some; `None` if none of them votes.
 pub(crate) fn without(
     members: &Members,
-    known: &Known,
+    known: &LeaderView,
     nodes: &[NodeId],
     force: bool,
 ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
-    settled(members)?;
+    check_not_joint(members)?;
     for id in nodes {
-        known_node(members, *id)?;
+        check_member(members, *id)?;
     }
     let before = voters(members);
     let target: BTreeSet<_> = before.iter().filter(|id| !nodes.contains(id)).copied().collect();
@@ -161,10 +161,10 @@ pub(crate) fn without(
         return Ok(None);
     }
     if target.is_empty() {
-        return Err(refuse(RefusalKind::Invalid, "a cluster needs at least one voter"));
+        return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
     }
     if !force {
-        sound(&target, known)?;
+        check_voters(&target, known)?;
     }
     Ok(Some(target))
 }
@@ -172,32 +172,32 @@ pub(crate) fn without(
 /// The voters after one node took another's place; `None` if it has done so already.
 pub(crate) fn replace(
     members: &Members,
-    known: &Known,
+    known: &LeaderView,
     old: NodeId,
     new: NodeId,
     force: bool,
 ) -> Result<Option<BTreeSet<NodeId>>, Refusal> {
-    settled(members)?;
-    known_node(members, new)?;
+    check_not_joint(members)?;
+    check_member(members, new)?;
     let before = voters(members);
     if !members.nodes.contains_key(&old) && before.contains(&new) {
         return Ok(None);
     }
-    known_node(members, old)?;
+    check_member(members, old)?;
     if !before.contains(&old) {
-        return Err(refuse(RefusalKind::Invalid, format!("node {} is not a voter", old.0)));
+        return Err(reject(RefusalKind::Invalid, format!("node {} is not a voter", old.0)));
     }
     if !force {
-        caught_up(new, known)?;
+        check_caught_up(new, known)?;
     }
     let mut target = before;
     target.remove(&old);
     target.insert(new);
     if !force && number_of(old) == number_of(new) {
         // A node gets its own vote back even if the operator has forced an even number of voters.
-        has_living_majority(&target, known)?;
+        check_live_majority(&target, known)?;
     } else if !force {
-        sound(&target, known)?;
+        check_voters(&target, known)?;
     }
     Ok(Some(target))
 }
@@ -209,14 +209,14 @@ pub(crate) fn replace(
 /// host with a copy of its settings, and the healing of lost disks would put it in the place of the first.
 pub(crate) fn admit(
     members: &Members,
-    known: &Known,
+    known: &LeaderView,
     number: Option<u32>,
     peer: &str,
     disk_lost: bool,
 ) -> Result<(NodeId, bool), Refusal> {
-    settled(members)?;
+    check_not_joint(members)?;
     if peer.is_empty() {
-        return Err(refuse(RefusalKind::Invalid, "the node's peer address is missing: expected HOST:PORT"));
+        return Err(reject(RefusalKind::Invalid, "the node's peer address is missing: expected HOST:PORT"));
     }
     let same = |info: &NodeInfo| info.peer == peer && number.is_none_or(|number| number == info.number);
     if let Some((id, info)) = members.nodes.iter().rev().find(|(_, info)| same(info)) {
@@ -229,7 +229,7 @@ pub(crate) fn admit(
         Some(number) if (1..=NUMBER_MAX).contains(&number) => number,
         Some(number) => {
             let detail = format!("invalid node number {number}: expected 1 to {NUMBER_MAX}");
-            return Err(refuse(RefusalKind::Invalid, detail));
+            return Err(reject(RefusalKind::Invalid, detail));
         }
         None => free_number(members, known)?,
     };
@@ -240,29 +240,29 @@ pub(crate) fn admit(
              stop that node first",
             id.0, info.peer
         );
-        return Err(refuse(RefusalKind::Invalid, detail));
+        return Err(reject(RefusalKind::Invalid, detail));
     }
     Ok((next_id(members, known, number), false))
 }
 
-fn next_id(members: &Members, known: &Known, number: u32) -> NodeId {
+fn next_id(members: &Members, known: &LeaderView, number: u32) -> NodeId {
     let member = members.nodes.keys().filter(|id| number_of(**id) == number).max().copied();
     let ever = known.highest_ids.get(&number).copied();
-    member.max(ever).map_or(first_id(number), next_life)
+    member.max(ever).map_or(first_id(number), rejoin_id)
 }
 
-fn free_number(members: &Members, known: &Known) -> Result<u32, Refusal> {
+fn free_number(members: &Members, known: &LeaderView) -> Result<u32, Refusal> {
     let taken = |number: &u32| {
         known.highest_ids.contains_key(number) || members.nodes.keys().any(|id| number_of(*id) == *number)
     };
     (1..=NUMBER_MAX)
         .find(|number| !taken(number))
-        .ok_or_else(|| refuse(RefusalKind::Invalid, "cannot assign a node number: all numbers are in use"))
+        .ok_or_else(|| reject(RefusalKind::Invalid, "cannot assign a node number: all numbers are in use"))
 }
 
 /// Members that came back with an empty disk and still wait to take the place of their former ids: `(old, new)`,
 /// the newest first. They may vote already, if somebody has promoted them.
-pub(crate) fn reborn(members: &Members) -> Vec<(NodeId, NodeId)> {
+pub(crate) fn pending_replacements(members: &Members) -> Vec<(NodeId, NodeId)> {
     members.nodes.keys().rev().filter_map(|new| Some((former_voter(members, *new)?, *new))).collect()
 }
 
@@ -278,7 +278,7 @@ pub(crate) fn unpromoted(members: &Members) -> BTreeSet<NodeId> {
 }
 
 /// Former ids of nodes that lost their disks. They do not vote any more, and are to be removed.
-pub(crate) fn remains(members: &Members) -> BTreeSet<NodeId> {
+pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
     let voters = voters(members);
     let newest = |id: &NodeId| {
         members.nodes.keys().filter(|other| number_of(**other) == number_of(*id)).max().copied() == Some(*id)
@@ -303,8 +303,11 @@ mod tests {
         Members { voters: vec![ids(voting)], learners: ids(learning), nodes: nodes.collect() }
     }
 
-    fn known(alive: &[(u64, u64)]) -> Known {
-        Known { lag: alive.iter().map(|(id, lag)| (NodeId(*id), *lag)).collect(), ..Known::default() }
+    fn known(alive: &[(u64, u64)]) -> LeaderView {
+        LeaderView {
+            lag: alive.iter().map(|(id, lag)| (NodeId(*id), *lag)).collect(),
+            ..LeaderView::default()
+        }
     }
 
     fn kind<T: std::fmt::Debug>(result: Result<T, Refusal>) -> RefusalKind {
@@ -351,15 +354,15 @@ mod tests {
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", false), Ok((NodeId(3), true)));
         assert_eq!(admit(&before, &alive, Some(3), "host3:1", true), Ok((NodeId(1003), false)));
         let after = members(&[1, 2, 3], &[1003]);
-        assert_eq!(reborn(&after), [(NodeId(3), NodeId(1003))]);
-        assert_eq!(remains(&after), ids(&[]));
+        assert_eq!(pending_replacements(&after), [(NodeId(3), NodeId(1003))]);
+        assert_eq!(obsolete_ids(&after), ids(&[]));
         let alive = known(&[(1, 0), (2, 0), (1003, 3)]);
         assert_eq!(replace(&after, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let promoted = members(&[1, 2, 3, 1003], &[]);
-        assert_eq!(reborn(&promoted), [(NodeId(3), NodeId(1003))]);
+        assert_eq!(pending_replacements(&promoted), [(NodeId(3), NodeId(1003))]);
         assert_eq!(replace(&promoted, &alive, NodeId(3), NodeId(1003), false), Ok(Some(ids(&[1, 2, 1003]))));
         let demoted = members(&[1, 2, 1003], &[3]);
-        assert_eq!((reborn(&demoted), remains(&demoted)), (Vec::new(), ids(&[3])));
+        assert_eq!((pending_replacements(&demoted), obsolete_ids(&demoted)), (Vec::new(), ids(&[3])));
         let done = members(&[1, 2, 1003], &[]);
         assert_eq!(replace(&done, &alive, NodeId(3), NodeId(1003), false), Ok(None));
         assert_eq!(admit(&done, &alive, Some(3), "host3:1", true), Ok((NodeId(2003), false)));
@@ -368,7 +371,7 @@ mod tests {
     #[test]
     fn a_lost_vote_comes_back_among_an_even_number_of_voters() {
         let members = members(&[1, 2, 3, 4], &[5, 1003, 1004]);
-        assert_eq!(reborn(&members), [(NodeId(4), NodeId(1004)), (NodeId(3), NodeId(1003))]);
+        assert_eq!(pending_replacements(&members), [(NodeId(4), NodeId(1004)), (NodeId(3), NodeId(1003))]);
         assert_eq!((former_voter(&members, NodeId(5)), unpromoted(&members)), (None, ids(&[5])));
         let alive = known(&[(1, 0), (2, 0), (5, 0), (1003, 0)]);
         let replaced = |new| replace(&members, &alive, NodeId(3), NodeId(new), false);
@@ -379,7 +382,7 @@ mod tests {
     #[test]
     fn a_copy_of_a_living_nodes_settings_does_not_take_its_place() {
         let members = members(&[1, 2, 3], &[]);
-        let copied = |known: &Known| admit(&members, known, Some(2), "new:1", true);
+        let copied = |known: &LeaderView| admit(&members, known, Some(2), "new:1", true);
         assert_eq!(kind(copied(&known(&[(1, 0), (2, 0), (3, 0)]))), RefusalKind::Invalid);
         assert_eq!(copied(&known(&[(1, 0), (3, 0)])), Ok((NodeId(1002), false)), "a new host for a dead one");
     }

@@ -3,7 +3,7 @@
 use quorate_settings::HostPort;
 
 use super::admin::{Addresses, Call, Refusal, RefusalKind};
-use super::rules::refuse;
+use super::rules::reject;
 
 /// The request with its addresses trimmed, or a refusal that names the first invalid one.
 pub(crate) fn with_valid_addresses(mut call: Call) -> Result<Call, Refusal> {
@@ -13,7 +13,7 @@ pub(crate) fn with_valid_addresses(mut call: Call) -> Result<Call, Refusal> {
             *address = address.trim().to_owned();
             if !address.is_empty() {
                 HostPort::parse(address)
-                    .map_err(|error| refuse(RefusalKind::Invalid, format!("{name}: {error}")))?;
+                    .map_err(|error| reject(RefusalKind::Invalid, format!("{name}: {error}")))?;
             }
         }
     }

@@ -18,26 +18,26 @@ use quorate_commands::settings::SettingId;
 use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
-use quorate_raft::{Alone, NodeId};
+use quorate_raft::{LeaseRead, NodeId};
 use tokio_util::task::TaskTracker;
 
-use crate::clients::waiting::{Reader, receipts};
-use crate::host::memory::Room;
+use crate::clients::blocked::{Reader, delivery_acks};
+use crate::host::memory::MemoryPressure;
 use crate::membership::admin::{Call, Role};
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, Running};
-use crate::replication::barrier::BEHIND;
 use crate::replication::health::NotReady;
-use crate::requests::group::{Failure, Group, Slot};
-use crate::requests::upkeep;
-use crate::session::{self, Admission, Backend, Front, MemberFacts, NodeFacts, ReadMode};
+use crate::replication::read_index::BEHIND;
+use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::internal_requests;
+use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
 use crate::state::shared::NEVER_DUE;
 
 /// The reply to a local read that would be older than the bound on staleness.
 const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
 /// How long the way to another node and back may take when it is asked how far it is.
-const ASK_MAX: Duration = Duration::from_millis(500);
+const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
 const PORT: SettingId = SettingId::of("port");
 
 impl Node {
@@ -64,18 +64,18 @@ impl Node {
             let certain = rules::voters(&now).len() / 2;
             let me = running.identity.node;
             let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
-            self.inner.progress.keep(|node| now.nodes.contains_key(&node));
-            let has_it = |node: &&NodeId| self.inner.progress.durable(**node) >= index;
-            let reached = || others.iter().filter(has_it).count().max(certain);
+            self.inner.progress.retain(|node| now.nodes.contains_key(&node));
+            let is_durable = |node: &&NodeId| self.inner.progress.durable(**node) >= index;
+            let reached = || others.iter().filter(is_durable).count().max(certain);
             let is_late = || until.is_some_and(|until| until <= tokio::time::Instant::now());
             if reached() >= wanted || is_late() {
                 return reached();
             }
-            let mut asked: FuturesUnordered<_> =
-                others.iter().map(|node| self.inner.reached(*node, index)).collect();
+            let mut queries: FuturesUnordered<_> =
+                others.iter().map(|node| self.inner.wait_peer_durable(*node, index)).collect();
             loop {
                 tokio::select! {
-                    Some(()) = asked.next() => if reached() >= wanted { return reached() },
+                    Some(()) = queries.next() => if reached() >= wanted { return reached() },
                     changed = members.changed() => match changed {
                         Ok(()) => break,
                         // The node stops.
@@ -89,35 +89,35 @@ impl Node {
 }
 
 impl Backend for Node {
-    async fn write(&self, group: Group) -> Result<Bytes, Failure> {
+    async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let running = self.serving_parts()?;
-        running.pipeline.write(group).await.map_err(|failure| running.name_cause(failure))
+        running.batcher.write(group).await.map_err(|failure| running.with_cause(failure))
     }
 
     async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
         let running = self.serving_parts()?;
-        let with_cause = |failure| running.name_cause(failure);
+        let with_cause = |failure| running.with_cause(failure);
         match mode {
-            ReadMode::Index => running.barriers.wait(false).await.map_err(with_cause),
-            ReadMode::Lease => match running.alone() {
+            ReadMode::Index => running.read_index.wait(false).await.map_err(with_cause),
+            ReadMode::Lease => match running.lease_read() {
                 Some(alone) if alone.is_committed || running.shared.applied() >= alone.index => {
                     running.shared.wait_applied(alone.index).await;
                     Ok(running.shared.clock())
                 }
                 // What a follower has received and not applied may take longer than the leader's word.
-                _ => running.barriers.wait(true).await.map_err(with_cause),
+                _ => running.read_index.wait(true).await.map_err(with_cause),
             },
             ReadMode::Local => {
                 let leadership = *running.raft.leadership().borrow();
                 let bound = self.inner.options.staleness_max;
-                let heard = leadership.leader_is_me
-                    || leadership.leader.is_some_and(|leader| self.inner.peers.heard_within(leader, bound));
-                let shown = running.shared.clock();
+                let has_leader = leadership.leader_is_me
+                    || leadership.leader.is_some_and(|leader| self.inner.peers.replied_within(leader, bound));
+                let state_time = running.shared.clock();
                 // Right after the start only wall clocks tell.
                 let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
-                if heard && (is_recent(shown, now, bound) || running.contact.is_within(bound)) {
-                    Ok(shown)
-                } else if heard && running.contact.is_confirmed_within(bound) {
+                if has_leader && (is_recent(state_time, now, bound) || running.contact.is_within(bound)) {
+                    Ok(state_time)
+                } else if has_leader && running.contact.is_confirmed_within(bound) {
                     Err(with_cause(Failure::Refused(BEHIND.into())))
                 } else {
                     Err(Failure::Refused(TOO_STALE.into()))
@@ -132,12 +132,12 @@ impl Backend for Node {
         if next == NEVER_DUE {
             return None;
         }
-        running.leader.time.leader_at_most().filter(|by| next <= *by)
+        running.leader.time.leader_upper_bound().filter(|by| next <= *by)
     }
 
     async fn stamp(&self) {
         let Some(running) = self.inner.running.get() else { return };
-        upkeep::stamp(&running.pipeline).await;
+        internal_requests::refresh_timestamp(&running.batcher).await;
     }
 
     fn time(&self) -> Millis {
@@ -150,42 +150,43 @@ impl Backend for Node {
     }
 
     fn abandon(&self, ticket: Ticket) {
-        self.inner.waits.abandon(ticket);
+        self.inner.blocked_clients.abandon(ticket);
     }
 
     async fn claim(&self, ticket: Ticket) -> Result<(), Option<Millis>> {
         let Some(running) = self.inner.running.get() else { return Ok(()) };
-        let receipts = running.pipeline.receipts();
+        let receipts = running.batcher.acks();
         while !receipts.is_fresh(ticket) {
             // After an election, say. A node that was cut off for longer learns here that others have it.
-            let asked = tokio::time::Instant::now();
-            let renewal = vec![Slot::Internal(receipts::renewal(ticket))];
-            let is_renewed = running.pipeline.write(renewal.into()).await.is_ok();
+            let requested_at = tokio::time::Instant::now();
+            let renewal = vec![Slot::Internal(delivery_acks::renewal(ticket))];
+            let is_renewed = running.batcher.write(renewal.into()).await.is_ok();
             if !is_renewed || !self.with_state(|state| state.hand_overs.get(ticket).is_some()) {
                 return Err(receipts.give_up(ticket));
             }
-            receipts.renewed(ticket, asked);
+            receipts.renewed(ticket, requested_at);
         }
         Ok(())
     }
 
     fn settle(&self, ticket: Ticket, is_received: bool) {
         if let Some(running) = self.inner.running.get() {
-            running.pipeline.receipts().settle(ticket, is_received);
+            running.batcher.acks().ack(ticket, is_received);
         }
     }
 
     async fn ask_elsewhere(&self, client: Option<u64>, question: Bytes) -> i64 {
-        let (peers, number) = (&self.inner.peers, client.and_then(|id| self.front().clients.elsewhere(id)));
-        let asked = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
-        let others = self.inner.others().into_iter().filter(asked);
-        let answers = others.map(|node| peers.ask_clients(node, question.clone()));
+        let (peers, number) =
+            (&self.inner.peers, client.and_then(|id| self.front().clients.remote_node_of(id)));
+        let is_target = |node: &NodeId| number.is_none_or(|number| rules::number_of(*node) == number);
+        let others = self.inner.reachable_peers().into_iter().filter(is_target);
+        let answers = others.map(|node| peers.client_ops(node, question.clone()));
         join_all(answers).await.into_iter().flatten().flatten().sum()
     }
 
     async fn clients_elsewhere(&self, kind: &[u8]) -> String {
         let peers = &self.inner.peers;
-        let others = self.inner.others().into_iter();
+        let others = self.inner.reachable_peers().into_iter();
         let kind = Bytes::copy_from_slice(kind);
         // One that does not answer in time, or is of an older program, is left out.
         let lists = others.map(|node| peers.clients(node, kind.clone()));
@@ -193,37 +194,37 @@ impl Backend for Node {
     }
 
     fn dismiss(&self) {
-        self.inner.waits.dismiss();
+        self.inner.blocked_clients.dismiss();
     }
 
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
-        self.inner.waits.readers().wait(db, keys)
+        self.inner.blocked_clients.readers().register(db, keys)
     }
 
     fn is_stopping(&self) -> bool {
-        self.inner.waits.is_closing()
+        self.inner.blocked_clients.is_closing()
     }
 
     fn read_mode(&self) -> ReadMode {
         self.inner.options.read_mode
     }
 
-    fn with_state<R>(&self, look: impl FnOnce(&State) -> R) -> R {
-        self.inner.shared.read(|replicated| look(&replicated.state))
+    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+        self.inner.shared.read(|replicated| f(&replicated.state))
     }
 
-    fn front(&self) -> &Front {
-        &self.inner.front
+    fn front(&self) -> &ServerContext {
+        &self.inner.context
     }
 
     fn admission(&self) -> Admission {
         if !self.inner.serving.load(Ordering::Acquire) {
             return if self.inner.is_removed() { Admission::Removed } else { Admission::Loading };
         }
-        if !self.inner.is_settled.load(Ordering::Acquire) {
+        if !self.inner.is_caught_up.load(Ordering::Acquire) {
             // With a leader, it is catching up.
-            let is_led = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
-            return if is_led { Admission::Loading } else { Admission::Unled };
+            let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
+            return if has_leader { Admission::Loading } else { Admission::Unled };
         }
         if self.inner.draining.load(Ordering::Acquire) {
             return Admission::Draining;
@@ -231,9 +232,9 @@ impl Backend for Node {
         if self.inner.shared.out_of_memory() {
             return Admission::OutOfMemory;
         }
-        match self.inner.peers.rooms.verdict() {
-            Room::Enough | Room::Little => Admission::Open,
-            room => Admission::Cramped { runs_scripts: room == Room::NoData },
+        match self.inner.peers.memory.effective() {
+            MemoryPressure::Normal | MemoryPressure::Warning => Admission::Open,
+            pressure => Admission::Cramped { runs_scripts: pressure == MemoryPressure::RejectData },
         }
     }
 
@@ -269,13 +270,13 @@ impl Backend for Node {
     }
 
     fn end_task(&self, task: &str) -> bool {
-        self.inner.essential.end(task)
+        self.inner.critical_tasks.end(task)
     }
 
     fn facts(&self) -> NodeFacts {
         let uptime = self.inner.started.elapsed();
         let run_id = self.inner.run_id.clone();
-        let port = self.inner.front.node_settings.number(PORT);
+        let port = self.inner.context.node_settings.number(PORT);
         let resp_port = u16::try_from(port).unwrap_or(0);
         let Some(running) = self.inner.running.get() else {
             let show_roles = self.inner.options.show_roles;
@@ -304,7 +305,7 @@ impl Backend for Node {
             sentinel: info.sentinel.clone(),
             voter: members.is_voter(*id),
             alive: *id == running.identity.node || self.inner.peers.is_replicating(*id),
-            closed: *id != running.identity.node && !self.inner.peers.is_open(*id),
+            closed: *id != running.identity.node && !self.inner.peers.is_ready(*id),
             durable: metrics.replication.get(id).map(|matched| index(*matched)),
         });
         NodeFacts {
@@ -340,12 +341,12 @@ impl Backend for Node {
 
 impl Running {
     /// What this node must have applied to answer a read by its lease, which is renewed in time.
-    fn alone(&self) -> Option<Alone> {
-        let alone = self.source.alone()?;
-        if alone.ends_soon {
-            self.barriers.renew();
+    fn lease_read(&self) -> Option<LeaseRead> {
+        let lease = self.source.lease_read()?;
+        if lease.expires_soon {
+            self.read_index.renew_lease();
         }
-        Some(alone)
+        Some(lease)
     }
 
     /// The last entry that this node has applied and has on its disk.
@@ -362,25 +363,25 @@ impl Running {
 
 impl Inner {
     /// The other members that were heard of lately.
-    pub(crate) fn others(&self) -> Vec<NodeId> {
+    pub(crate) fn reachable_peers(&self) -> Vec<NodeId> {
         let Some(running) = self.running.get() else { return Vec::new() };
         let nodes = running.raft.members().nodes.into_keys();
-        nodes.filter(|node| *node != running.identity.node && self.peers.heard_of(*node)).collect()
+        nodes.filter(|node| *node != running.identity.node && self.peers.is_alive(*node)).collect()
     }
 
     /// Waits until another node has an entry on its disk.
-    async fn reached(&self, node: NodeId, index: u64) {
+    async fn wait_peer_durable(&self, node: NodeId, index: u64) {
         let peers = self.peers.clone();
-        let ask = move |index| {
+        let query = move |index| {
             let peers = peers.clone();
-            async move { peers.progress(node, index, ASK_MAX).await.ok() }
+            async move { peers.progress(node, index, PROGRESS_RPC_TIMEOUT).await.ok() }
         };
         // All who wait for that node do so through one task, on the runtime of consensus.
         let spawn = |task| {
             let _inside = self.handle.enter();
-            self.essential.until(&self.stop, &TaskTracker::new()).spawn_once("progress", task);
+            self.critical_tasks.until(&self.stop, &TaskTracker::new()).spawn_once("progress", task);
         };
-        self.progress.reached(node, index, ask, spawn).await;
+        self.progress.wait_durable(node, index, query, spawn).await;
     }
 }
 
@@ -396,8 +397,8 @@ async fn sleep_until(until: Option<tokio::time::Instant>) {
 ///
 /// A leader that was cut off goes on believing that it leads, and so do the nodes that hear no other. But it commits
 /// nothing, so the clock of the state stands still there.
-fn is_recent(shown: Millis, now: Millis, bound: Duration) -> bool {
-    i128::from(now.0) - i128::from(shown.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
+fn is_recent(state_time: Millis, now: Millis, bound: Duration) -> bool {
+    i128::from(now.0) - i128::from(state_time.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
 }
 
 #[cfg(test)]
@@ -405,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_whose_clock_stands_still_is_too_old_for_local_reads() {
+    fn a_state_with_a_stalled_clock_is_too_stale_for_local_reads() {
         let bound = Duration::from_secs(5);
         assert!(is_recent(Millis(1_000), Millis(6_000), bound));
         assert!(!is_recent(Millis(1_000), Millis(6_001), bound));

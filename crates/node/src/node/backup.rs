@@ -127,7 +127,7 @@ impl BackupFile {
     }
 }
 
-fn refuse(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
+fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
     Refusal { kind, detail: detail.into() }
 }
 
@@ -138,12 +138,12 @@ impl Node {
     /// # Errors
     /// There is no leader, no room, or the node does not run.
     pub async fn backup(&self) -> Result<Backup, Refusal> {
-        let unavailable = |text: &str| refuse(RefusalKind::Unavailable, text);
+        let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
         let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
         if self.inner.is_removed() {
             return Err(unavailable(REMOVED));
         }
-        running.barriers.wait(false).await.map_err(|failure| match failure {
+        running.read_index.wait(false).await.map_err(|failure| match failure {
             Failure::Refused(text) => unavailable(&text),
             Failure::Unknown => unavailable("the node is stopping"),
         })?;
@@ -153,7 +153,7 @@ impl Node {
         let info =
             newest.filter(|info| info.manifest.last_log_id.is_some_and(|last| last.index >= taken.index));
         let info = info.ok_or_else(|| {
-            refuse(RefusalKind::Internal, "the snapshot was deleted before it could be read; try again")
+            reject(RefusalKind::Internal, "the snapshot was deleted before it could be read; try again")
         })?;
         let contents = contents(&info, None);
         Ok(Backup {
@@ -169,11 +169,11 @@ impl Node {
     /// # Errors
     /// There is none of that name, or none any more.
     pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
-        let missing = |error: quorate_storage::Error| refuse(RefusalKind::NotFound, error.to_string());
+        let missing = |error: quorate_storage::Error| reject(RefusalKind::NotFound, error.to_string());
         let snapshots = self
             .inner
             .snapshots()
-            .ok_or_else(|| refuse(RefusalKind::Unavailable, "the node is not running"))?;
+            .ok_or_else(|| reject(RefusalKind::Unavailable, "the node is not running"))?;
         let id = SnapshotId::parse(id).map_err(missing)?;
         snapshots.open_snapshot(&id).map(BackupFile).map_err(missing)
     }
@@ -208,12 +208,13 @@ pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError
 
 /// The state of a backup, without what belonged to connections of the nodes that it was taken of.
 fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupError> {
-    let wrong = |reason: String| BackupError::State { file: file.display().to_string(), reason };
-    let head = reader.next_block()?.ok_or_else(|| wrong("the snapshot is empty".to_owned()))?;
-    let mut replicated = machine::decode_head(&head)
-        .ok_or_else(|| wrong("the snapshot header has an unknown version; use a newer binary".to_owned()))?;
+    let invalid = |reason: String| BackupError::State { file: file.display().to_string(), reason };
+    let head = reader.next_block()?.ok_or_else(|| invalid("the snapshot is empty".to_owned()))?;
+    let mut replicated = machine::decode_head(&head).ok_or_else(|| {
+        invalid("the snapshot header has an unknown version; use a newer binary".to_owned())
+    })?;
     if replicated.level > level::LEVEL {
-        return Err(wrong(format!(
+        return Err(invalid(format!(
             "the snapshot has feature level {}, but this binary supports only up to {}; use a newer binary",
             replicated.level,
             level::LEVEL
@@ -221,9 +222,9 @@ fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupEr
     }
     let mut decoder = StateDecoder::new();
     while let Some(block) = reader.next_block()? {
-        decoder.push(&block).map_err(|error| wrong(error.to_string()))?;
+        decoder.push(&block).map_err(|error| invalid(error.to_string()))?;
     }
-    replicated.state = decoder.finish_without_connections().map_err(|error| wrong(error.to_string()))?;
+    replicated.state = decoder.finish_without_connections().map_err(|error| invalid(error.to_string()))?;
     Ok(replicated)
 }
 
@@ -341,16 +342,16 @@ impl Restore {
 
     /// The new cluster's id: chance, and in its last 32 bits a mark of what all its nodes must have in common.
     fn cluster_id(&self, backup: &SnapshotInfo) -> Result<u128, BackupError> {
-        let same = format!("{} {:?} {} {}", backup.id, self.peers, self.users, self.settings);
+        let inputs = format!("{} {:?} {} {}", backup.id, self.peers, self.users, self.settings);
         // Any fixed seed will do: this is a checksum, not a hash table.
-        let mark = u128::from(Seed(*b"quorate restored").hash(same.as_bytes()) as u32);
-        let marked = |id: u128| (id & !u128::from(u32::MAX)) | mark;
+        let fingerprint = u128::from(Seed(*b"quorate restored").hash(inputs.as_bytes()) as u32);
+        let with_fingerprint = |id: u128| (id & !u128::from(u32::MAX)) | fingerprint;
         match self.cluster {
-            Some(given) if marked(given) == given => Ok(given),
+            Some(given) if with_fingerprint(given) == given => Ok(given),
             Some(given) => Err(BackupError::OtherCluster { given: format!("{given:032x}") }),
             None => {
                 let seeds = Components::real().seeds;
-                Ok(marked((u128::from(seeds()) << 64 | u128::from(seeds())).max(1 << 32)))
+                Ok(with_fingerprint((u128::from(seeds()) << 64 | u128::from(seeds())).max(1 << 32)))
             }
         }
     }

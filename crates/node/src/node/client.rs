@@ -88,7 +88,7 @@ impl Client {
         if session.is_none() {
             *session = Some(self.open().await);
         }
-        match ask(&mut session, VecDeque::from([request])).await?.pop() {
+        match round_trip(&mut session, VecDeque::from([request])).await?.pop() {
             Some(Value::Error(text)) => Err(ClientError::reply(&text)),
             Some(value) => Ok(value),
             None => Err(ClientError::Unknown),
@@ -194,13 +194,13 @@ impl Client {
 }
 
 /// Runs requests on a session; a reply for each. Afterwards there is none where it cannot be used any more.
-async fn ask(
-    place: &mut Option<Session<Node>>,
+async fn round_trip(
+    slot: &mut Option<Session<Node>>,
     mut requests: VecDeque<Request>,
 ) -> Result<Vec<Value>, ClientError> {
     // Taken out while it works: a dropped future leaves no half-done session behind.
-    let mut session = place.take().ok_or(ClientError::Unknown)?;
-    let asked = requests.len();
+    let mut session = slot.take().ok_or(ClientError::Unknown)?;
+    let request_count = requests.len();
     let mut buffer = BytesMut::new();
     let flow = loop {
         let flow = session.execute(&mut requests).await;
@@ -212,11 +212,11 @@ async fn ask(
     // The caller has them: nothing comes in between any more.
     session.client().note_written(&**session.backend());
     if flow == Flow::Continue {
-        *place = Some(session);
+        *slot = Some(session);
     }
-    let mut replies = Vec::with_capacity(asked);
+    let mut replies = Vec::with_capacity(request_count);
     while let Ok(Some(reply)) = Value::decode(&mut buffer) {
         replies.push(reply);
     }
-    if replies.len() == asked { Ok(replies) } else { Err(ClientError::Unknown) }
+    if replies.len() == request_count { Ok(replies) } else { Err(ClientError::Unknown) }
 }

@@ -15,11 +15,11 @@ use futures_util::future::join_all;
 use quorate_raft::{NodeId, Raft};
 use tokio::time::Instant;
 
-use crate::clients::notifications::report;
+use crate::clients::notifications::counts;
 use crate::node::Inner;
 use crate::replication::peers::Peers;
+use crate::requests::batcher::Batcher;
 use crate::requests::group::Slot;
-use crate::requests::pipeline::Pipeline;
 use crate::state::shared::Replicated;
 
 /// How long a node is unreachable before it counts as having no clients.
@@ -54,9 +54,9 @@ async fn check(peers: &Peers, node: NodeId) {
 }
 
 /// On the leader: removes the subscriptions of nodes that are dead or have long been unreachable.
-pub(crate) async fn forget_subscriptions(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Pipeline>) {
+pub(crate) async fn remove_stale_subscriptions(inner: Arc<Inner>, raft: Raft, pipeline: Arc<Batcher>) {
     let peers = &inner.peers;
-    let mut rounds = peers.transport().rounds().every(CHECK_INTERVAL);
+    let mut rounds = peers.transport().ticker().every(CHECK_INTERVAL);
     let (mut leadership, mut deaths) = (raft.leadership(), peers.deaths());
     let (me, began) = (pipeline.origin().node, Instant::now());
     loop {
@@ -71,11 +71,11 @@ pub(crate) async fn forget_subscriptions(inner: Arc<Inner>, raft: Raft, pipeline
             continue;
         }
         for node in raft.members().nodes.into_keys().filter(|node| *node != me) {
-            let is_absent = began.elapsed() >= ABSENT_TIMEOUT && !peers.heard_within(node, ABSENT_TIMEOUT);
+            let is_absent = began.elapsed() >= ABSENT_TIMEOUT && !peers.replied_within(node, ABSENT_TIMEOUT);
             let has_any = |replicated: &Replicated| replicated.state.subscriptions.has(node.0);
-            if (is_absent || peers.is_dead(node)) && inner.shared.read_patiently(has_any).await {
+            if (is_absent || peers.is_dead(node)) && inner.shared.read_async(has_any).await {
                 // If the write fails, the next round repeats it.
-                let _repeated = pipeline.write(vec![Slot::Internal(report::forget(node))].into()).await;
+                let _repeated = pipeline.write(vec![Slot::Internal(counts::forget(node))].into()).await;
             }
         }
     }

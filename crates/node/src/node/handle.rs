@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_raft::{Essential, NodeId, PeerIdentity, Raft, Transport, TransportOptions};
+use quorate_raft::{CriticalTasks, NodeId, PeerIdentity, Raft, Transport, TransportOptions};
 use quorate_storage::{DataDir, Executor, SnapshotStore};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -29,33 +29,33 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clients::waiting::WaitingClients;
+use crate::clients::blocked::BlockedClients;
 use crate::cluster::formation::FormRequest;
-use crate::cluster::{Cluster, Local};
+use crate::cluster::{Cluster, LocalNode};
 use crate::host::clock::SharedClock;
 use crate::membership::admin::{Addresses, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use crate::membership::validation::with_valid_addresses;
 use crate::node::binding::{self, Unbound};
 use crate::node::error::Error;
 use crate::node::options::{Components, NodeOptions};
-use crate::node::runtime::OwnRuntime;
+use crate::node::runtime::RaftRuntime;
 use crate::node::service::Service;
 use crate::node::start::Startup;
-use crate::replication::barrier::{Barriers, Source};
-use crate::replication::contact::Contact;
 use crate::replication::leader::Leader;
+use crate::replication::leader_probe::LeaderProbe;
 use crate::replication::peers::Peers;
 use crate::replication::progress::Progress;
-use crate::requests::pipeline::{Gauges, Pipeline};
-use crate::session::Front;
+use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
+use crate::requests::batcher::{Batcher, Gauges};
+use crate::session::ServerContext;
 use crate::state::divergence::Divergence;
 use crate::state::shared::SharedState;
 
 /// What a message between nodes holds at most beside the largest group: other entries, and all headers.
-const BESIDE_GROUP_BYTES: usize = 16 << 20;
+const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
 
 /// How long consensus has to end before the log is closed under it.
-const CONSENSUS_END_MAX: Duration = Duration::from_secs(2);
+const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lifecycle phase of a node.
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ pub(crate) const REMOVED: &str = "this node has been removed from its cluster; s
 
 /// Statistics of the Raft log since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LogFigures {
+pub struct LogStats {
     /// Number of fsyncs.
     pub syncs: u64,
     /// Number of group commits.
@@ -98,9 +98,9 @@ pub(crate) struct Inner {
     pub(crate) options: NodeOptions,
     pub(crate) clock: Arc<SharedClock>,
     pub(crate) peers: Peers,
-    pub(crate) front: Arc<Front>,
+    pub(crate) context: Arc<ServerContext>,
     pub(crate) shared: Arc<SharedState>,
-    pub(crate) waits: Arc<WaitingClients>,
+    pub(crate) blocked_clients: Arc<BlockedClients>,
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) progress: Progress,
     /// Forty hexadecimal digits, new with every start, as Redis has them.
@@ -110,13 +110,13 @@ pub(crate) struct Inner {
     /// Mirrors the phase for sessions, which ask at every request.
     pub(crate) serving: AtomicBool,
     pub(crate) draining: AtomicBool,
-    pub(crate) has_told_of_copy: AtomicBool,
+    pub(crate) has_reported_clone: AtomicBool,
     /// The last leader that somebody was told of; 0 before there was one.
     pub(crate) last_leader: AtomicU64,
     /// Whether it has looked into its data directory, and found that it belongs to no cluster.
     pub(crate) is_blank: AtomicBool,
     /// Whether it has applied what a leader knew after the start ([`crate::node::readiness`]).
-    pub(crate) is_settled: AtomicBool,
+    pub(crate) is_caught_up: AtomicBool,
     /// In a simulation nothing may depend on the real machine, or on the process that it runs in.
     pub(crate) is_simulated: bool,
     pub(crate) started: Instant,
@@ -126,9 +126,9 @@ pub(crate) struct Inner {
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
     /// Spawns those among the tasks that the node cannot live without.
-    pub(crate) essential: Essential,
+    pub(crate) critical_tasks: CriticalTasks,
     /// Consensus has a runtime of its own, unless the caller lends one.
-    _runtime: Option<OwnRuntime>,
+    _runtime: Option<RaftRuntime>,
 }
 
 /// What a node has once it knows who it is.
@@ -136,11 +136,11 @@ pub(crate) struct Running {
     pub(crate) identity: PeerIdentity,
     pub(crate) raft: Raft,
     pub(crate) shared: Arc<SharedState>,
-    pub(crate) pipeline: Arc<Pipeline>,
+    pub(crate) batcher: Arc<Batcher>,
     pub(crate) leader: Arc<Leader>,
-    pub(crate) barriers: Arc<Barriers>,
-    pub(crate) source: Source,
-    pub(crate) contact: Arc<Contact>,
+    pub(crate) read_index: Arc<ReadIndexQueue>,
+    pub(crate) source: ReadIndexSource,
+    pub(crate) contact: Arc<LeaderProbe>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) directory: Mutex<Option<DataDir>>,
 }
@@ -152,33 +152,33 @@ impl Node {
     /// # Errors
     /// The peer port cannot be bound, or the data directory cannot be opened.
     pub async fn start(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        Node::begin(options, components).await
+        Node::start_boxed(options, components).await
     }
 
     /// Boxed, so that all of a node, consensus included, is compiled here. The body of an `async fn` is compiled by
     /// every crate that awaits it.
-    fn begin(options: NodeOptions, components: Components) -> BoxFuture<'static, Result<Node, Error>> {
-        Box::pin(Node::begin_unboxed(options, components))
+    fn start_boxed(options: NodeOptions, components: Components) -> BoxFuture<'static, Result<Node, Error>> {
+        Box::pin(Node::start_unboxed(options, components))
     }
 
-    async fn begin_unboxed(options: NodeOptions, components: Components) -> Result<Node, Error> {
-        let own = match components.executor {
-            Executor::Thread => Some(OwnRuntime::new()?),
+    async fn start_unboxed(options: NodeOptions, components: Components) -> Result<Node, Error> {
+        let own_runtime = match components.executor {
+            Executor::Thread => Some(RaftRuntime::new()?),
             Executor::Inline | Executor::Later(_) => None,
         };
-        let handle = own.as_ref().map_or_else(Handle::current, OwnRuntime::handle);
+        let handle = own_runtime.as_ref().map_or_else(Handle::current, RaftRuntime::handle);
         let (listen, net, secrets) =
             (options.peer_bind.clone(), components.net.clone(), options.all_secrets());
         let tls = components.tls.clone();
         let connect_from = options.bind_outgoing;
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let essential = Essential::default().until(&stop, &tasks);
-        let of_transport = essential.clone();
-        let frame_bytes_max = options.limits.group_bytes_max + BESIDE_GROUP_BYTES;
+        let essential = CriticalTasks::default().until(&stop, &tasks);
+        let transport_tasks = essential.clone();
+        let frame_bytes_max = options.limits.group_bytes_max + FRAME_OVERHEAD_BYTES;
         let bound = handle.spawn(async move {
             let listeners = binding::for_peers(&net, &listen).await?;
             let transport = TransportOptions {
-                essential: of_transport,
+                critical_tasks: transport_tasks,
                 secrets,
                 tls,
                 connect_from,
@@ -195,10 +195,15 @@ impl Node {
         let run_id = format!("{:016x}{:016x}{:08x}", seeds(), seeds(), seeds() as u32);
         let inner = Arc::new(Inner {
             clock: Arc::new(SharedClock::new(components.clock)),
-            peers: Peers::new(transport.clone(), crate::cluster::addresses::told(&options.announce.peer)),
-            front: Arc::new(Front::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone())),
+            peers: Peers::new(
+                transport.clone(),
+                crate::cluster::addresses::advertised(&options.announce.peer),
+            ),
+            context: Arc::new(
+                ServerContext::new(options.settings.clone()).with_rdb_file(options.rdb_file.clone()),
+            ),
             shared: SharedState::new(),
-            waits: Arc::default(),
+            blocked_clients: Arc::default(),
             divergence: Arc::default(),
             progress: Progress::default(),
             run_id,
@@ -206,10 +211,10 @@ impl Node {
             form,
             serving: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            has_told_of_copy: AtomicBool::new(false),
+            has_reported_clone: AtomicBool::new(false),
             last_leader: AtomicU64::new(0),
             is_blank: AtomicBool::new(false),
-            is_settled: AtomicBool::new(false),
+            is_caught_up: AtomicBool::new(false),
             is_simulated: matches!(components.executor, Executor::Later(_)),
             allocated_bytes: OnceLock::new(),
             handle: handle.clone(),
@@ -217,8 +222,8 @@ impl Node {
             phase: watch::Sender::new(Phase::Starting("opening the data directory".into())),
             stop,
             tasks,
-            essential,
-            _runtime: own,
+            critical_tasks: essential,
+            _runtime: own_runtime,
             options,
         });
         transport.set_service(Arc::new(Service { node: Arc::downgrade(&inner) }));
@@ -230,8 +235,8 @@ impl Node {
             formed,
         };
         let _inside = handle.enter();
-        inner.tasks.spawn(crate::node::supervision::ends(inner.clone()));
-        inner.essential.spawn_once("start", startup.run());
+        inner.tasks.spawn(crate::node::supervision::stop_on_task_exit(inner.clone()));
+        inner.critical_tasks.spawn_once("start", startup.run());
         Ok(Node { inner })
     }
 
@@ -268,9 +273,9 @@ impl Node {
     }
 
     /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
-    pub fn measure_memory_by(&self, ask: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+    pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
         // The first one stays: a process has one allocator.
-        let _second = self.inner.allocated_bytes.set(Box::new(ask));
+        let _second = self.inner.allocated_bytes.set(Box::new(measure));
     }
 
     /// Returns whether the node is draining for a graceful shutdown.
@@ -286,7 +291,7 @@ impl Node {
     /// Returns the cluster status as seen by this node.
     pub async fn status(&self) -> ClusterStatus {
         match self.inner.running.get() {
-            Some(running) if self.inner.is_removed() => running.cluster.status_outside(),
+            Some(running) if self.inner.is_removed() => running.cluster.removed_status(),
             Some(running) => running.cluster.status().await,
             None => ClusterStatus {
                 cluster: String::new(),
@@ -329,16 +334,16 @@ impl Node {
 
     /// Returns the numbers of queued and in-flight writes on this node.
     pub fn pipeline_gauges(&self) -> Gauges {
-        self.inner.running.get().map(|running| running.pipeline.gauges()).unwrap_or_default()
+        self.inner.running.get().map(|running| running.batcher.gauges()).unwrap_or_default()
     }
 
     /// Returns statistics of the Raft log since the node started.
-    pub fn log_figures(&self) -> LogFigures {
+    pub fn log_stats(&self) -> LogStats {
         let running = self.inner.running.get();
         let directory = running.map(|running| running.directory.lock());
         let metrics =
             directory.as_ref().and_then(|directory| directory.as_ref()).map(|open| open.log.metrics());
-        metrics.map_or_else(LogFigures::default, |metrics| LogFigures {
+        metrics.map_or_else(LogStats::default, |metrics| LogStats {
             syncs: metrics.syncs.load(Ordering::Relaxed),
             groups: metrics.groups.load(Ordering::Relaxed),
         })
@@ -383,7 +388,7 @@ impl Node {
         if let Some(running) = self.inner.running.get() {
             // Without an heir the others elect one; that only takes longer.
             let drain = Call::Drain { node: running.identity.node.0, on: true };
-            let _no_heir = running.cluster.call(drain).await;
+            let _no_successor = running.cluster.call(drain).await;
         }
         self.inner.draining.store(true, Ordering::Release);
     }
@@ -401,38 +406,38 @@ impl Node {
         if let Some(running) = inner.running.get() {
             let deadline = Instant::now() + inner.options.drain_max;
             // Clients that still wait are let go, so that nothing is taken for them any more.
-            inner.waits.dismiss();
-            while !(inner.waits.is_empty() && running.pipeline.idle()) && Instant::now() < deadline {
+            inner.blocked_clients.dismiss();
+            while !(inner.blocked_clients.is_empty() && running.batcher.idle()) && Instant::now() < deadline {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
-            running.pipeline.close();
+            running.batcher.close();
         }
-        inner.waits.close();
-        self.end().await;
-        inner.enter(Phase::Stopped);
+        inner.blocked_clients.close();
+        self.shut_down().await;
+        inner.set_phase(Phase::Stopped);
     }
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
     /// stop, the node fails and [`Node::phase`] reports the cause.
-    pub fn essential(&self) -> &Essential {
-        &self.inner.essential
+    pub fn essential(&self) -> &CriticalTasks {
+        &self.inner.critical_tasks
     }
 
     /// For tests: stops the node immediately, like a crash, except that its files are closed.
     pub async fn kill(&self) {
         if let Some(running) = self.inner.running.get() {
-            running.pipeline.close();
+            running.batcher.close();
         }
-        self.inner.waits.close();
-        self.end().await;
-        self.inner.enter(Phase::Stopped);
+        self.inner.blocked_clients.close();
+        self.shut_down().await;
+        self.inner.set_phase(Phase::Stopped);
     }
 
-    async fn end(&self) {
+    async fn shut_down(&self) {
         let inner = self.inner.clone();
         inner.stop.cancel();
         if let Some(running) = inner.running.get() {
-            running.end_consensus().await;
+            running.shut_down_raft().await;
         }
         inner.peers.transport().shutdown().await;
         inner.tasks.close();
@@ -466,7 +471,7 @@ impl Inner {
             log_bytes: metrics.log_bytes,
             keys: self.shared.keys(),
             memory_bytes: self.shared.memory_bytes(),
-            clients: self.front.clients.len() as u64,
+            clients: self.context.clients.len() as u64,
             ready: health.is_ok(),
             trouble: health.err().map(|cause| cause.to_string()).unwrap_or_default(),
             draining: self.draining.load(Ordering::Acquire),
@@ -481,7 +486,7 @@ impl Inner {
     }
 
     /// Enters a phase. What has ended does not begin again.
-    pub(crate) fn enter(&self, phase: Phase) {
+    pub(crate) fn set_phase(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
             let is_over = !matches!(now, Phase::Starting(_) | Phase::Serving);
             if is_over && matches!(phase, Phase::Starting(_) | Phase::Serving) {
@@ -509,19 +514,19 @@ impl Inner {
     }
 
     /// Says what the start waits for.
-    pub(crate) fn starting(&self, why: String) {
+    pub(crate) fn report_startup(&self, why: String) {
         if !matches!(&*self.phase.borrow(), Phase::Starting(known) if *known == why) {
             tracing::info!("{why}");
         }
-        self.enter(Phase::Starting(why));
+        self.set_phase(Phase::Starting(why));
     }
 }
 
 impl Running {
     /// Ends consensus on this node. Where it waits for a disk that has no room, only closing the log lets it go on.
-    pub(crate) async fn end_consensus(&self) {
+    pub(crate) async fn shut_down_raft(&self) {
         let mut ended = std::pin::pin!(self.raft.shutdown());
-        if tokio::time::timeout(CONSENSUS_END_MAX, &mut ended).await.is_ok() {
+        if tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, &mut ended).await.is_ok() {
             return;
         }
         let log = self.directory.lock().as_ref().map(|open| open.log.clone());
@@ -538,7 +543,7 @@ impl Running {
     }
 }
 
-impl Local for Inner {
+impl LocalNode for Inner {
     fn report(&self) -> NodeReport {
         Inner::report(self)
     }

@@ -19,10 +19,10 @@ use quorate_raft::NodeId;
 use crate::cluster::formation::Membership;
 use crate::membership::rules;
 use crate::node::{Inner, Node, Phase, REMOVED, Running};
-use crate::replication::barrier::BEHIND;
 use crate::replication::health::NotReady;
+use crate::replication::read_index::BEHIND;
+use crate::requests::batcher::{NO_LEADER, OVERLOADED};
 use crate::requests::group::Failure;
-use crate::requests::pipeline::{NO_LEADER, OVERLOADED};
 
 /// The reply to a request that has timed out behind a long entry, before it could enter the log.
 const BUSY: &str =
@@ -68,7 +68,7 @@ impl Inner {
         if let Some(starting) = starting {
             return Err(starting);
         }
-        if !self.is_settled.load(Ordering::Acquire) {
+        if !self.is_caught_up.load(Ordering::Acquire) {
             if !running.contact.has_quorum() {
                 let corrupt = running.raft.missing_entry().map(|entry| {
                     format!(
@@ -81,7 +81,7 @@ impl Inner {
             running.contact.check()?;
             return Err(NotReady::Starting("catching up with the leader".into()));
         }
-        if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.heard_of(id)) {
+        if Mutation::ReadyWithoutQuorum.is_on() && metrics.leader.is_some_and(|id| self.peers.is_alive(id)) {
             return Ok(());
         }
         running.contact.check()?;
@@ -107,7 +107,7 @@ impl Inner {
 impl Running {
     /// Replaces the reply to a request that has timed out, if the node knows a more exact cause.
     #[cold]
-    pub(crate) fn name_cause(&self, failure: Failure) -> Failure {
+    pub(crate) fn with_cause(&self, failure: Failure) -> Failure {
         let Failure::Refused(text) = &failure else { return failure };
         let has_timed_out = [NO_LEADER, OVERLOADED, BEHIND].contains(&text.as_str());
         if has_timed_out && self.shared.is_busy() && self.contact.has_quorum() {
@@ -127,7 +127,7 @@ impl Running {
 
 /// Logs each change of readiness and of its cause, and warns of nodes in `peers` that do not vote.
 pub(crate) async fn log_changes(inner: Arc<Inner>) {
-    let mut rounds = inner.peers.transport().rounds().every(LOG_INTERVAL);
+    let mut rounds = inner.peers.transport().ticker().every(LOG_INTERVAL);
     let mut logged = None;
     let (mut learners, mut checks) = (BTreeSet::new(), 0_u32);
     while inner.stop.run_until_cancelled(rounds.tick()).await.is_some() {

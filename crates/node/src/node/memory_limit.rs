@@ -13,8 +13,8 @@ use quorate_storage::LogOptions;
 use crate::host::memory;
 use crate::membership::level::MEMORY_CEILING;
 use crate::node::Inner;
+use crate::requests::batcher::Batcher;
 use crate::requests::group::Slot;
-use crate::requests::pipeline::Pipeline;
 use crate::state::voter_memory;
 
 /// How often the limit is compared with the replicated one. A cgroup's limit may change while the node runs.
@@ -35,12 +35,12 @@ pub(crate) fn log_cache_bytes(inner: &Inner) -> usize {
 /// Waits, for a bounded time, until the ceiling reflects this node's limit and those of the other voters.
 pub(crate) async fn report_at_start(inner: &Inner) {
     let Some(running) = inner.running.get() else { return };
-    if tokio::time::timeout(REPORT_TIMEOUT, report(inner, &running.pipeline)).await != Ok(true) {
+    if tokio::time::timeout(REPORT_TIMEOUT, report(inner, &running.batcher)).await != Ok(true) {
         return;
     }
     let mut applied = inner.shared.applied.subscribe();
     let others = async {
-        while !inner.shared.read_patiently(|replicated| replicated.memory.is_complete()).await {
+        while !inner.shared.read_async(|replicated| replicated.memory.is_complete()).await {
             let _closed = applied.changed().await;
         }
     };
@@ -49,13 +49,13 @@ pub(crate) async fn report_at_start(inner: &Inner) {
 }
 
 /// Keeps the replicated limit up to date until the node stops.
-pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
-    let mut rounds = inner.peers.transport().rounds().every(CHECK_INTERVAL);
+pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
+    let mut rounds = inner.peers.transport().ticker().every(CHECK_INTERVAL);
     let reporting = async {
         loop {
             rounds.tick().await;
             // Until then the replicated value may be an old one.
-            if inner.is_settled.load(std::sync::atomic::Ordering::Acquire) {
+            if inner.is_caught_up.load(std::sync::atomic::Ordering::Acquire) {
                 report(&inner, &pipeline).await;
             }
         }
@@ -64,18 +64,17 @@ pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
 }
 
 /// Reports the limit if the cluster has another one for this node; whether a report was applied.
-async fn report(inner: &Inner, pipeline: &Pipeline) -> bool {
+async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
     let limit = limit(inner);
-    inner.front.memory.set_limit(limit.filter(|_| !inner.is_simulated));
+    inner.context.memory.set_limit(limit.filter(|_| !inner.is_simulated));
     if inner.shared.level() < MEMORY_CEILING {
         return false;
     }
     let me = pipeline.origin().node;
-    let is_known =
-        match (inner.shared.read_patiently(|replicated| replicated.memory.limit_of(me)).await, limit) {
-            (Some(known), Some(limit)) => known.abs_diff(limit) <= limit / TOLERANCE,
-            (known, limit) => known == limit,
-        };
+    let is_known = match (inner.shared.read_async(|replicated| replicated.memory.limit_of(me)).await, limit) {
+        (Some(known), Some(limit)) => known.abs_diff(limit) <= limit / TOLERANCE,
+        (known, limit) => known == limit,
+    };
     if is_known || pipeline.write(vec![Slot::Internal(voter_memory::request(limit))].into()).await.is_err() {
         return false;
     }

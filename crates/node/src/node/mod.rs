@@ -28,4 +28,4 @@ mod tls_ports;
 
 pub use self::error::Error;
 pub(crate) use self::handle::{Inner, REMOVED, Running};
-pub use self::handle::{LogFigures, Node, Phase};
+pub use self::handle::{LogStats, Node, Phase};

@@ -16,7 +16,7 @@ use crate::host::clock::{SystemClock, WallClock};
 use crate::membership::admin::Addresses;
 use crate::membership::level;
 use crate::node::binding::BindAddress;
-use crate::requests::pipeline::Limits;
+use crate::requests::batcher::Limits;
 use crate::session::ReadMode;
 use crate::state::first_password::FirstPassword;
 
@@ -119,17 +119,17 @@ impl NodeOptions {
             secrets: Secrets::default(),
             first_password: None,
             read_mode: settings::READ_MODE.default,
-            staleness_max: settings::STALENESS_MAX.default_time(),
+            staleness_max: settings::STALENESS_MAX.default_duration(),
             limits: Limits::default(),
-            heartbeat: settings::HEARTBEAT.default_time(),
-            election: settings::ELECTION.default_time(),
+            heartbeat: settings::HEARTBEAT.default_duration(),
+            election: settings::ELECTION.default_duration(),
             log_engine: settings::LOG_ENGINE.default.into(),
             segment_bytes: settings::SEGMENT_BYTES.default,
             process_memory_max: settings::PROCESS_MEMORY_MAX.default,
             snapshot_log_bytes: settings::SNAPSHOT_LOG_BYTES.default,
             log_kept_bytes_max: settings::LOG_KEPT_BYTES_MAX.default,
             snapshot_send_bytes_per_second: settings::SNAPSHOT_SEND_BYTES_PER_SECOND.default,
-            drain_max: settings::DRAIN_MAX.default_time(),
+            drain_max: settings::DRAIN_MAX.default_duration(),
             rdb_file: None,
             show_roles: settings::ROLES.default == settings::Roles::Leader,
             feature_level: level::LEVEL,

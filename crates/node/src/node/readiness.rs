@@ -21,22 +21,22 @@ use std::time::Duration;
 
 use crate::membership::level;
 use crate::node::{Inner, memory_limit};
-use crate::replication::barrier::{Barrier, Source};
+use crate::replication::read_index::{ReadIndex, ReadIndexSource};
 
 /// The pause after a question without an answer, if the leadership does not change before.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// How long the first feature level is waited for. A member that is down holds it back, and the others have to serve.
-const LEVEL_MAX: Duration = Duration::from_secs(5);
+const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until the node is settled, or until no leader has answered for as long as requests are held.
-pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
-    inner.starting("waiting for a leader to report the commit index".into());
-    match tokio::time::timeout(inner.options.limits.hold, told(inner, source)).await {
+pub(crate) async fn catch_up(inner: &Arc<Inner>, source: &ReadIndexSource) {
+    inner.report_startup("waiting for a leader to report the commit index".into());
+    match tokio::time::timeout(inner.options.limits.hold, first_read_index(inner, source)).await {
         Ok(barrier) => {
             if source.shared.applied() < barrier.index {
-                inner.starting(format!("applying the log up to entry {}", barrier.index));
+                inner.report_startup(format!("applying the log up to entry {}", barrier.index));
             }
-            settle(inner, source, barrier).await;
+            apply_up_to(inner, source, barrier).await;
         }
         Err(_) => tracing::warn!(
             "no contact with a leader since startup; clients are rejected until a leader is reachable"
@@ -45,15 +45,15 @@ pub(crate) async fn reach(inner: &Arc<Inner>, source: &Source) {
 }
 
 /// Goes on waiting, for as long as it takes.
-pub(crate) async fn reach_later(inner: Arc<Inner>, source: Source) {
-    let settled = async { settle(&inner, &source, told(&inner, &source).await).await };
+pub(crate) async fn catch_up_later(inner: Arc<Inner>, source: ReadIndexSource) {
+    let settled = async { apply_up_to(&inner, &source, first_read_index(&inner, &source).await).await };
     if inner.stop.run_until_cancelled(settled).await.is_some() {
         tracing::info!("a leader is reachable; serving clients");
     }
 }
 
 /// What a leader says, as soon as there is one.
-async fn told(inner: &Inner, source: &Source) -> Barrier {
+async fn first_read_index(inner: &Inner, source: &ReadIndexSource) -> ReadIndex {
     let contact = &inner.running.get().expect("consensus has started").contact;
     let mut leadership = source.raft.leadership();
     loop {
@@ -64,22 +64,22 @@ async fn told(inner: &Inner, source: &Source) -> Barrier {
         tokio::select! {
             // Once consensus has stopped nothing changes any more, and only the pause is left.
             Ok(()) = leadership.changed() => {}
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(RETRY_BACKOFF) => {}
         }
     }
 }
 
-async fn settle(inner: &Inner, source: &Source, barrier: Barrier) {
+async fn apply_up_to(inner: &Inner, source: &ReadIndexSource, barrier: ReadIndex) {
     source.shared.wait_applied(barrier.index).await;
     let mut applied = source.shared.applied.subscribe();
     let has_level = applied.wait_for(|_| source.shared.level() > level::NEW);
-    if tokio::time::timeout(LEVEL_MAX, has_level).await.is_err() {
+    if tokio::time::timeout(FEATURE_LEVEL_TIMEOUT, has_level).await.is_err() {
         tracing::warn!(
             "a member of this new cluster is unresponsive; newer features stay disabled until it responds"
         );
     }
     memory_limit::report_at_start(inner).await;
     // Before anybody is told: sessions go by a copy.
-    source.shared.read_patiently(|replicated| inner.front.refresh(&replicated.state)).await;
-    inner.is_settled.store(true, Ordering::Release);
+    source.shared.read_async(|replicated| inner.context.refresh(&replicated.state)).await;
+    inner.is_caught_up.store(true, Ordering::Release);
 }

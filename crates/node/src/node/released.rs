@@ -14,11 +14,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::log::batch::{self, BatchBuilder, Data, Origin, Stamp};
+use crate::log::batch::{self, BatchBuilder, EntryData, Origin, Timestamp};
 use crate::log::origins::Origins;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
-use crate::replication::barrier::Barrier;
 use crate::replication::peers::{self, Discover, Discovered, Form, Join, Joined, Pong};
+use crate::replication::read_index::ReadIndex;
 use crate::requests::transaction::Watched;
 use crate::state::machine::{self, Replicated};
 
@@ -26,14 +26,14 @@ use crate::state::machine::{self, Replicated};
 pub(crate) mod kept;
 
 const ORIGIN: Origin = Origin { node: NodeId(1002), incarnation: 7 };
-const STAMP: Stamp = Stamp { time: Millis(1_700_000_000_123), seed: 0xfeed };
+const STAMP: Timestamp = Timestamp { time: Millis(1_700_000_000_123), seed: 0xfeed };
 
 #[test]
 fn entries_of_the_log_are_those_of_the_released_version() {
     let db = |index| DbIndex::new(index).expect("a database");
     let args = |args: &'static [&'static str]| args.iter().map(|arg| arg.as_bytes());
     let stamped = |mut data: BytesMut| {
-        batch::stamp(&mut data, STAMP).expect("it is one");
+        batch::set_timestamp(&mut data, STAMP).expect("it is one");
         data.to_vec()
     };
     let of = |fill: &dyn Fn(&mut BatchBuilder)| {
@@ -44,10 +44,10 @@ fn entries_of_the_log_are_those_of_the_released_version() {
     let watched = [Watched { db: db(2), key: Bytes::from_static(b"w"), version: Version(9) }];
     let written = [
         ("request", of(&|batch| batch.push(db(15), args(&["SET", "key", ""])))),
-        ("user", of(&|batch| batch.push_as(db(1), b"ann", args(&["EVAL", "return 1", "0"])))),
+        ("user", of(&|batch| batch.push_as_user(db(1), b"ann", args(&["EVAL", "return 1", "0"])))),
         ("node", of(&|batch| batch.push_internal(args(&["forget", "3"])))),
-        ("waited", of(&|batch| batch.push_anew(db(0), Some(Millis(5)), args(&["BLPOP", "k", "0"])))),
-        ("waited-for-ever", of(&|batch| batch.push_anew(db(0), None, args(&["BLPOP", "k", "0"])))),
+        ("waited", of(&|batch| batch.push_reblock(db(0), Some(Millis(5)), args(&["BLPOP", "k", "0"])))),
+        ("waited-for-ever", of(&|batch| batch.push_reblock(db(0), None, args(&["BLPOP", "k", "0"])))),
         ("end-of-wait", of(&|batch| batch.push_unblock(Ticket(8), Unblock::Gone))),
         ("transaction", {
             of(&|batch| {
@@ -58,12 +58,12 @@ fn entries_of_the_log_are_those_of_the_released_version() {
         }),
         ("tick", batch::tick(STAMP).to_vec()),
         ("check", batch::check(STAMP).to_vec()),
-        ("silence", stamped(batch::silence(ORIGIN))),
+        ("silence", stamped(batch::node_timeout(ORIGIN))),
         ("level", stamped(batch::level(7))),
     ];
     // That each is read as it was meant, the tests of `batch` say.
     for (entry, (name, _)) in kept::check("fixtures/v1/entries.txt", &written).iter().zip(written) {
-        if let Data::Batch { requests, .. } = Data::decode(entry).expect(name) {
+        if let EntryData::Batch { requests, .. } = EntryData::decode(entry).expect(name) {
             assert!(requests.into_iter().all(|request| request.is_ok()), "{name}");
         }
     }
@@ -124,15 +124,15 @@ fn a_backup_is_written_again_as_it_was() {
 fn calls_between_nodes_are_those_of_the_released_version() {
     let pong = |asker_is_member| {
         let checks = vec![(100, 0x1122_3344_5566_7788), (200, 2)];
-        Pong { wall: Millis(-5), applied: 7, asker_is_member, checks }.encode().to_vec()
+        Pong { wall: Millis(-5), applied: 7, sender_is_member: asker_is_member, checks }.encode().to_vec()
     };
     let written = [
         ("pong", pong(true)),
         ("pong-to-a-stranger", pong(false)),
-        ("barrier", Barrier { index: 9, time: Millis(1_700_000_000_123) }.encode().to_vec()),
-        ("taken", peers::TAKEN.to_vec()),
-        ("again", peers::AGAIN.to_vec()),
-        ("kinds-of-control", vec![peers::PING, peers::BARRIER, peers::PROGRESS]),
+        ("barrier", ReadIndex { index: 9, time: Millis(1_700_000_000_123) }.encode().to_vec()),
+        ("taken", peers::BATCH_ACCEPTED.to_vec()),
+        ("again", peers::BATCH_RESEND.to_vec()),
+        ("kinds-of-control", vec![peers::PING, peers::READ_INDEX, peers::PROGRESS]),
         ("kinds-of-admin", vec![peers::DISCOVER, peers::FORM, peers::JOIN, peers::CALL, peers::REPORT]),
     ];
     kept::check("fixtures/v1/calls.txt", &written);
@@ -142,15 +142,15 @@ fn calls_between_nodes_are_those_of_the_released_version() {
 struct Message {
     name: &'static str,
     json: Value,
-    again: fn(&Value) -> Option<Value>,
+    round_trip: fn(&Value) -> Option<Value>,
 }
 
 fn message<T: Serialize + DeserializeOwned>(name: &'static str, message: T) -> Message {
-    let again = |json: &Value| {
+    let round_trip = |json: &Value| {
         let message: T = serde_json::from_value(json.clone()).ok()?;
         serde_json::to_value(message).ok()
     };
-    Message { name, json: serde_json::to_value(message).expect("JSON"), again }
+    Message { name, json: serde_json::to_value(message).expect("JSON"), round_trip }
 }
 
 fn messages() -> Vec<Message> {
@@ -218,10 +218,10 @@ fn messages() -> Vec<Message> {
 }
 
 /// Whether everything in `old` is in `new` with the same value. Fields may join it.
-fn keeps(old: &Value, new: &Value) -> bool {
+fn is_subset(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
-            old.iter().all(|(name, old)| new.get(name).is_some_and(|new| keeps(old, new)))
+            old.iter().all(|(name, old)| new.get(name).is_some_and(|new| is_subset(old, new)))
         }
         _ => old == new,
     }
@@ -237,10 +237,10 @@ fn messages_in_json_are_understood_by_the_released_version_and_understand_it() {
         kept::check_file(file, &serde_json::to_vec_pretty(&all).expect("JSON"));
     }
     let kept: Value = serde_json::from_slice(&std::fs::read(path).expect("a file")).expect("JSON");
-    for Message { name, json, again } in messages() {
+    for Message { name, json, round_trip: again } in messages() {
         let old = &kept[name];
-        assert!(keeps(old, &json), "{name} is {json}, and was {old}. {}", kept::PROMISE);
+        assert!(is_subset(old, &json), "{name} is {json}, and was {old}. {}", kept::PROMISE);
         let read = again(old).unwrap_or_else(|| panic!("{name} is not read: {old}. {}", kept::PROMISE));
-        assert!(keeps(old, &read), "{name} is read as {read}, and was {old}. {}", kept::PROMISE);
+        assert!(is_subset(old, &read), "{name} is read as {read}, and was {old}. {}", kept::PROMISE);
     }
 }

@@ -14,10 +14,10 @@ use crate::node::Error;
 const RAFT_THREADS: usize = 1;
 
 /// Ends without being waited for: what drops it may be one of its own threads, or one that must not block.
-pub(crate) struct OwnRuntime(Option<Runtime>);
+pub(crate) struct RaftRuntime(Option<Runtime>);
 
-impl OwnRuntime {
-    pub(crate) fn new() -> Result<OwnRuntime, Error> {
+impl RaftRuntime {
+    pub(crate) fn new() -> Result<RaftRuntime, Error> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(RAFT_THREADS)
             .thread_name("quorate-raft")
@@ -27,7 +27,7 @@ impl OwnRuntime {
                 what: "cannot start the Raft threads",
                 source: Arc::new(source),
             })?;
-        Ok(OwnRuntime(Some(runtime)))
+        Ok(RaftRuntime(Some(runtime)))
     }
 
     pub(crate) fn handle(&self) -> Handle {
@@ -35,7 +35,7 @@ impl OwnRuntime {
     }
 }
 
-impl Drop for OwnRuntime {
+impl Drop for RaftRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_raft::{Channel, ForwardAnswer, LeaderId, NodeId, Peer, PeerService, Support};
+use quorate_raft::{Channel, ForwardResponder, LeaderId, LeadershipAck, NodeId, Peer, PeerService};
 use tokio::sync::oneshot;
 
 use crate::cluster::addresses;
@@ -23,11 +23,11 @@ use crate::membership::rules;
 use crate::node::{Inner, Node};
 use crate::replication::leader::Proposal;
 use crate::replication::peers::{
-    AGAIN, ASK_CLIENTS, BARRIER, CALL, CLIENTS, DISCOVER, Discovered, FORM, Form, INVITE, JOIN, Join, Joined,
-    LEASE, PAST, PING, PROGRESS, PROGRESS_MAX, Pong, REPORT, TIME, Word, cluster_id, encode_lease, json,
-    parse, progress_index,
+    BATCH_RESEND, CALL, CLIENT_OPS, CLIENTS, ClockReport, DISCOVER, Discovered, FORM, Form, HISTORY, INVITE,
+    JOIN, Join, Joined, LEASE, PING, PROGRESS, PROGRESS_TIMEOUT, Pong, READ_INDEX, REPORT, TIME, cluster_id,
+    decode_u64, encode_lease, json, parse,
 };
-use crate::session::elsewhere;
+use crate::session::remote_clients;
 
 /// Serves this node's peers.
 pub(crate) struct Service {
@@ -48,18 +48,18 @@ impl PeerService for Service {
         async move {
             match kind {
                 PING => {
-                    node.peers.rooms.heard(from.identity.node, &body);
+                    node.peers.memory.record_peer(from.identity.node, &body);
                     Ok(ping(&node, from.identity.node, &body))
                 }
-                BARRIER | LEASE => {
+                READ_INDEX | LEASE => {
                     let running = node.running.get().ok_or("the node is starting")?;
-                    let asker = Support::decode(body).map(|support| (from.identity.node, support));
+                    let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
                     // Without support it is a health probe, for which no client waits.
-                    if asker.is_some() {
-                        running.raft.hurry(from.identity.node);
+                    if requester.is_some() {
+                        running.raft.notify_commit_eagerly(from.identity.node);
                     }
-                    let wants_lease = kind == LEASE && asker.is_some();
-                    let answer = running.source.answer(asker, wants_lease).await;
+                    let wants_lease = kind == LEASE && requester.is_some();
+                    let answer = running.source.serve(requester, wants_lease).await;
                     let (barrier, lease) = answer.map_err(|refused| refused.to_string())?;
                     Ok(match kind {
                         LEASE => encode_lease(barrier, lease),
@@ -69,15 +69,20 @@ impl PeerService for Service {
                 PROGRESS => progress(&node, &body).await,
                 TIME => {
                     let running = node.running.get().ok_or("the node is starting")?;
-                    let term = progress_index(&body).ok_or("the message is malformed")?;
+                    let term = decode_u64(&body).ok_or("the message is malformed")?;
                     let successor = LeaderId { term, node: from.identity.node.0 };
-                    Ok(Word::encode(running.leader.time.tell(successor)))
+                    Ok(ClockReport::encode(running.leader.time.report_to(successor)))
                 }
                 DISCOVER => Ok(json(&discovered(&node).await)),
                 FORM => form(&node, &body).await,
                 INVITE => {
                     if let Membership::Static { number, .. } = node.options.membership {
-                        former_cluster::invited(&node.peers, number, from.identity.node, &read(&body)?);
+                        former_cluster::accept_invitation(
+                            &node.peers,
+                            number,
+                            from.identity.node,
+                            &read(&body)?,
+                        );
                     }
                     Ok(json(&()))
                 }
@@ -98,48 +103,50 @@ impl PeerService for Service {
                     Ok(json(&done))
                 }
                 REPORT => Ok(json(&node.report())),
-                PAST => {
+                HISTORY => {
                     let running = node.running.get().map(|running| (&running.raft, &*running.shared));
                     let start = read(&body)?;
-                    let told = &node.has_told_of_copy;
-                    Ok(json(&directory_check::known(&node.peers, running, told, &start)))
+                    let reported = &node.has_reported_clone;
+                    Ok(json(&directory_check::history_of(&node.peers, running, reported, &start)))
                 }
                 CLIENTS => {
                     let number = rules::number_of(node.peers.transport().identity().node);
-                    Ok(node.front.list_clients_for_others(number, &body).into())
+                    Ok(node.context.list_clients_for_peer(number, &body).into())
                 }
-                ASK_CLIENTS => elsewhere::answer(&Node { inner: node }, &body).await,
+                CLIENT_OPS => remote_clients::handle_requests(&Node { inner: node }, &body).await,
                 kind => Err(format!("unknown message kind {kind}")),
             }
         }
         .boxed()
     }
 
-    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardAnswer) {
-        let receipt = Receipt(Some(answer));
+    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder) {
+        let reply = RejectionReply(Some(answer));
         match self.node.upgrade().as_ref().and_then(|node| node.running.get()) {
             Some(running) => {
-                running.raft.hurry(from.identity.node);
-                running.leader.propose(Proposal { data: body, refused: Box::new(move |_| receipt.again()) })
+                running.raft.notify_commit_eagerly(from.identity.node);
+                running
+                    .leader
+                    .propose(Proposal { data: body, on_rejected: Box::new(move |_| reply.ask_to_resend()) })
             }
-            None => receipt.again(),
+            None => reply.ask_to_resend(),
         }
     }
 }
 
 /// Answers a forwarded batch if it is refused. Of one that is taken the origin learns by applying it: a message that says
 /// so would wake it once more for each write.
-struct Receipt(Option<ForwardAnswer>);
+struct RejectionReply(Option<ForwardResponder>);
 
-impl Receipt {
-    fn again(mut self) {
+impl RejectionReply {
+    fn ask_to_resend(mut self) {
         if let Some(answer) = self.0.take() {
-            answer.send(Bytes::from_static(AGAIN));
+            answer.send(Bytes::from_static(BATCH_RESEND));
         }
     }
 }
 
-impl Drop for Receipt {
+impl Drop for RejectionReply {
     fn drop(&mut self) {
         if let Some(answer) = self.0.take() {
             answer.omit();
@@ -151,20 +158,26 @@ fn read<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     parse(body).map_err(|_| "the message is malformed".to_owned())
 }
 
-fn ping(node: &Inner, asker: NodeId, body: &[u8]) -> Bytes {
-    if let Some(place) = addresses::heard(body.get(1..).unwrap_or_default()) {
-        node.peers.transport().told(asker, place);
+fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
+    if let Some(address) = addresses::parse_advertised(body.get(1..).unwrap_or_default()) {
+        node.peers.transport().set_advertised_address(requester, address);
     }
-    let (asker_is_member, applied) = node.shared.membership_of(asker);
-    Pong { wall: node.clock.wall(), applied, asker_is_member, checks: node.divergence.mine() }.encode()
+    let (asker_is_member, applied) = node.shared.membership_of(requester);
+    Pong {
+        wall: node.clock.wall(),
+        applied,
+        sender_is_member: asker_is_member,
+        checks: node.divergence.own_checks(),
+    }
+    .encode()
 }
 
 /// Answers as soon as the index has been applied and is on this node's disk, or after a while.
 async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
-    let index = progress_index(body).ok_or("the message is malformed")?;
+    let index = decode_u64(body).ok_or("the message is malformed")?;
     let running = node.running.get().ok_or("the node is starting")?;
     // Where it takes long, how far it is has to do.
-    let _in_time = tokio::time::timeout(PROGRESS_MAX, running.wait_durable(index)).await;
+    let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, running.wait_durable(index)).await;
     Ok(Bytes::copy_from_slice(&running.durable().to_le_bytes()))
 }
 

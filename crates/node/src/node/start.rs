@@ -24,8 +24,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
 use crate::cluster::addresses;
-use crate::cluster::directory_check::{self, Recalled};
-use crate::cluster::formation::{self, FormRequest, Found, Membership, Newcomer};
+use crate::cluster::directory_check::{self, CheckResult};
+use crate::cluster::formation::{self, AssignedIdentity, FormRequest, Membership, Newcomer};
 use crate::log::batch::Origin;
 use crate::membership::rules;
 use crate::node::memory_limit;
@@ -34,21 +34,21 @@ use crate::node::relay;
 use crate::node::supervision;
 use crate::node::{Error, Inner, Phase, Running};
 use crate::node::{departures, health, readiness};
-use crate::replication::agreed_time::AgreedTime;
-use crate::replication::barrier::{Barriers, Source};
-use crate::replication::contact::Contact;
-use crate::replication::forwarding::Driver;
+use crate::replication::cluster_clock::ClusterClock;
+use crate::replication::forwarding::Forwarder;
 use crate::replication::leader::Leader;
+use crate::replication::leader_probe::LeaderProbe;
+use crate::replication::read_index::{ReadIndexQueue, ReadIndexSource};
 use crate::replication::{self, ledger};
-use crate::requests::pipeline::Pipeline;
-use crate::requests::upkeep;
+use crate::requests::batcher::Batcher;
+use crate::requests::internal_requests;
 use crate::state::first_password;
 use crate::state::machine::{Machine, SharedState};
 use crate::state::reclaim::Reclaimer;
 use crate::state::traced::{Traced, Tracer};
 
 /// How often a recovery says how far it is.
-const TELL_PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Who a node is since this start.
 fn identity_of(directory: &DataDir) -> PeerIdentity {
@@ -60,12 +60,12 @@ fn identity_of(directory: &DataDir) -> PeerIdentity {
 }
 
 /// How far its data goes.
-fn mine_of(directory: &DataDir) -> directory_check::Mine {
+fn position_of(directory: &DataDir) -> directory_check::LocalLog {
     let log = directory.log.state();
     let covered = directory.snapshots.list().into_iter().filter_map(|info| info.manifest.last_log_id).max();
     // A corrupt last group is fetched again, which needs no new identity.
     let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.last);
-    directory_check::Mine {
+    directory_check::LocalLog {
         last: log.last.max(covered).max(corrupt).unwrap_or_default(),
         term: log.vote.map_or(0, |vote| vote.leader.term),
     }
@@ -73,7 +73,7 @@ fn mine_of(directory: &DataDir) -> directory_check::Mine {
 
 /// Notes the last vote that others remember, if it is not in the log: with another one in the same term there could be
 /// two leaders.
-async fn remember_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<quorate_storage::Error>> {
+async fn restore_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<quorate_storage::Error>> {
     let own = directory.log.state().vote.map(|vote| vote.leader).unwrap_or_default();
     if leader <= own {
         return Ok(());
@@ -84,10 +84,10 @@ async fn remember_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<
         "the log has lost a vote of this node; restoring it"
     );
     let (done, saved) = oneshot::channel();
-    let tell = move |result| {
-        let _told = done.send(result);
+    let on_saved = move |result| {
+        let _receiver_dropped = done.send(result);
     };
-    directory.log.save_vote(Vote { leader, committed: false }, tell);
+    directory.log.save_vote(Vote { leader, committed: false }, on_saved);
     // A log that is closed meanwhile ends the node in another way.
     saved.await.unwrap_or(Ok(()))
 }
@@ -111,11 +111,11 @@ impl Startup {
             started = self.start() => match started {
                 Ok(()) => {
                     tracing::info!("serving");
-                    inner.enter(Phase::Serving);
+                    inner.set_phase(Phase::Serving);
                 }
                 Err(error) => {
                     tracing::error!(%error, "fatal error; stopping the node");
-                    inner.enter(Phase::Failed(error));
+                    inner.set_phase(Phase::Failed(error));
                 }
             }
         }
@@ -126,42 +126,42 @@ impl Startup {
         let disk = match &self.disk {
             Some(disk) => disk.clone(),
             None => {
-                let folder = &self.inner.options.data_dir;
-                let at_folder = |error: std::io::Error| {
-                    std::io::Error::new(error.kind(), format!("{}: {error}", folder.display()))
+                let dir = &self.inner.options.data_dir;
+                let with_path = |error: std::io::Error| {
+                    std::io::Error::new(error.kind(), format!("{}: {error}", dir.display()))
                 };
-                let disk = RealDisk::new(folder).map_err(at_folder);
+                let disk = RealDisk::new(dir).map_err(with_path);
                 Arc::new(disk.map_err(system("cannot create the data directory"))?)
             }
         };
-        let (directory, remembered) = self.directory(&disk).await?;
+        let (directory, remembered) = self.open_data_dir(&disk).await?;
         let reclaimer = match self.executor {
             Executor::Thread => Reclaimer::threaded().map_err(system("cannot start a thread"))?,
             Executor::Inline | Executor::Later(_) => Reclaimer::inline(),
         };
-        self.consensus(directory, remembered, disk, reclaimer).await
+        self.start_raft(directory, remembered, disk, reclaimer).await
     }
 
     /// Opens the data directory, after finding out who this node is if it does not say. With it comes the last entry that
     /// others remember.
-    async fn directory(&mut self, disk: &Arc<dyn Disk>) -> Result<(DataDir, Option<LogId>), Error> {
+    async fn open_data_dir(&mut self, disk: &Arc<dyn Disk>) -> Result<(DataDir, Option<LogId>), Error> {
         let storage = |error| Error::Storage(Arc::new(error));
         let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
-        DataDir::finish_aside(disk.as_ref()).map_err(storage)?;
+        DataDir::finish_quarantine(disk.as_ref()).map_err(storage)?;
         let known = Identity::load(disk.as_ref()).map_err(storage)?;
         if let Some(identity) = known.filter(|identity| identity.cluster_id.is_some()) {
             let directory = self.open(disk, identity.node_id)?;
-            let recalled = match directory.lost() {
-                Some(why) => Recalled { lost: Some(why), ..Recalled::default() },
+            let recalled = match directory.data_loss() {
+                Some(why) => CheckResult { lost: Some(why), ..CheckResult::default() },
                 None => {
-                    let tell = |why| self.inner.starting(why);
+                    let report = |why| self.inner.report_startup(why);
                     let me = identity_of(&directory);
-                    directory_check::recall(
+                    directory_check::check(
                         &self.inner.options.membership,
                         &self.inner.peers,
                         me,
-                        mine_of(&directory),
-                        tell,
+                        position_of(&directory),
+                        report,
                     )
                     .await
                     .map_err(system("another process is running as this node"))?
@@ -169,16 +169,16 @@ impl Startup {
             };
             let Some(why) = recalled.lost else {
                 let corrupt = directory.corrupt_tail.as_ref().and_then(|tail| tail.vote).unwrap_or_default();
-                remember_vote(&directory, recalled.vote.max(corrupt.leader)).await.map_err(Error::Storage)?;
+                restore_vote(&directory, recalled.vote.max(corrupt.leader)).await.map_err(Error::Storage)?;
                 self.inner.peers.transport().set_identity(identity_of(&directory));
-                return Ok((directory, recalled.remembered));
+                return Ok((directory, recalled.committed));
             };
             // The data is older than what this node has promised: it must not vote on its strength.
             tracing::error!(%why, "the log was rolled back; quarantining the data and rejoining as a new member");
             drop(directory);
-            DataDir::set_aside(disk.as_ref(), &why).map_err(storage)?;
+            DataDir::quarantine(disk.as_ref(), &why).map_err(storage)?;
         }
-        if self.inner.options.membership.names_nobody() {
+        if self.inner.options.membership.has_no_addresses() {
             // It would wait for ever: nobody knows of this node either.
             let why = "the data directory holds no cluster data, and neither peers nor join addresses are configured";
             let source = Arc::new(std::io::Error::new(std::io::ErrorKind::InvalidInput, why));
@@ -186,9 +186,9 @@ impl Startup {
         }
         // From here on others may take this node into a new cluster, unless it had one: that one may still hold its
         // data.
-        let is_blank = !DataDir::was_set_aside(disk.as_ref());
+        let is_blank = !DataDir::has_quarantine(disk.as_ref());
         self.inner.is_blank.store(is_blank, Ordering::Release);
-        let (found, durable) = self.find(is_blank).await;
+        let (found, durable) = self.find_cluster(is_blank).await;
         let mut directory = self.open(disk, found.node_id)?;
         directory.set_cluster_id(found.cluster_id).map_err(storage)?;
         self.inner.peers.transport().set_identity(identity_of(&directory));
@@ -218,7 +218,7 @@ impl Startup {
     }
 
     /// Finds this node's cluster; the sender is to be told when the identity is durable.
-    async fn find(&mut self, may_form: bool) -> (Found, Option<oneshot::Sender<()>>) {
+    async fn find_cluster(&mut self, may_form: bool) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
         let inner = self.inner.clone();
         let drawn = (u128::from((self.seeds)()) << 64 | u128::from((self.seeds)())).max(1);
         let new_cluster_id = may_form.then_some(drawn);
@@ -228,17 +228,18 @@ impl Startup {
             feature_level: inner.options.feature_level,
         };
         let mut last = String::new();
-        let found = formation::find(&newcomer, &inner.peers, new_cluster_id, &mut self.formed, |why| {
-            if why != last {
-                last.clone_from(&why);
-                inner.starting(why);
-            }
-        });
+        let found =
+            formation::obtain_identity(&newcomer, &inner.peers, new_cluster_id, &mut self.formed, |why| {
+                if why != last {
+                    last.clone_from(&why);
+                    inner.report_startup(why);
+                }
+            });
         found.await
     }
 
     /// Starts consensus and everything that runs on it.
-    async fn consensus(
+    async fn start_raft(
         &mut self,
         directory: DataDir,
         remembered: Option<LogId>,
@@ -247,17 +248,17 @@ impl Startup {
     ) -> Result<(), Error> {
         let inner = self.inner.clone();
         let raft_error = |error| Error::Raft(Arc::new(error));
-        inner.starting("recovering the data".into());
+        inner.report_startup("recovering the data".into());
         let identity = inner.peers.transport().identity();
         let me = identity.node;
         let origin = Origin { node: me, incarnation: identity.incarnation };
         let shared = inner.shared.clone();
-        let pipeline = Pipeline::new(origin, inner.options.limits.clone());
+        let batcher = Batcher::new(origin, inner.options.limits.clone());
         let machine = Machine::new(
             shared.clone(),
-            pipeline.clone(),
-            inner.front.clone(),
-            inner.waits.clone(),
+            batcher.clone(),
+            inner.context.clone(),
+            inner.blocked_clients.clone(),
             reclaimer,
             inner.divergence.clone(),
             inner.options.feature_level,
@@ -269,27 +270,27 @@ impl Startup {
             machine,
             transport: inner.peers.transport().clone(),
             executor: self.executor,
-            remembered,
+            peer_committed: remembered,
             missing: directory.corrupt_tail.as_ref().and_then(|tail| tail.last),
         };
-        addresses::list(&inner.options.membership, inner.peers.transport());
-        let telling = tell_progress(inner.clone(), shared.clone(), directory.log.clone());
+        addresses::seed_transport(&inner.options.membership, inner.peers.transport());
+        let progress = log_progress(inner.clone(), shared.clone(), directory.log.clone());
         let started = tokio::select! {
             biased;
             started = Raft::start(me, raft_options(&inner.options), components) => started,
-            never = telling => match never {},
+            never = progress => match never {},
         };
         // No `.await` from here until `running` is set: a stop would cancel this task, and nobody would end consensus.
         let raft = started.map_err(raft_error)?;
-        let time = AgreedTime::new(inner.clock.clone(), shared.clock());
+        let time = ClusterClock::new(inner.clock.clone(), shared.clock());
         let (leader, proposals) = Leader::new(time, inner.peers.clone());
-        let barriers = Barriers::new(inner.options.limits.hold);
-        let source = Source {
+        let barriers = ReadIndexQueue::new(inner.options.limits.hold);
+        let source = ReadIndexSource {
             raft: raft.clone(),
             leader: leader.clone(),
             shared: shared.clone(),
             peers: inner.peers.clone(),
-            is_unanswered: Arc::default(),
+            lease_unanswered: Arc::default(),
             wall: inner.clock.clone(),
             lease_ends: Arc::default(),
         };
@@ -301,13 +302,13 @@ impl Startup {
             peers: inner.peers.clone(),
             local: inner.clone(),
             leader: leader.clone(),
-            pipeline: pipeline.clone(),
-            changing: tokio::sync::Mutex::new(()),
+            pipeline: batcher.clone(),
+            change_lock: tokio::sync::Mutex::new(()),
         });
-        let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.essential);
-        let driver = Driver {
+        let (seeds, stop, tasks) = (self.seeds.clone(), inner.stop.clone(), &inner.critical_tasks);
+        let driver = Forwarder {
             peers: inner.peers.clone(),
-            pipeline: pipeline.clone(),
+            pipeline: batcher.clone(),
             raft: raft.clone(),
             leader: leader.clone(),
             shared: shared.clone(),
@@ -316,47 +317,50 @@ impl Startup {
             leader.clone().run(raft.clone(), shared.clone(), move || seeds(), proposals, stop.clone());
         tasks.spawn("leader", leading);
         tasks.spawn("batches", driver.run(stop.clone()));
-        tasks.spawn("cluster", cluster.clone().run(stop.clone()));
+        tasks.spawn("cluster", cluster.clone().run_reconciler(stop.clone()));
         if self.disk.is_none() {
-            let keeping = ledger::keep(directory.ledger.clone(), raft.clone(), stop.clone());
+            let keeping = ledger::run(directory.ledger.clone(), raft.clone(), stop.clone());
             tasks.spawn("ledger", keeping);
         }
-        tasks.spawn_once("members", supervision::members(inner.clone(), raft.clone(), disk));
+        tasks.spawn_once("members", supervision::monitor_peers(inner.clone(), raft.clone(), disk));
         // It only writes log lines.
-        inner.tasks.spawn(supervision::leadership(raft.clone(), stop.clone()));
-        tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), pipeline.clone()));
-        tasks.spawn("uses", supervision::uses(inner.clone(), pipeline.clone()));
-        tasks.spawn("subscriptions", supervision::subscriptions(inner.clone(), pipeline.clone()));
-        let forgetting = departures::forget_subscriptions(inner.clone(), raft.clone(), pipeline.clone());
+        inner.tasks.spawn(supervision::log_leader_changes(raft.clone(), stop.clone()));
+        tasks.spawn("memory limit", memory_limit::keep_reported(inner.clone(), batcher.clone()));
+        tasks.spawn("uses", supervision::report_key_accesses(inner.clone(), batcher.clone()));
+        tasks.spawn("subscriptions", supervision::report_subscriptions(inner.clone(), batcher.clone()));
+        let forgetting = departures::remove_stale_subscriptions(inner.clone(), raft.clone(), batcher.clone());
         tasks.spawn("absent nodes", forgetting);
         tasks.spawn("departures", departures::detect(inner.clone(), raft.clone()));
         inner.tasks.spawn(health::log_changes(inner.clone()));
         tasks.spawn(
             "silent waiters",
-            supervision::silent_waiters(inner.clone(), raft.clone(), leader.clone()),
+            supervision::propose_node_timeouts(inner.clone(), raft.clone(), leader.clone()),
         );
-        let (waits, waiting, waits_stop) = (inner.waits.clone(), pipeline.clone(), stop.clone());
+        let (waits, waiting, waits_stop) = (inner.blocked_clients.clone(), batcher.clone(), stop.clone());
         tasks.spawn("waiting clients", async move {
-            waits_stop.run_until_cancelled(upkeep::end_waits(&waits, &waiting)).await.unwrap_or_default();
+            waits_stop
+                .run_until_cancelled(internal_requests::unblock_abandoned(&waits, &waiting))
+                .await
+                .unwrap_or_default();
         });
         let (running_barriers, running_source, barrier_stop) =
             (barriers.clone(), source.clone(), stop.clone());
         tasks.spawn("barriers", async move { running_barriers.run(running_source, barrier_stop).await });
         let NodeOptions { staleness_max, election, .. } = inner.options;
         let timeout = replication::health::timeout(staleness_max, inner.options.limits.hold, election);
-        let contact = Arc::new(Contact::new(source.clone(), pipeline.clone(), staleness_max, timeout));
-        let (asking, asking_stop) = (contact.clone(), stop.clone());
+        let contact = Arc::new(LeaderProbe::new(source.clone(), batcher.clone(), staleness_max, timeout));
+        let (probe, probe_stop) = (contact.clone(), stop.clone());
         tasks.spawn("contact", async move {
-            asking_stop.run_until_cancelled(asking.run()).await.unwrap_or_default();
+            probe_stop.run_until_cancelled(probe.run()).await.unwrap_or_default();
         });
-        let (first_pipeline, first_source) = (pipeline.clone(), source.clone());
+        let (first_pipeline, first_source) = (batcher.clone(), source.clone());
         let running = Running {
             identity,
             raft: raft.clone(),
             shared,
-            pipeline,
+            batcher,
             leader,
-            barriers,
+            read_index: barriers,
             source,
             contact,
             cluster,
@@ -365,23 +369,28 @@ impl Startup {
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
         // Once a leader is heard of nobody needs it any more.
         let settling = inner.clone();
-        let is_settled = move || settling.is_settled.load(Ordering::Acquire);
-        let asking = addresses::ask_around(inner.options.membership.clone(), inner.peers.clone(), is_settled);
-        let asking_stop = stop.clone();
-        inner.tasks.spawn(async move { asking_stop.run_until_cancelled(asking).await.unwrap_or_default() });
-        inner.front.clients.set_number(rules::number_of(identity.node));
-        inner.essential.spawn("relay", relay::run(inner.clone()));
+        let is_settled = move || settling.is_caught_up.load(Ordering::Acquire);
+        let discovery =
+            addresses::discover_peers(inner.options.membership.clone(), inner.peers.clone(), is_settled);
+        let discovery_stop = stop.clone();
+        inner
+            .tasks
+            .spawn(async move { discovery_stop.run_until_cancelled(discovery).await.unwrap_or_default() });
+        inner.context.clients.set_number(rules::number_of(identity.node));
+        inner.critical_tasks.spawn("relay", relay::run(inner.clone()));
         // From now on: what the start waits for may never come without consensus.
-        inner.essential.spawn("consensus", supervision::consensus(raft.clone()));
+        inner.critical_tasks.spawn("consensus", supervision::wait_for_raft_exit(raft.clone()));
         self.form_or_wait(&raft).await?;
-        readiness::reach(&inner, &first_source).await;
+        readiness::catch_up(&inner, &first_source).await;
         if let Some(password) = &inner.options.first_password {
-            let is_settled = || inner.is_settled.load(Ordering::Acquire);
-            let tell = |why| inner.starting(why);
-            first_password::put(password, &first_pipeline, &inner.shared, is_settled, tell).await;
+            let is_settled = || inner.is_caught_up.load(Ordering::Acquire);
+            let report = |why| inner.report_startup(why);
+            first_password::propose(password, &first_pipeline, &inner.shared, is_settled, report).await;
         }
-        if !inner.is_settled.load(Ordering::Acquire) {
-            inner.essential.spawn_once("readiness", readiness::reach_later(inner.clone(), first_source));
+        if !inner.is_caught_up.load(Ordering::Acquire) {
+            inner
+                .critical_tasks
+                .spawn_once("readiness", readiness::catch_up_later(inner.clone(), first_source));
         }
         Ok(())
     }
@@ -414,7 +423,7 @@ impl Startup {
         while raft.members().nodes.is_empty() {
             if !has_log
                 && let Membership::Static { number, peers } = &inner.options.membership
-                && formation::forms(*number, peers)
+                && formation::is_founder(*number, peers)
                 && inner.peers.transport().identity().node == rules::first_id(*number)
                 && let Some(first) =
                     formation::first_members(*number, peers, &inner.peers, cluster, &inner.options.announce)
@@ -425,7 +434,7 @@ impl Startup {
                     Err(error) => return Err(Error::Raft(Arc::new(error))),
                 }
             }
-            inner.starting("waiting for contact with the cluster".into());
+            inner.report_startup("waiting for contact with the cluster".into());
             tokio::select! {
                 Ok(()) = members.changed() => {}
                 () = tokio::time::sleep(Duration::from_millis(200)) => {}
@@ -437,11 +446,11 @@ impl Startup {
 
 /// Says how far the recovery is, for as long as it takes: a snapshot to read, then entries to apply, up to
 /// `snapshot_log_bytes` of them and more where the last snapshot failed.
-async fn tell_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> Infallible {
+async fn log_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> Infallible {
     loop {
-        tokio::time::sleep(TELL_PROGRESS).await;
+        tokio::time::sleep(PROGRESS_LOG_INTERVAL).await;
         let (applied, last) = (shared.applied(), log.state().last.map_or(0, |last| last.index));
-        inner.starting(match applied {
+        inner.report_startup(match applied {
             0 => "recovering the data: loading the snapshot".to_owned(),
             applied => format!("recovering the data: applied {applied} of {last} log entries"),
         });
@@ -468,20 +477,23 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_vote_that_others_remember_is_given_once() {
+    async fn a_vote_that_peers_remember_is_restored() {
         let options = DataDirOptions { executor: Executor::Inline, ..DataDirOptions::new(NodeId(3)) };
         let directory = DataDir::open(Arc::new(SimDisk::new(1)), options).expect("a directory");
         let vote = |term, node| LeaderId { term, node };
-        for (others_say, holds) in [
+        for (remembered, expected) in [
             (vote(0, 0), None),
             (vote(5, 2), Some(vote(5, 2))),
             // Older ones say nothing new.
             (vote(5, 1), Some(vote(5, 2))),
             (vote(6, 3), Some(vote(6, 3))),
         ] {
-            remember_vote(&directory, others_say).await.expect("it is written");
+            restore_vote(&directory, remembered).await.expect("it is written");
             let known = directory.log.state().vote;
-            assert_eq!(known.map(|known| (known.leader, known.committed)), holds.map(|vote| (vote, false)));
+            assert_eq!(
+                known.map(|known| (known.leader, known.committed)),
+                expected.map(|vote| (vote, false))
+            );
         }
     }
 }

@@ -27,27 +27,27 @@ use crate::log::batch::{self, Origin};
 use crate::membership::rules;
 use crate::node::{Error, Inner, Node, Phase, REMOVED};
 use crate::replication::leader::{Leader, Proposal};
-use crate::replication::peers::HEARD_MAX;
-use crate::requests::pipeline::Pipeline;
-use crate::requests::upkeep;
-use crate::state::divergence::Verdict;
+use crate::replication::peers::LIVENESS_TIMEOUT;
+use crate::requests::batcher::Batcher;
+use crate::requests::internal_requests;
+use crate::state::divergence::Comparison;
 use crate::state::shared::Replicated;
 
 /// How often the log is told of reads.
-const TELL_USES: Duration = Duration::from_millis(250);
+const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often every other member is pinged, for its clock, and to hear whether it is there.
-const PING: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The same until the clocks of a quorum are known: no leader begins without them.
-const PING_FIRST: Duration = Duration::from_millis(100);
+const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ends the node when a task has ended that it cannot live without. It leaves the cluster's work to the others, and
 /// its process goes on to say why.
-pub(crate) async fn ends(inner: Arc<Inner>) {
+pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
     let ended = tokio::select! {
         // A stop of the node ends its tasks after that.
         biased;
         () = inner.stop.cancelled() => return,
-        ended = inner.essential.ended() => ended,
+        ended = inner.critical_tasks.ended() => ended,
     };
     // Most tasks end with consensus: then it says why.
     let consensus = inner.running.get().and_then(|running| running.raft.metrics().error);
@@ -59,27 +59,27 @@ pub(crate) async fn ends(inner: Arc<Inner>) {
         },
     };
     tracing::error!(%error, "fatal error; stopping the node");
-    inner.enter(Phase::Failed(error));
-    inner.waits.close();
+    inner.set_phase(Phase::Failed(error));
+    inner.blocked_clients.close();
     if let Some(running) = inner.running.get() {
-        running.pipeline.close();
+        running.batcher.close();
     }
     inner.stop.cancel();
     if let Some(running) = inner.running.get() {
-        running.end_consensus().await;
+        running.shut_down_raft().await;
     }
     inner.peers.transport().shutdown().await;
 }
 
 /// Returns when consensus has ended by itself.
-pub(crate) async fn consensus(raft: Raft) {
+pub(crate) async fn wait_for_raft_exit(raft: Raft) {
     let mut metrics = raft.metrics_watch();
     // Nothing is told any more where it has ended without a word.
     let _ended = metrics.wait_for(|metrics| metrics.error.is_some()).await;
 }
 
 /// Logs who leads.
-pub(crate) async fn leadership(raft: Raft, stop: CancellationToken) {
+pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
     let mut leadership = raft.leadership();
     let mut last = None;
     loop {
@@ -101,34 +101,34 @@ pub(crate) async fn leadership(raft: Raft, stop: CancellationToken) {
 }
 
 /// Tells the log which keys this node's reads have used.
-pub(crate) async fn uses(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
-    let telling = async {
+pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
+    let reporting = async {
         loop {
-            upkeep::touch(&inner.front.uses.next().await, &pipeline).await;
-            tokio::time::sleep(TELL_USES).await;
+            internal_requests::touch(&inner.context.key_accesses.next().await, &pipeline).await;
+            tokio::time::sleep(ACCESS_REPORT_INTERVAL).await;
         }
     };
-    inner.stop.run_until_cancelled(telling).await;
+    inner.stop.run_until_cancelled(reporting).await;
 }
 
 /// Tells the log of subscriptions that have ended.
-pub(crate) async fn subscriptions(inner: Arc<Inner>, pipeline: Arc<Pipeline>) {
+pub(crate) async fn report_subscriptions(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
     let me = pipeline.origin().node.0;
-    if inner.shared.read_patiently(|replicated| replicated.state.subscriptions.has(me)).await {
+    if inner.shared.read_async(|replicated| replicated.state.subscriptions.has(me)).await {
         // They are from before this start.
-        inner.front.notifications.doubt();
+        inner.context.notifications.request_recount();
     }
     tokio::select! {
         () = inner.stop.cancelled() => {}
-        () = upkeep::count_subscriptions(&inner.front.notifications, &pipeline) => {}
+        () = internal_requests::count_subscriptions(&inner.context.notifications, &pipeline) => {}
     }
 }
 
 /// On the leader: has the waiters of nodes go that it does not hear of, before they take what nobody is there to get,
 /// and what they have taken go back.
-pub(crate) async fn silent_waiters(inner: Arc<Inner>, raft: Raft, leader: Arc<Leader>) {
+pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader: Arc<Leader>) {
     let me = inner.peers.transport().identity().node;
-    let mut rounds = inner.peers.transport().rounds().every(PING);
+    let mut rounds = inner.peers.transport().ticker().every(PING_INTERVAL);
     let mut leading_since: Option<Instant> = None;
     loop {
         tokio::select! {
@@ -140,26 +140,26 @@ pub(crate) async fn silent_waiters(inner: Arc<Inner>, raft: Raft, leader: Arc<Le
             continue;
         }
         // A leader has to have had the time to hear of the others.
-        if leading_since.get_or_insert_with(Instant::now).elapsed() < HEARD_MAX {
+        if leading_since.get_or_insert_with(Instant::now).elapsed() < LIVENESS_TIMEOUT {
             continue;
         }
         // Whether anybody waits there, or only what was given is still open.
         let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
             let State { waiters, hand_overs, .. } = &replicated.state;
-            let given = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
+            let pending = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
             let waiting = waiters.iter().map(|(_, waiter)| ((waiter.node, waiter.incarnation), true));
-            let all = given.chain(waiting);
+            let all = pending.chain(waiting);
             all.map(|((node, incarnation), waits)| (Origin { node: NodeId(node), incarnation }, waits))
                 .collect()
         };
-        let origins = inner.shared.read_patiently(origins).await;
+        let origins = inner.shared.read_async(origins).await;
         for (origin, waits) in origins {
-            if origin.node != me && !inner.peers.heard_of(origin.node) {
+            if origin.node != me && !inner.peers.is_alive(origin.node) {
                 if waits {
                     tracing::warn!(node = %origin.node, "peer unreachable; removing its blocked clients from the wait queues");
                 }
                 // Where it is refused, the next round says it again.
-                leader.propose(Proposal { data: batch::silence(origin), refused: Box::new(|_| ()) });
+                leader.propose(Proposal { data: batch::node_timeout(origin), on_rejected: Box::new(|_| ()) });
             }
         }
     }
@@ -187,11 +187,11 @@ impl Inner {
 }
 
 /// Samples the other members' clocks, notes who is alive, and compares states and memberships.
-pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) {
+pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) {
     let me = inner.peers.transport().identity().node;
-    let heard = Arc::new(Heard::default());
-    let mut unheard = Unheard::default();
-    let mut clocks = Clocks::default();
+    let results = Arc::new(PingResults::default());
+    let mut reachability = Reachability::default();
+    let mut clocks = ClockSkew::default();
     let node = Node { inner: inner.clone() };
     let mut next = Instant::now();
     loop {
@@ -202,24 +202,28 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
         let members = raft.members();
         let voters = rules::voters(&members);
         if !inner.is_simulated {
-            inner.peers.rooms.look(inner.options.process_memory_max);
+            inner.peers.memory.measure(inner.options.process_memory_max);
         }
-        inner.peers.rooms.judge(voters.iter().copied(), me);
+        inner.peers.memory.update_effective(voters.iter().copied(), me);
         let knows_time = !voters.is_empty() && inner.clock.sampled() >= rules::others_in_quorum(&members);
-        next = inner.peers.transport().rounds().next(if knows_time { PING } else { PING_FIRST });
+        next = inner.peers.transport().ticker().next(if knows_time {
+            PING_INTERVAL
+        } else {
+            INITIAL_PING_INTERVAL
+        });
         for node in members.nodes.into_keys().filter(|node| *node != me) {
-            match unheard.look(node, inner.peers.heard_of(node), Instant::now()) {
-                Some(Change::Silent) => {
-                    let error = heard.errors.lock().remove(&node).unwrap_or_default();
-                    tracing::warn!(%node, error, "peer unreachable for {} s", HEARD_MAX.as_secs());
+            match reachability.update(node, inner.peers.is_alive(node), Instant::now()) {
+                Some(Change::Unreachable) => {
+                    let error = results.errors.lock().remove(&node).unwrap_or_default();
+                    tracing::warn!(%node, error, "peer unreachable for {} s", LIVENESS_TIMEOUT.as_secs());
                 }
-                Some(Change::Back) => tracing::info!(%node, "peer reachable again"),
+                Some(Change::Reachable) => tracing::info!(%node, "peer reachable again"),
                 None => {}
             }
-            tokio::spawn(ping(inner.clone(), heard.clone(), node, voters.contains(&node)));
+            tokio::spawn(ping(inner.clone(), results.clone(), node, voters.contains(&node)));
         }
         for (node, ahead_ms) in node.clocks_ahead() {
-            match clocks.look(node, ahead_ms) {
+            match clocks.update(node, ahead_ms) {
                 Some(true) => {
                     tracing::warn!(
                         node,
@@ -232,58 +236,58 @@ pub(crate) async fn members(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) 
                 None => {}
             }
         }
-        if let Some(index) = heard.removed(inner.shared.membership_of(me)) {
-            return removed(&inner, index).await;
+        if let Some(index) = results.removed(inner.shared.membership_of(me)) {
+            return stop_as_removed(&inner, index).await;
         }
         let others: Vec<_> = voters.iter().copied().filter(|node| *node != me).collect();
-        match inner.divergence.verdict(&others, voters.len() / 2 + 1) {
-            Verdict::Fine => {}
-            Verdict::Disputed { index } => {
+        match inner.divergence.compare(&others, voters.len() / 2 + 1) {
+            Comparison::Consistent => {}
+            Comparison::Disputed { index } => {
                 tracing::error!(
                     index,
                     "state divergence detected: the nodes' digests differ at this entry, and no majority agrees"
                 )
             }
-            Verdict::Diverged { index } => return diverged(&inner, disk.as_ref(), index).await,
+            Comparison::Diverged { index } => return stop_as_diverged(&inner, disk.as_ref(), index).await,
         }
     }
 }
 
-async fn ping(inner: Arc<Inner>, heard: Arc<Heard>, node: NodeId, votes: bool) {
+async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_voter: bool) {
     let sent = Instant::now();
-    let pong = match inner.peers.ping(node, PING).await {
+    let pong = match inner.peers.ping(node, PING_INTERVAL).await {
         Ok(pong) => pong,
         Err(error) => {
-            heard.errors.lock().insert(node, error.to_string());
+            results.errors.lock().insert(node, error.to_string());
             if matches!(error, CallError::Rejected { .. }) {
                 former_cluster::invite(&inner.peers, node, &inner.options.announce.peer).await;
             }
             return;
         }
     };
-    inner.divergence.heard(node, pong.checks);
+    inner.divergence.record_peer(node, pong.checks);
     inner.peers.note_applied(node, pong.applied, inner.shared.applied());
     // If this process was paused meanwhile, the sample is old.
-    if votes && sent.elapsed() <= PING {
+    if is_voter && sent.elapsed() <= PING_INTERVAL {
         inner.clock.sample(node, pong.wall, sent.elapsed());
     }
-    if !pong.asker_is_member {
-        let mut without = heard.without_this_node.lock();
+    if !pong.sender_is_member {
+        let mut without = results.non_member_index.lock();
         *without = (*without).max(pong.applied);
     }
-    inner.peers.look_whether_open(node, PING).await;
+    inner.peers.poll_readiness(node, PING_INTERVAL).await;
 }
 
 /// What pings have brought.
 #[derive(Debug, Default)]
-struct Heard {
+struct PingResults {
     /// Why the last ping to each node failed.
     errors: Mutex<BTreeMap<NodeId, String>>,
     /// The highest log index for which another node said that this one is no member.
-    without_this_node: Mutex<u64>,
+    non_member_index: Mutex<u64>,
 }
 
-impl Heard {
+impl PingResults {
     /// The log index at which this node is known to be no member any more, given what it knows itself: whether
     /// it is a member, and after which entry.
     ///
@@ -291,81 +295,81 @@ impl Heard {
     /// was a member, and is none at a later index, is none for good. A node that has not yet seen the entry that makes
     /// it a member is told that it is none as well, but of an earlier index than that entry's.
     fn removed(&self, (is_member, applied): (bool, u64)) -> Option<u64> {
-        let without = *self.without_this_node.lock();
+        let without = *self.non_member_index.lock();
         (is_member && without > applied).then_some(without)
     }
 }
 
 /// Who has been told to be silent, so that nobody is told twice.
 #[derive(Debug, Default)]
-struct Unheard {
-    met: BTreeMap<NodeId, Instant>,
-    silent: BTreeSet<NodeId>,
+struct Reachability {
+    first_seen: BTreeMap<NodeId, Instant>,
+    unreachable: BTreeSet<NodeId>,
 }
 
 /// What is worth a line in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
-    Silent,
-    Back,
+    Unreachable,
+    Reachable,
 }
 
-impl Unheard {
-    fn look(&mut self, node: NodeId, is_heard: bool, now: Instant) -> Option<Change> {
-        let met = *self.met.entry(node).or_insert(now);
-        if is_heard {
-            return self.silent.remove(&node).then_some(Change::Back);
+impl Reachability {
+    fn update(&mut self, node: NodeId, is_reachable: bool, now: Instant) -> Option<Change> {
+        let first_seen = *self.first_seen.entry(node).or_insert(now);
+        if is_reachable {
+            return self.unreachable.remove(&node).then_some(Change::Reachable);
         }
         // A node that was met just now has not had the time to answer.
-        (now - met >= HEARD_MAX && self.silent.insert(node)).then_some(Change::Silent)
+        (now - first_seen >= LIVENESS_TIMEOUT && self.unreachable.insert(node)).then_some(Change::Unreachable)
     }
 }
 
 /// Whose clock has been told to be wrong.
 #[derive(Debug, Default)]
-struct Clocks {
-    wrong: BTreeSet<u64>,
+struct ClockSkew {
+    skewed: BTreeSet<u64>,
 }
 
-impl Clocks {
+impl ClockSkew {
     /// Whether a clock is wrong, if that is news. Between right and wrong there is a gap, so that none goes to and fro.
-    fn look(&mut self, node: u64, ahead_ms: i64) -> Option<bool> {
-        let (apart, most) = (u128::from(ahead_ms.unsigned_abs()), APART_MAX.as_millis());
-        if apart > most {
-            return self.wrong.insert(node).then_some(true);
+    fn update(&mut self, node: u64, ahead_ms: i64) -> Option<bool> {
+        let (skew, limit) = (u128::from(ahead_ms.unsigned_abs()), APART_MAX.as_millis());
+        if skew > limit {
+            return self.skewed.insert(node).then_some(true);
         }
-        (apart <= most / 2 && self.wrong.remove(&node)).then_some(false)
+        (skew <= limit / 2 && self.skewed.remove(&node)).then_some(false)
     }
 }
 
 /// Ends all that this node does in the cluster. It lives on to tell why it serves no more.
-async fn removed(inner: &Inner, index: u64) {
+async fn stop_as_removed(inner: &Inner, index: u64) {
     tracing::error!(index, "{REMOVED}");
-    inner.enter(Phase::Removed { index });
+    inner.set_phase(Phase::Removed { index });
     let Some(running) = inner.running.get() else { return };
-    running.pipeline.close();
+    running.batcher.close();
     inner.stop.cancel();
-    running.end_consensus().await;
+    running.shut_down_raft().await;
     inner.peers.transport().shutdown().await;
 }
 
 /// Stops serving at once, and leaves a directory from which a restart joins anew.
-async fn diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
+async fn stop_as_diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
     tracing::error!(
         index,
         "the state of this node diverged from the majority; stopping. After a restart it rejoins as a new member"
     );
-    inner.enter(Phase::Failed(Error::Diverged { index }));
+    inner.set_phase(Phase::Failed(Error::Diverged { index }));
     let Some(running) = inner.running.get() else { return };
-    running.pipeline.close();
+    running.batcher.close();
     inner.stop.cancel();
-    running.end_consensus().await;
+    running.shut_down_raft().await;
     let directory = running.directory.lock().take();
     if let Some(directory) = directory {
         let _closed = directory.log.close();
     }
     if let Err(error) =
-        DataDir::set_aside(disk, &format!("the state diverged from the other nodes at entry {index}"))
+        DataDir::quarantine(disk, &format!("the state diverged from the other nodes at entry {index}"))
     {
         tracing::error!(%error, "cannot quarantine the data");
     }
@@ -377,27 +381,28 @@ mod tests {
 
     #[test]
     fn only_a_later_index_removes_a_member() {
-        let heard = Heard::default();
-        assert_eq!(heard.removed((true, 7)), None);
-        *heard.without_this_node.lock() = 7;
-        assert_eq!(heard.removed((false, 0)), None, "it has not seen itself become a member");
-        assert_eq!(heard.removed((true, 9)), None, "who said so had not seen it become a member");
-        assert_eq!(heard.removed((true, 7)), None, "the same index cannot say both");
-        assert_eq!(heard.removed((true, 6)), Some(7));
+        let results = PingResults::default();
+        assert_eq!(results.removed((true, 7)), None);
+        *results.non_member_index.lock() = 7;
+        assert_eq!(results.removed((false, 0)), None, "it has not seen itself become a member");
+        assert_eq!(results.removed((true, 9)), None, "who said so had not seen it become a member");
+        assert_eq!(results.removed((true, 7)), None, "the same index cannot say both");
+        assert_eq!(results.removed((true, 6)), Some(7));
     }
 
     #[test]
-    fn a_wrong_clock_is_told_once() {
-        let mut clocks = Clocks::default();
-        let told = [900, 1001, 999, -1500, 500, -500, i64::MIN].map(|ahead| clocks.look(2, ahead));
-        assert_eq!(told, [None, Some(true), None, None, Some(false), None, Some(true)]);
+    fn clock_skew_is_logged_once() {
+        let mut clocks = ClockSkew::default();
+        let changes = [900, 1001, 999, -1500, 500, -500, i64::MIN].map(|ahead| clocks.update(2, ahead));
+        assert_eq!(changes, [None, Some(true), None, None, Some(false), None, Some(true)]);
     }
 
     #[test]
-    fn silence_is_told_once() {
-        let (mut unheard, node, start) = (Unheard::default(), NodeId(2), Instant::now());
-        let mut look = |heard, seconds| unheard.look(node, heard, start + Duration::from_secs(seconds));
-        let told: Vec<_> = [
+    fn an_unreachable_peer_is_logged_once() {
+        let (mut reachability, node, start) = (Reachability::default(), NodeId(2), Instant::now());
+        let mut update =
+            |heard, seconds| reachability.update(node, heard, start + Duration::from_secs(seconds));
+        let changes: Vec<_> = [
             (false, 0),
             (false, 1),
             (true, 2),
@@ -408,9 +413,9 @@ mod tests {
             (false, 3700),
         ]
         .into_iter()
-        .map(|(heard, at)| look(heard, at))
+        .map(|(heard, at)| update(heard, at))
         .collect();
-        let (silent, back) = (Some(Change::Silent), Some(Change::Back));
-        assert_eq!(told, [None, None, None, silent, None, back, None, silent]);
+        let (silent, back) = (Some(Change::Unreachable), Some(Change::Reachable));
+        assert_eq!(changes, [None, None, None, silent, None, back, None, silent]);
     }
 }

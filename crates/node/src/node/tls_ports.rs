@@ -5,7 +5,7 @@
 use futures_util::future::join_all;
 
 use crate::node::Node;
-use crate::session::elsewhere;
+use crate::session::remote_clients;
 
 /// For `quorate-server`; not part of the library's API.
 #[doc(hidden)]
@@ -13,10 +13,10 @@ impl Node {
     /// The id and the advertised TLS port of each other node that replies. The port is 0 if the node has none, or does
     /// not emulate a Redis Cluster.
     pub async fn cluster_tls_ports(&self) -> Vec<(u64, u16)> {
-        let ask = async |node: quorate_raft::NodeId| {
-            let answers = self.inner.peers.ask_clients(node, elsewhere::question(&[b"TLSPORT"])).await?;
+        let query = async |node: quorate_raft::NodeId| {
+            let answers = self.inner.peers.client_ops(node, remote_clients::encode(&[b"TLSPORT"])).await?;
             Some((node.0, u16::try_from(*answers.first()?).ok()?))
         };
-        join_all(self.inner.others().into_iter().map(ask)).await.into_iter().flatten().collect()
+        join_all(self.inner.reachable_peers().into_iter().map(query)).await.into_iter().flatten().collect()
     }
 }

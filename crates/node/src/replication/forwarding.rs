@@ -16,46 +16,46 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::replication::leader::{Leader, Proposal};
-use crate::replication::peers::{Peers, TAKEN};
-use crate::requests::pipeline::{Carrier, Pipeline};
+use crate::replication::peers::{BATCH_ACCEPTED, Peers};
+use crate::requests::batcher::{Batcher, LeaderLink};
 use crate::state::shared::SharedState;
 
 /// How often waiting requests are looked at for having waited too long.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before everything open is sent again after a refusal.
-const PAUSE: Duration = Duration::from_millis(5);
+const RESEND_BACKOFF: Duration = Duration::from_millis(5);
 
 /// What the driver works with.
-pub(crate) struct Driver {
+pub(crate) struct Forwarder {
     pub(crate) peers: Peers,
-    pub(crate) pipeline: Arc<Pipeline>,
+    pub(crate) pipeline: Arc<Batcher>,
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<Leader>,
     pub(crate) shared: Arc<SharedState>,
 }
 
-impl Driver {
+impl Forwarder {
     /// Runs until `stop`.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let looking = stop.run_until_cancelled(self.look());
+        let looking = stop.run_until_cancelled(self.poll());
         tokio::join!(self.connect(stop.clone()), looking);
     }
 
     /// What is due now and then, whatever way to a leader is being looked for.
-    async fn look(&self) {
+    async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
         let mut full = false;
         loop {
             self.pipeline.expire(Instant::now());
-            self.watch_room(&mut full);
+            self.check_disk_space(&mut full);
             let slept = Instant::now();
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             if self.shared.is_busy() {
                 self.pipeline.note_busy(slept.elapsed());
             }
             if !full && self.pipeline.idle() {
                 tokio::select! {
-                    () = self.pipeline.busy() => {}
+                    () = self.pipeline.activated() => {}
                     // Disks fill with what other nodes write as well.
                     Ok(()) = metrics.changed() => {}
                 }
@@ -65,7 +65,7 @@ impl Driver {
 
     async fn connect(&self, stop: CancellationToken) {
         let mut leadership = self.raft.leadership();
-        let mut retry = tokio::time::interval(LOOK);
+        let mut retry = tokio::time::interval(POLL_INTERVAL);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Ends the tasks of the present carrier.
         let mut link = stop.child_token();
@@ -80,20 +80,20 @@ impl Driver {
                     }
                     link.cancel();
                 }
-                () = self.pipeline.trouble() => {
+                () = self.pipeline.resend_needed() => {
                     link.cancel();
                     pause = true;
                 }
                 _ = retry.tick(), if self.pipeline.disconnected() => {}
             }
             if pause {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RESEND_BACKOFF).await;
             }
             link.cancel();
             link = stop.child_token();
             let now = *leadership.borrow_and_update();
             let carrier = tokio::select! {
-                carrier = self.carrier(now, &link) => carrier,
+                carrier = self.open_link(now, &link) => carrier,
                 // A host without power answers no attempt to connect: the present leader is not to wait for its end.
                 changed = leadership.changed() => {
                     if changed.is_ok() {
@@ -107,26 +107,37 @@ impl Driver {
     }
 
     /// While the disk is full writers get an error and readers are served; it heals by itself.
-    fn watch_room(&self, full: &mut bool) {
+    fn check_disk_space(&self, full: &mut bool) {
         let metrics = self.raft.metrics();
         self.pipeline.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
         let now = metrics.is_full(&self.raft.members());
         if now != *full {
             *full = now;
-            self.pipeline.refuse(now.then_some(DISK_FULL));
+            self.pipeline.set_rejection(now.then_some(DISK_FULL));
         }
     }
 
-    async fn carrier(&self, leadership: Leadership, link: &CancellationToken) -> Option<Box<dyn Carrier>> {
+    async fn open_link(
+        &self,
+        leadership: Leadership,
+        link: &CancellationToken,
+    ) -> Option<Box<dyn LeaderLink>> {
         let leader = leadership.leader?;
         if leadership.leader_is_me {
-            return Some(Box::new(Here { leader: self.leader.clone(), pipeline: self.pipeline.clone() }));
+            return Some(Box::new(LocalLeader {
+                leader: self.leader.clone(),
+                pipeline: self.pipeline.clone(),
+            }));
         }
-        self.there(leader, link).await
+        self.open_remote_link(leader, link).await
     }
 
     /// A stream of batches to another node, with a task that hears what was refused.
-    async fn there(&self, leader: NodeId, link: &CancellationToken) -> Option<Box<dyn Carrier>> {
+    async fn open_remote_link(
+        &self,
+        leader: NodeId,
+        link: &CancellationToken,
+    ) -> Option<Box<dyn LeaderLink>> {
         let connected = tokio::select! {
             () = link.cancelled() => return None,
             connected = self.peers.transport().forward(leader) => connected,
@@ -142,7 +153,7 @@ impl Driver {
         tokio::spawn(async move {
             let listening = async {
                 while let Some((_, answer)) = answers.next().await {
-                    if answer != TAKEN {
+                    if answer != BATCH_ACCEPTED {
                         break;
                     }
                 }
@@ -151,7 +162,7 @@ impl Driver {
             };
             ended.run_until_cancelled(listening).await;
         });
-        Some(Box::new(There { sender }))
+        Some(Box::new(RemoteLeader { sender }))
     }
 }
 
@@ -159,25 +170,25 @@ impl Driver {
 pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the command was not executed";
 
 /// This node leads.
-struct Here {
+struct LocalLeader {
     leader: Arc<Leader>,
-    pipeline: Arc<Pipeline>,
+    pipeline: Arc<Batcher>,
 }
 
-impl Carrier for Here {
+impl LeaderLink for LocalLeader {
     fn send(&mut self, data: BytesMut) -> bool {
         let pipeline = self.pipeline.clone();
-        self.leader.propose(Proposal { data, refused: Box::new(move |_| pipeline.resend()) });
+        self.leader.propose(Proposal { data, on_rejected: Box::new(move |_| pipeline.resend()) });
         true
     }
 }
 
 /// Another node leads. The thread that has a batch ready sends it.
-struct There {
+struct RemoteLeader {
     sender: ForwardSender,
 }
 
-impl Carrier for There {
+impl LeaderLink for RemoteLeader {
     fn send(&mut self, data: BytesMut) -> bool {
         matches!(self.sender.try_send(data.freeze()), Ok(Some(_)))
     }

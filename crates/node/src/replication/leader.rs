@@ -4,7 +4,7 @@
 //! queue, from this node's own pipeline and from the forward streams of the others, and are proposed in that order.
 //!
 //! What it leaves to others: numbering and resending ([`crate::requests::pipeline`]), consensus (`quorate_raft`), what
-//! time it is ([`crate::replication::agreed_time`]).
+//! time it is ([`crate::replication::cluster_clock`]).
 //!
 //! Invariants: nothing is stamped before this node has applied every entry of earlier terms, because only
 //! then is it known which time was handed out last; a refused batch is reported to its sender, which sends it again, so
@@ -18,57 +18,57 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_keyspace::Millis;
-use quorate_raft::{LeaderId, Leadership, NodeId, Raft, Refused};
+use quorate_raft::{LeaderId, LeaderRejection, Leadership, NodeId, Raft};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::log::batch::{self, Stamp};
+use crate::log::batch::{self, Timestamp};
 use crate::membership::level;
-use crate::replication::agreed_time::{AgreedTime, Found};
+use crate::replication::cluster_clock::{ClusterClock, Takeover};
 use crate::replication::peers::Peers;
 use crate::state::shared::SharedState;
 
 /// Batches that may wait for the leader task.
 const INBOX_BATCHES: usize = 1024;
 /// The least distance of two ticks, and of two entries that remove what is due or evict.
-const TICKS_APART: Duration = Duration::from_millis(25);
+const TICK_INTERVAL_MIN: Duration = Duration::from_millis(25);
 /// So many ticks may follow each other at once before that distance holds, so that lone keys go in time.
-const TICKS_AT_ONCE: u32 = 8;
+const TICK_BURST_MAX: u32 = 8;
 /// An idle leader proposes a tick this often, so that the log knows what time it was when all nodes stop. Nodes that run
 /// ask for it ([`crate::replication::contact`]).
-const IDLE_TICK: Duration = Duration::from_secs(60);
+const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(60);
 /// The same below feature level 3: less than [`crate::host::clock::GRANT`].
-const IDLE_TICK_OLDER: Duration = Duration::from_millis(250);
+const LEGACY_IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// A leader looks this often whether a tick is due, as its clock may have been corrected. It makes one as often while its last
 /// stamp has not been applied: that may have been refused, and reads wait for a leader's first one.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Another node listens to stamps this often at most.
-const LISTEN: Duration = Duration::from_millis(25);
+const OBSERVE_INTERVAL: Duration = Duration::from_millis(25);
 /// The leader has every node compute a digest of its state this often.
-const CHECK: Duration = Duration::from_secs(600);
+const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a new leader tries to begin before it tries anew.
-const TAKEOVER_MAX: Duration = Duration::from_secs(5);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long another node may take to say what time it is.
-const ASK_MAX: Duration = Duration::from_millis(300);
+const TIME_QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A sealed batch on its way into the log.
 pub(crate) struct Proposal {
     /// The entry's data, stamp still empty.
     pub(crate) data: BytesMut,
     /// Told at most once, if the leader did not take it or lost it.
-    pub(crate) refused: Box<dyn FnOnce(Refused) + Send>,
+    pub(crate) on_rejected: Box<dyn FnOnce(LeaderRejection) + Send>,
 }
 
 /// What a node needs to lead.
 pub(crate) struct Leader {
     inbox: mpsc::Sender<Proposal>,
     peers: Peers,
-    pub(crate) time: AgreedTime,
+    pub(crate) time: ClusterClock,
 }
 
 impl Leader {
-    pub(crate) fn new(time: AgreedTime, peers: Peers) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
+    pub(crate) fn new(time: ClusterClock, peers: Peers) -> (Arc<Leader>, mpsc::Receiver<Proposal>) {
         let (inbox, proposals) = mpsc::channel(INBOX_BATCHES);
         (Arc::new(Leader { inbox, peers, time }), proposals)
     }
@@ -78,21 +78,21 @@ impl Leader {
         if let Err(error) = self.inbox.try_send(proposal) {
             let (mpsc::error::TrySendError::Full(proposal) | mpsc::error::TrySendError::Closed(proposal)) =
                 error;
-            (proposal.refused)(Refused::Retry("too many batches are queued"));
+            (proposal.on_rejected)(LeaderRejection::Retry("too many batches are queued"));
         }
     }
 
     /// What a read barrier tells of the time, or `None` while this node is no ready leader of `term`: what its clock shows,
     /// and below feature level 3 the least time to read at.
-    pub(crate) fn barrier_time(&self, term: u64, shared: &SharedState) -> Option<Millis> {
+    pub(crate) fn read_index_time(&self, term: u64, shared: &SharedState) -> Option<Millis> {
         // A node that applies as far as the barrier says has this level as well.
-        let stamps_decide = shared.level() >= level::STAMPS_DECIDE;
-        let least = self.time.barrier(term, || shared.clock())?;
-        if stamps_decide { self.time.stamp(term) } else { Some(least) }
+        let expiry_by_log = shared.level() >= level::EXPIRY_BY_LOG;
+        let least = self.time.read_time(term, || shared.clock())?;
+        if expiry_by_log { self.time.next_timestamp(term) } else { Some(least) }
     }
 
-    fn stamp(&self, term: u64, seed: u64) -> Option<Stamp> {
-        Some(Stamp { time: self.time.stamp(term)?, seed })
+    fn timestamp(&self, term: u64, seed: u64) -> Option<Timestamp> {
+        Some(Timestamp { time: self.time.next_timestamp(term)?, seed })
     }
 
     /// Runs until `stop`.
@@ -106,18 +106,18 @@ impl Leader {
     ) {
         // Until there is an election, a node that has just started takes the last leader that it knew for the present
         // one.
-        let old = raft.durable();
+        let log_end_at_start = raft.durable();
         let mut leadership = raft.leadership();
         let mut applied = shared.applied.subscribe();
         let mut listened = Instant::now();
         let mut leading: Option<u64> = None;
         let mut batches = Vec::with_capacity(64);
-        let mut times = StampTimes::new(Instant::now());
-        let rounds = self.peers.transport().rounds();
-        let mut timer = pin!(tokio::time::sleep(TICKS_APART));
+        let mut times = TickSchedule::new(Instant::now());
+        let rounds = self.peers.transport().ticker();
+        let mut timer = pin!(tokio::time::sleep(TICK_INTERVAL_MIN));
         loop {
             // It may ring too early, and is set again then: so most batches leave it alone.
-            let next = rounds.next(LOOK).min(Instant::now() + self.until_tick(&times, &shared));
+            let next = rounds.next(POLL_INTERVAL).min(Instant::now() + self.until_tick(&times, &shared));
             if leading.is_some() && (next < timer.deadline() || timer.is_elapsed()) {
                 timer.as_mut().reset(next);
             }
@@ -132,20 +132,20 @@ impl Leader {
                     }
                     let now = *leadership.borrow_and_update();
                     leading = now.leader_is_me.then_some(now.term);
-                    self.time.retire();
+                    self.time.step_down();
                     match leading {
                         Some(term) => {
                             self.take_over(&raft, &shared, term, &stop).await;
                             // The first stamp tells everybody what time it is.
-                            times = StampTimes::new(times.checked);
+                            times = TickSchedule::new(times.checked);
                             self.tick(&raft, &shared, term, &mut times, seeds()).await;
                         }
-                        None => self.listen(&shared, now, old),
+                        None => self.observe_timestamp(&shared, now, log_end_at_start),
                     }
                 }
                 () = &mut timer, if leading.is_some() => {
                     let Some(term) = leading else { continue };
-                    if !self.time.is_in_office() {
+                    if !self.time.is_leading() {
                         self.take_over(&raft, &shared, term, &stop).await;
                     }
                     self.tick(&raft, &shared, term, &mut times, seeds()).await;
@@ -160,32 +160,32 @@ impl Leader {
                 }
                 () = next_entry(&mut applied, listened), if leading.is_none() => {
                     listened = Instant::now();
-                    self.listen(&shared, *leadership.borrow(), old);
+                    self.observe_timestamp(&shared, *leadership.borrow(), log_end_at_start);
                 }
             }
         }
     }
 
     /// How long until this leader has to make a tick, if no batch brings a stamp before.
-    fn until_tick(&self, times: &StampTimes, shared: &SharedState) -> Duration {
-        let idle = if shared.level() < level::STAMPS_DECIDE {
-            IDLE_TICK_OLDER
+    fn until_tick(&self, times: &TickSchedule, shared: &SharedState) -> Duration {
+        let idle = if shared.level() < level::EXPIRY_BY_LOG {
+            LEGACY_IDLE_TICK_INTERVAL
         } else if shared.clock() < times.time {
-            LOOK
+            POLL_INTERVAL
         } else {
-            IDLE_TICK
+            IDLE_TICK_INTERVAL
         };
         times.until_tick(idle, shared.next_due(), shared.has_more_to_evict(), |due| self.time.until(due))
     }
 
     /// Makes a tick if it is time.
-    async fn tick(&self, raft: &Raft, shared: &SharedState, term: u64, times: &mut StampTimes, seed: u64) {
-        let Some(stamp) = self.stamp(term, seed) else { return times.ticked() };
+    async fn tick(&self, raft: &Raft, shared: &SharedState, term: u64, times: &mut TickSchedule, seed: u64) {
+        let Some(stamp) = self.timestamp(term, seed) else { return times.ticked() };
         // Time that is being corrected may not be there yet.
         if !self.until_tick(times, shared).is_zero() {
             return;
         }
-        let checks = times.checked.elapsed() >= CHECK;
+        let checks = times.checked.elapsed() >= STATE_CHECK_INTERVAL;
         if checks {
             times.checked = Instant::now();
         }
@@ -204,20 +204,20 @@ impl Leader {
         leading: Option<u64>,
         seed: u64,
         proposal: Proposal,
-        times: &mut StampTimes,
+        times: &mut TickSchedule,
     ) {
-        let Proposal { mut data, refused } = proposal;
-        if batch::raises_to(&data).is_some_and(|level| level >= level::STAMPS_DECIDE) {
-            self.time.let_stamps_decide();
+        let Proposal { mut data, on_rejected: refused } = proposal;
+        if batch::raises_to(&data).is_some_and(|level| level >= level::EXPIRY_BY_LOG) {
+            self.time.end_legacy_reads();
         }
-        let Some(stamp) = leading.and_then(|term| self.stamp(term, seed)) else {
-            return refused(Refused::Retry("the leader is not ready"));
+        let Some(stamp) = leading.and_then(|term| self.timestamp(term, seed)) else {
+            return refused(LeaderRejection::Retry("the leader is not ready"));
         };
         times.stamped(stamp.time);
-        if let Err(error) = batch::stamp(&mut data, stamp) {
+        if let Err(error) = batch::set_timestamp(&mut data, stamp) {
             // Only a peer of another version can send this; its batches can never pass here.
             tracing::error!(%error, "cannot timestamp a batch");
-            return refused(Refused::Retry("cannot timestamp the batch"));
+            return refused(LeaderRejection::Retry("cannot timestamp the batch"));
         }
         if let Err(error) = raft.propose(data.freeze(), refused).await {
             tracing::debug!(%error, "Raft is not accepting proposals");
@@ -227,12 +227,12 @@ impl Leader {
     /// On a node that does not lead: goes on with what the leader's last stamp said. One of an earlier leader says
     /// nothing of the present, and neither does one that was in the log at the start, up to entry `old`: it may be of
     /// last week.
-    fn listen(&self, shared: &SharedState, now: Leadership, old: u64) {
+    fn observe_timestamp(&self, shared: &SharedState, now: Leadership, log_end_at_start: u64) {
         let present = now.leader.map(|leader| LeaderId { term: now.term, node: leader.0 });
         let stamped = shared.proposers().stamped;
-        if present == Some(stamped) && shared.applied() > old {
+        if present == Some(stamped) && shared.applied() > log_end_at_start {
             self.time.follow(stamped, shared.clock());
-            self.time.hear(shared.clock());
+            self.time.observe(shared.clock());
         }
     }
 
@@ -244,7 +244,7 @@ impl Leader {
         tokio::select! {
             () = stop.cancelled() => {}
             _ = deposed => {}
-            begun = tokio::time::timeout(TAKEOVER_MAX, self.begin(raft, shared, term)) => {
+            begun = tokio::time::timeout(TAKEOVER_TIMEOUT, self.begin(raft, shared, term)) => {
                 if matches!(begun, Ok(Some(()))) {
                     tracing::info!(term, "this node is now the leader");
                 }
@@ -256,19 +256,19 @@ impl Leader {
         let index = raft.read_index().await.ok()?;
         shared.wait_applied(index).await;
         let leader = LeaderId { term, node: self.peers.transport().identity().node.0 };
-        let stamps_decide = shared.level() >= level::STAMPS_DECIDE;
+        let expiry_by_log = shared.level() >= level::EXPIRY_BY_LOG;
         let last = shared.proposers().before;
-        let has_handed_over = raft.last_vote_of(NodeId(last.node)) == Some(leader);
-        let found = Found { applied: shared.clock(), last, has_handed_over, stamps_decide };
-        self.time.follow(shared.proposers().stamped, found.applied);
-        let ask = |node| self.peers.time(node, term, ASK_MAX);
-        self.time.take_over(leader, found, raft.members_watch(), ask).await;
+        let is_transfer = raft.last_vote_of(NodeId(last.node)) == Some(leader);
+        let takeover = Takeover { applied: shared.clock(), last, is_transfer, expiry_by_log };
+        self.time.follow(shared.proposers().stamped, takeover.applied);
+        let ask = |node| self.peers.time(node, term, TIME_QUERY_TIMEOUT);
+        self.time.take_over(leader, takeover, raft.members_watch(), ask).await;
         Some(())
     }
 }
 
 /// When this leader has made stamps.
-struct StampTimes {
+struct TickSchedule {
     /// None before the first one.
     stamped: Option<Instant>,
     /// When all ticks that were made because something was due, or tried, would have been made at their distance.
@@ -279,9 +279,9 @@ struct StampTimes {
     checked: Instant,
 }
 
-impl StampTimes {
-    fn new(checked: Instant) -> StampTimes {
-        StampTimes { stamped: None, ticked: None, time: Millis(i64::MIN), checked }
+impl TickSchedule {
+    fn new(checked: Instant) -> TickSchedule {
+        TickSchedule { stamped: None, ticked: None, time: Millis(i64::MIN), checked }
     }
 
     /// A batch brings a stamp.
@@ -292,7 +292,7 @@ impl StampTimes {
     /// The next tick follows after a while: this one reaches what was due, or could not be made.
     fn ticked(&mut self) {
         let now = Instant::now();
-        self.ticked = Some(self.ticked.map_or(now, |ticked| ticked.max(now)) + TICKS_APART);
+        self.ticked = Some(self.ticked.map_or(now, |ticked| ticked.max(now)) + TICK_INTERVAL_MIN);
     }
 
     /// How long until the next tick, if an idle leader makes one every `idle`, something is due then, and `until` tells
@@ -304,23 +304,23 @@ impl StampTimes {
         has_more: bool,
         until: impl FnOnce(Millis) -> Duration,
     ) -> Duration {
-        let free = Instant::now() + TICKS_APART * (TICKS_AT_ONCE - 1);
+        let free = Instant::now() + TICK_INTERVAL_MIN * (TICK_BURST_MAX - 1);
         let apart = self.ticked.map_or(Duration::ZERO, |ticked| ticked.saturating_duration_since(free));
         let Some(stamped) = self.stamped else { return apart };
         let since = stamped.elapsed();
         let next = if has_more || due <= self.time {
             // The last stamp has reached it. Whatever that leaves behind, the next one goes on with.
-            TICKS_APART.saturating_sub(since)
+            TICK_INTERVAL_MIN.saturating_sub(since)
         } else {
             apart.max(until(due))
         };
-        next.min(idle.saturating_sub(since)).min(CHECK.saturating_sub(self.checked.elapsed()))
+        next.min(idle.saturating_sub(since)).min(STATE_CHECK_INTERVAL.saturating_sub(self.checked.elapsed()))
     }
 }
 
 /// Waits for an entry that is applied, on a node that has listened then.
 async fn next_entry(applied: &mut watch::Receiver<u64>, listened: Instant) {
-    tokio::time::sleep_until(listened + LISTEN).await;
+    tokio::time::sleep_until(listened + OBSERVE_INTERVAL).await;
     // The state outlives this task.
     let _closed = applied.changed().await;
 }

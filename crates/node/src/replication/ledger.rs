@@ -18,11 +18,11 @@ use quorate_storage::Ledger;
 use tokio_util::sync::CancellationToken;
 
 /// Positions are recorded no more often than this: each record is a sync of its own.
-const CHECKPOINT: Duration = Duration::from_secs(10);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the ledger was told last.
 #[derive(Default)]
-struct Told {
+struct Recorded {
     vote: Option<Vote>,
     snapshot: Option<LogId>,
     position: Option<LogId>,
@@ -31,11 +31,11 @@ struct Told {
 }
 
 /// Records votes at once and positions now and then, until `stop`; then the last position.
-pub(crate) async fn keep(ledger: Ledger, raft: Raft, stop: CancellationToken) {
+pub(crate) async fn run(ledger: Ledger, raft: Raft, stop: CancellationToken) {
     let mut metrics = raft.metrics_watch();
-    let mut checkpoints = tokio::time::interval(CHECKPOINT);
+    let mut checkpoints = tokio::time::interval(CHECKPOINT_INTERVAL);
     checkpoints.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut told = Told::default();
+    let mut recorded = Recorded::default();
     loop {
         let due = tokio::select! {
             () = stop.cancelled() => true,
@@ -46,17 +46,18 @@ pub(crate) async fn keep(ledger: Ledger, raft: Raft, stop: CancellationToken) {
             },
         };
         let now = metrics.borrow_and_update().clone();
-        let due = due || now.snapshot != told.snapshot;
-        record(&ledger, &now, &mut told, due).await;
+        let due = due || now.snapshot != recorded.snapshot;
+        record(&ledger, &now, &mut recorded, due).await;
         if stop.is_cancelled() {
             return;
         }
     }
 }
 
-async fn record(ledger: &Ledger, now: &Metrics, told: &mut Told, due: bool) {
-    let vote = now.durable_vote.filter(|vote| told.vote != Some(*vote));
-    let position = now.applied.min(now.durable).filter(|position| due && told.position != Some(*position));
+async fn record(ledger: &Ledger, now: &Metrics, recorded: &mut Recorded, due: bool) {
+    let vote = now.durable_vote.filter(|vote| recorded.vote != Some(*vote));
+    let position =
+        now.applied.min(now.durable).filter(|position| due && recorded.position != Some(*position));
     if vote.is_none() && position.is_none() {
         return;
     }
@@ -67,12 +68,12 @@ async fn record(ledger: &Ledger, now: &Metrics, told: &mut Told, due: bool) {
     });
     match written.await {
         Ok(Ok(())) => {
-            told.vote = vote.or(told.vote);
-            told.position = position.or(told.position);
-            (told.snapshot, told.is_failing) = (now.snapshot, false);
+            recorded.vote = vote.or(recorded.vote);
+            recorded.position = position.or(recorded.position);
+            (recorded.snapshot, recorded.is_failing) = (now.snapshot, false);
         }
         Ok(Err(error)) => {
-            if !std::mem::replace(&mut told.is_failing, true) {
+            if !std::mem::replace(&mut recorded.is_failing, true) {
                 tracing::warn!(%error, "the ledger cannot be written; retrying. Check the free space and the disk");
             }
         }

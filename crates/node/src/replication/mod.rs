@@ -5,12 +5,12 @@
 //!
 //! May be used by the storeys above it.
 
-pub(crate) mod agreed_time;
-pub(crate) mod barrier;
-pub(crate) mod contact;
+pub(crate) mod cluster_clock;
 pub(crate) mod forwarding;
 pub(crate) mod health;
 pub(crate) mod leader;
+pub(crate) mod leader_probe;
 pub(crate) mod ledger;
 pub(crate) mod peers;
 pub(crate) mod progress;
+pub(crate) mod read_index;

@@ -39,19 +39,19 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_keyspace::Millis;
 use quorate_raft::transport::USER_KIND_MIN;
-use quorate_raft::{CallError, Channel, Lease, NodeId, Support, Transport};
+use quorate_raft::{CallError, Channel, LeadershipAck, Lease, NodeId, Transport};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::host::memory::Rooms;
+use crate::host::memory::ClusterMemory;
 use crate::membership::admin::{Addresses, Call, Done, NodeReport, Refusal, RefusalKind};
-use crate::replication::barrier::Barrier;
+use crate::replication::read_index::ReadIndex;
 use crate::state::divergence::Check;
 
 pub(crate) const PING: u8 = USER_KIND_MIN;
-pub(crate) const BARRIER: u8 = USER_KIND_MIN + 1;
+pub(crate) const READ_INDEX: u8 = USER_KIND_MIN + 1;
 pub(crate) const PROGRESS: u8 = USER_KIND_MIN + 2;
 pub(crate) const TIME: u8 = USER_KIND_MIN + 3;
 pub(crate) const LEASE: u8 = USER_KIND_MIN + 4;
@@ -60,26 +60,26 @@ pub(crate) const FORM: u8 = USER_KIND_MIN + 17;
 pub(crate) const JOIN: u8 = USER_KIND_MIN + 18;
 pub(crate) const CALL: u8 = USER_KIND_MIN + 19;
 pub(crate) const REPORT: u8 = USER_KIND_MIN + 20;
-pub(crate) const PAST: u8 = USER_KIND_MIN + 21;
+pub(crate) const HISTORY: u8 = USER_KIND_MIN + 21;
 pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
-pub(crate) const ASK_CLIENTS: u8 = USER_KIND_MIN + 23;
+pub(crate) const CLIENT_OPS: u8 = USER_KIND_MIN + 23;
 pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
 /// The answers to a forwarded batch: it went into the log, which version 0.1.0 says and others show by applying it; or it
 /// is to be sent again.
-pub(crate) const TAKEN: &[u8] = &[0];
-pub(crate) const AGAIN: &[u8] = &[1];
+pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];
+pub(crate) const BATCH_RESEND: &[u8] = &[1];
 
 /// A node that has not been heard of for this long counts as dead in decisions about membership.
-pub(crate) const HEARD_MAX: Duration = Duration::from_secs(3);
+pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node that takes longer than this to apply what this node has applied does not count as a replica.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a node that is asked for its progress keeps the answer back while there is none.
-pub(crate) const PROGRESS_MAX: Duration = Duration::from_secs(1);
+pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long another node may take to list its clients, or to do something with them.
-const CLIENTS_MAX: Duration = Duration::from_millis(500);
+const CLIENTS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The answer to a ping.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,14 +89,14 @@ pub(crate) struct Pong {
     /// The last entry that it applied.
     pub(crate) applied: u64,
     /// Whether the node that asked is a member there.
-    pub(crate) asker_is_member: bool,
+    pub(crate) sender_is_member: bool,
     /// Its latest digests.
     pub(crate) checks: Vec<Check>,
 }
 
 impl Pong {
     pub(crate) fn encode(&self) -> Bytes {
-        let words = [self.wall.0 as u64, self.applied, u64::from(!self.asker_is_member)].into_iter();
+        let words = [self.wall.0 as u64, self.applied, u64::from(!self.sender_is_member)].into_iter();
         let words = words.chain(self.checks.iter().flat_map(|(index, digest)| [*index, *digest]));
         words.flat_map(u64::to_le_bytes).collect()
     }
@@ -110,28 +110,28 @@ impl Pong {
         while let Some(index) = words.next() {
             checks.push((index, words.next()?));
         }
-        rest.is_empty().then_some(Pong { wall, applied, asker_is_member, checks })
+        rest.is_empty().then_some(Pong { wall, applied, sender_is_member: asker_is_member, checks })
     }
 }
 
 /// What a node tells a new leader of the agreed time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Word {
+pub(crate) struct ClockReport {
     /// What time it is there; no less than what it has handed out.
     pub(crate) time: Millis,
     /// The last term in which it handed out time, since its start; 0 if there was none.
     pub(crate) led: u64,
 }
 
-impl Word {
-    pub(crate) fn encode(word: Option<Word>) -> Bytes {
-        let words = word.into_iter().flat_map(|word| [word.time.0 as u64, word.led]);
+impl ClockReport {
+    pub(crate) fn encode(report: Option<ClockReport>) -> Bytes {
+        let words = report.into_iter().flat_map(|word| [word.time.0 as u64, word.led]);
         words.flat_map(u64::to_le_bytes).collect()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Word> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ClockReport> {
         let (time, led) = bytes.split_first_chunk::<8>()?;
-        Some(Word { time: Millis(i64::from_le_bytes(*time)), led: progress_index(led)? })
+        Some(ClockReport { time: Millis(i64::from_le_bytes(*time)), led: decode_u64(led)? })
     }
 }
 
@@ -219,9 +219,9 @@ impl Pace {
 #[derive(Clone)]
 pub(crate) struct Peers {
     transport: Transport,
-    heard: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
+    last_pong: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
     /// Those that said last that they take no clients: they start, are about to stop, or are cut off.
-    closed: Arc<Mutex<BTreeSet<NodeId>>>,
+    unready: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Nodes whose process has ended, until they reply again (`node::departures`).
     dead: watch::Sender<BTreeSet<NodeId>>,
     paces: Arc<Mutex<BTreeMap<NodeId, Pace>>>,
@@ -231,24 +231,24 @@ pub(crate) struct Peers {
     pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
     created: Instant,
     /// What the nodes say of their memory, each with its ping.
-    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) memory: Arc<ClusterMemory>,
     /// Where this node's own peer port is, as pings tell it.
-    here: String,
+    own_address: String,
 }
 
 impl Peers {
-    pub(crate) fn new(transport: Transport, here: &str) -> Peers {
+    pub(crate) fn new(transport: Transport, own_address: &str) -> Peers {
         Peers {
             transport,
-            heard: Arc::default(),
-            closed: Arc::default(),
+            last_pong: Arc::default(),
+            unready: Arc::default(),
             dead: watch::Sender::default(),
             paces: Arc::default(),
             leader_log: Arc::default(),
             invitations: Arc::default(),
             created: Instant::now(),
-            rooms: Arc::default(),
-            here: here.to_owned(),
+            memory: Arc::default(),
+            own_address: own_address.to_owned(),
         }
     }
 
@@ -257,8 +257,8 @@ impl Peers {
     }
 
     /// Whether a node answered a ping lately.
-    pub(crate) fn heard_of(&self, node: NodeId) -> bool {
-        self.heard_within(node, HEARD_MAX)
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.replied_within(node, LIVENESS_TIMEOUT)
     }
 
     /// For how long the peer port has been open.
@@ -291,8 +291,9 @@ impl Peers {
     /// Whether a node runs and keeps up with the log, so that `WAIT` can count on it.
     pub(crate) fn is_replicating(&self, node: NodeId) -> bool {
         // Before the first ping has been answered, the node's own connections have to do.
-        let heard = self.heard.lock().get(&node).copied();
-        let runs = heard.map_or_else(|| self.transport.is_connected(node), |at| at.elapsed() < HEARD_MAX);
+        let heard = self.last_pong.lock().get(&node).copied();
+        let runs =
+            heard.map_or_else(|| self.transport.is_connected(node), |at| at.elapsed() < LIVENESS_TIMEOUT);
         runs && !self.is_dead(node) && self.paces.lock().get(&node).is_none_or(|pace| !pace.lags)
     }
 
@@ -303,12 +304,12 @@ impl Peers {
     }
 
     /// Whether a node takes clients, as far as it has said.
-    pub(crate) fn is_open(&self, node: NodeId) -> bool {
-        !self.closed.lock().contains(&node)
+    pub(crate) fn is_ready(&self, node: NodeId) -> bool {
+        !self.unready.lock().contains(&node)
     }
 
     /// Asks a node whether it takes clients.
-    pub(crate) async fn look_whether_open(&self, node: NodeId, within: Duration) {
+    pub(crate) async fn poll_readiness(&self, node: NodeId, within: Duration) {
         let Some(report) = self.report(node, within).await else { return };
         if report.leader == Some(node.0) {
             let mut known = self.leader_log.lock();
@@ -317,7 +318,7 @@ impl Peers {
                 *known = Some((node, report.term, report.last_log));
             }
         }
-        let mut closed = self.closed.lock();
+        let mut closed = self.unready.lock();
         if report.ready && !report.draining {
             closed.remove(&node);
         } else {
@@ -326,40 +327,40 @@ impl Peers {
     }
 
     /// Whether a node answered a ping no longer ago than this.
-    pub(crate) fn heard_within(&self, node: NodeId, span: Duration) -> bool {
-        self.heard.lock().get(&node).is_some_and(|at| at.elapsed() < span)
+    pub(crate) fn replied_within(&self, node: NodeId, span: Duration) -> bool {
+        self.last_pong.lock().get(&node).is_some_and(|at| at.elapsed() < span)
     }
 
     /// Asks a node for its wall clock, applied index and checks, and tells it how much memory there is here, and where
     /// this node is.
     pub(crate) async fn ping(&self, node: NodeId, within: Duration) -> Result<Pong, CallError> {
-        let told = [&[self.rooms.own() as u8], self.here.as_bytes()].concat().into();
-        let answer = self.transport.call(node, Channel::Control, PING, told, within).await?;
+        let body = [&[self.memory.own() as u8], self.own_address.as_bytes()].concat().into();
+        let answer = self.transport.call(node, Channel::Control, PING, body, within).await?;
         let pong = Pong::decode(&answer).ok_or_else(malformed)?;
-        self.heard.lock().insert(node, Instant::now());
+        self.last_pong.lock().insert(node, Instant::now());
         self.dead.send_if_modified(|dead| dead.remove(&node));
         Ok(pong)
     }
 
     /// Asks the leader for a read barrier.
-    pub(crate) async fn read_barrier(
+    pub(crate) async fn read_index(
         &self,
         leader: NodeId,
-        support: Option<Support>,
+        support: Option<LeadershipAck>,
         within: Duration,
-    ) -> Result<Barrier, CallError> {
+    ) -> Result<ReadIndex, CallError> {
         let body = support.map(|support| support.encode()).unwrap_or_default();
-        let answer = self.transport.call(leader, Channel::Control, BARRIER, body, within).await?;
-        Barrier::decode(&answer).ok_or_else(malformed)
+        let answer = self.transport.call(leader, Channel::Control, READ_INDEX, body, within).await?;
+        ReadIndex::decode(&answer).ok_or_else(malformed)
     }
 
     /// Asks the leader for a read barrier and a lease.
     pub(crate) async fn lease(
         &self,
         leader: NodeId,
-        promise: Support,
+        promise: LeadershipAck,
         within: Duration,
-    ) -> Result<(Barrier, Option<Lease>), CallError> {
+    ) -> Result<(ReadIndex, Option<Lease>), CallError> {
         let answer = self.transport.call(leader, Channel::Control, LEASE, promise.encode(), within).await?;
         decode_lease(&answer).ok_or_else(malformed)
     }
@@ -373,15 +374,15 @@ impl Peers {
     ) -> Result<u64, CallError> {
         let body = Bytes::copy_from_slice(&index.to_le_bytes());
         let answer =
-            self.transport.call(node, Channel::Control, PROGRESS, body, PROGRESS_MAX + within).await?;
-        progress_index(&answer).ok_or_else(malformed)
+            self.transport.call(node, Channel::Control, PROGRESS, body, PROGRESS_TIMEOUT + within).await?;
+        decode_u64(&answer).ok_or_else(malformed)
     }
 
     /// Asks a node what time it is, as the leader of this term. `None` if it does not know, or does not answer: one of
     /// an older version does not understand.
-    pub(crate) async fn time(&self, node: NodeId, term: u64, within: Duration) -> Option<Word> {
+    pub(crate) async fn time(&self, node: NodeId, term: u64, within: Duration) -> Option<ClockReport> {
         let body = Bytes::copy_from_slice(&term.to_le_bytes());
-        Word::decode(&self.transport.call(node, Channel::Control, TIME, body, within).await.ok()?)
+        ClockReport::decode(&self.transport.call(node, Channel::Control, TIME, body, within).await.ok()?)
     }
 
     /// Asks a node to carry out an administrator's call.
@@ -408,47 +409,47 @@ impl Peers {
 
     /// Asks a node for its clients, of one type if one is named.
     pub(crate) async fn clients(&self, node: NodeId, kind: Bytes) -> Option<String> {
-        let answer = self.transport.call(node, Channel::Admin, CLIENTS, kind, CLIENTS_MAX).await.ok()?;
+        let answer = self.transport.call(node, Channel::Admin, CLIENTS, kind, CLIENTS_TIMEOUT).await.ok()?;
         String::from_utf8(answer.into()).ok()
     }
 
     /// Asks a node to do something with its clients; gives an answer for each request.
-    pub(crate) async fn ask_clients(&self, node: NodeId, requests: Bytes) -> Option<Vec<i64>> {
+    pub(crate) async fn client_ops(&self, node: NodeId, requests: Bytes) -> Option<Vec<i64>> {
         let answer =
-            self.transport.call(node, Channel::Admin, ASK_CLIENTS, requests, CLIENTS_MAX).await.ok()?;
+            self.transport.call(node, Channel::Admin, CLIENT_OPS, requests, CLIENTS_TIMEOUT).await.ok()?;
         let (answers, rest) = answer.as_chunks::<8>();
         rest.is_empty().then(|| answers.iter().map(|answer| i64::from_le_bytes(*answer)).collect())
     }
 
     /// Asks the node that listens at an address something of formation.
-    pub(crate) async fn ask<A: DeserializeOwned>(
+    pub(crate) async fn call_address<A: DeserializeOwned>(
         &self,
         address: &str,
         kind: u8,
-        question: &impl Serialize,
+        request: &impl Serialize,
         within: Duration,
     ) -> Result<A, CallError> {
-        let answer = self.transport.call_addr(address, kind, json(question), within).await?;
+        let answer = self.transport.call_addr(address, kind, json(request), within).await?;
         parse(&answer)
     }
 }
 
 /// The answer to a node that asks for a lease.
-pub(crate) fn encode_lease(barrier: Barrier, lease: Option<Lease>) -> Bytes {
-    let (from, lasts) = lease.map_or((0, 0), |lease| (lease.from, lease.lasts.as_micros() as u64));
+pub(crate) fn encode_lease(barrier: ReadIndex, lease: Option<Lease>) -> Bytes {
+    let (from, lasts) = lease.map_or((0, 0), |lease| (lease.from, lease.duration.as_micros() as u64));
     [&barrier.encode()[..], &from.to_le_bytes(), &lasts.to_le_bytes()].concat().into()
 }
 
-pub(crate) fn decode_lease(bytes: &[u8]) -> Option<(Barrier, Option<Lease>)> {
+pub(crate) fn decode_lease(bytes: &[u8]) -> Option<(ReadIndex, Option<Lease>)> {
     let (barrier, lease) = bytes.split_first_chunk::<16>()?;
     let (from, lasts) = lease.split_first_chunk::<8>()?;
-    let lasts = Duration::from_micros(progress_index(lasts)?);
-    let lease = Lease { from: u64::from_le_bytes(*from), lasts };
-    Some((Barrier::decode(barrier)?, (!lasts.is_zero()).then_some(lease)))
+    let lasts = Duration::from_micros(decode_u64(lasts)?);
+    let lease = Lease { from: u64::from_le_bytes(*from), duration: lasts };
+    Some((ReadIndex::decode(barrier)?, (!lasts.is_zero()).then_some(lease)))
 }
 
 /// Reads the index of a question for progress, or of the answer; or the term of a question for the time.
-pub(crate) fn progress_index(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn decode_u64(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_le_bytes)
 }
 
@@ -488,18 +489,18 @@ mod tests {
     }
 
     #[test]
-    fn a_word_survives_the_wire() {
-        let word = Word { time: Millis(-5), led: 7 };
-        let bytes = Word::encode(Some(word));
-        assert_eq!(Word::decode(&bytes), Some(word));
-        assert_eq!(Word::decode(&Word::encode(None)), None);
-        assert_eq!(Word::decode(&bytes[..15]), None);
+    fn a_clock_report_round_trips() {
+        let word = ClockReport { time: Millis(-5), led: 7 };
+        let bytes = ClockReport::encode(Some(word));
+        assert_eq!(ClockReport::decode(&bytes), Some(word));
+        assert_eq!(ClockReport::decode(&ClockReport::encode(None)), None);
+        assert_eq!(ClockReport::decode(&bytes[..15]), None);
     }
 
     #[test]
-    fn a_lease_survives_the_wire() {
-        let barrier = Barrier { index: 7, time: Millis(-1) };
-        for lease in [None, Some(Lease { from: 9, lasts: Duration::from_millis(175) })] {
+    fn a_lease_round_trips() {
+        let barrier = ReadIndex { index: 7, time: Millis(-1) };
+        for lease in [None, Some(Lease { from: 9, duration: Duration::from_millis(175) })] {
             let bytes = encode_lease(barrier, lease);
             assert_eq!(decode_lease(&bytes), Some((barrier, lease)));
             assert_eq!(decode_lease(&bytes[..31]), None);
@@ -507,10 +508,10 @@ mod tests {
     }
 
     #[test]
-    fn a_pong_survives_the_wire() {
+    fn a_pong_round_trips() {
         for asker_is_member in [true, false] {
             let checks = vec![(1, 2), (3, 4)];
-            let pong = Pong { wall: Millis(-5), applied: 7, asker_is_member, checks };
+            let pong = Pong { wall: Millis(-5), applied: 7, sender_is_member: asker_is_member, checks };
             let bytes = pong.encode();
             assert_eq!(Pong::decode(&bytes), Some(pong));
             assert_eq!(Pong::decode(&bytes[..24]).map(|pong| pong.checks), Some(Vec::new()));

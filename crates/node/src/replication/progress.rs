@@ -25,17 +25,17 @@ use quorate_raft::NodeId;
 use tokio::sync::watch;
 
 /// The pause before a node is asked again that has not answered.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What is known of the other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    nodes: Mutex<BTreeMap<NodeId, Arc<Follower>>>,
+    nodes: Mutex<BTreeMap<NodeId, Arc<PeerProgress>>>,
 }
 
 /// What is known of one node, and who waits for more.
 #[derive(Debug, Default)]
-struct Follower {
+struct PeerProgress {
     durable: watch::Sender<u64>,
     wanted: Mutex<Wanted>,
 }
@@ -45,16 +45,16 @@ struct Wanted {
     /// How many wait for each index.
     indexes: BTreeMap<u64, usize>,
     /// A task asks the node.
-    is_asked: bool,
+    is_polling: bool,
 }
 
 /// Somebody who waits for an index, for as long as it lives.
-struct Waiting {
-    follower: Arc<Follower>,
+struct WaitGuard {
+    follower: Arc<PeerProgress>,
     index: u64,
 }
 
-impl Drop for Waiting {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         let mut wanted = self.follower.wanted.lock();
         if let Some(count) = wanted.indexes.get_mut(&self.index) {
@@ -74,11 +74,11 @@ impl Progress {
 
     /// Waits until a node has an entry on its disk. `spawn` has the node asked, by means of `ask`: a question for an
     /// index, answered with the index that the node has there, which may be a lower one where it takes long.
-    pub(crate) async fn reached<A, F>(
+    pub(crate) async fn wait_durable<A, F>(
         &self,
         node: NodeId,
         index: u64,
-        ask: A,
+        query: A,
         spawn: impl FnOnce(futures_util::future::BoxFuture<'static, ()>),
     ) where
         A: Fn(u64) -> F + Send + Sync + 'static,
@@ -89,37 +89,37 @@ impl Progress {
             return;
         }
         let mut durable = follower.durable.subscribe();
-        let _waiting = follower.enter(index, |follower| spawn(Box::pin(follower.follow(ask))));
+        let _waiting = follower.register(index, |follower| spawn(Box::pin(follower.poll(query))));
         // The sender lives in the follower, which `_waiting` holds.
         let _reached = durable.wait_for(|durable| *durable >= index).await;
     }
 
     /// Forgets nodes that are no members any more.
-    pub(crate) fn keep(&self, is_member: impl Fn(NodeId) -> bool) {
+    pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
         self.nodes.lock().retain(|node, _| is_member(*node));
     }
 }
 
-impl Follower {
-    fn enter(self: &Arc<Follower>, index: u64, start: impl FnOnce(Arc<Follower>)) -> Waiting {
+impl PeerProgress {
+    fn register(self: &Arc<PeerProgress>, index: u64, start: impl FnOnce(Arc<PeerProgress>)) -> WaitGuard {
         let mut wanted = self.wanted.lock();
         *wanted.indexes.entry(index).or_default() += 1;
-        let starts = !std::mem::replace(&mut wanted.is_asked, true);
+        let starts = !std::mem::replace(&mut wanted.is_polling, true);
         drop(wanted);
         if starts {
             start(Arc::clone(self));
         }
-        Waiting { follower: Arc::clone(self), index }
+        WaitGuard { follower: Arc::clone(self), index }
     }
 
     /// Asks the node until nobody waits for it.
-    async fn follow<A, F>(self: Arc<Follower>, ask: A)
+    async fn poll<A, F>(self: Arc<PeerProgress>, query: A)
     where
         A: Fn(u64) -> F + Send + Sync + 'static,
         F: Future<Output = Option<u64>> + Send + 'static,
     {
         while let Some(index) = self.next() {
-            match ask(index).await {
+            match query(index).await {
                 Some(reached) => {
                     self.durable.send_if_modified(|durable| {
                         let is_news = reached > *durable;
@@ -127,7 +127,7 @@ impl Follower {
                         is_news
                     });
                 }
-                None => tokio::time::sleep(PAUSE).await,
+                None => tokio::time::sleep(RETRY_BACKOFF).await,
             }
         }
     }
@@ -137,7 +137,7 @@ impl Follower {
         let mut wanted = self.wanted.lock();
         let behind = Bound::Excluded(*self.durable.borrow());
         let next = wanted.indexes.range((behind, Bound::Unbounded)).next().map(|(index, _)| *index);
-        wanted.is_asked = next.is_some();
+        wanted.is_polling = next.is_some();
         next
     }
 }
@@ -154,13 +154,13 @@ mod tests {
     const NODE: NodeId = NodeId(2);
 
     /// A node whose answers the test gives: the questions, and who answers them.
-    struct Asked {
+    struct FakePeer {
         questions: mpsc::UnboundedSender<(u64, tokio::sync::oneshot::Sender<Option<u64>>)>,
         tasks: AtomicUsize,
     }
 
-    impl Asked {
-        async fn reached(self: &Arc<Asked>, progress: &Progress, index: u64) {
+    impl FakePeer {
+        async fn reached(self: &Arc<FakePeer>, progress: &Progress, index: u64) {
             let asked = Arc::clone(self);
             let ask = move |index| {
                 let (answer, answered) = tokio::sync::oneshot::channel();
@@ -171,15 +171,15 @@ mod tests {
                 self.tasks.fetch_add(1, SeqCst);
                 tokio::spawn(task);
             };
-            progress.reached(NODE, index, ask, spawn).await;
+            progress.wait_durable(NODE, index, ask, spawn).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn however_many_wait_a_node_is_asked_one_thing_at_a_time_and_only_while_they_do() {
+    async fn a_node_is_polled_once_at_a_time_and_only_while_clients_wait() {
         let progress = Arc::new(Progress::default());
         let (questions, mut asked) = mpsc::unbounded_channel();
-        let node = Arc::new(Asked { questions, tasks: AtomicUsize::new(0) });
+        let node = Arc::new(FakePeer { questions, tasks: AtomicUsize::new(0) });
         let waits = |index: u64| {
             let (progress, node) = (Arc::clone(&progress), Arc::clone(&node));
             tokio::spawn(async move { node.reached(&progress, index).await })
@@ -210,9 +210,9 @@ mod tests {
         gone.abort();
         assert!(gone.await.is_err());
         answer.send(Some(12)).expect("it listens");
-        tokio::time::sleep(PAUSE * 2).await;
+        tokio::time::sleep(RETRY_BACKOFF * 2).await;
         assert!(asked.try_recv().is_err(), "who is gone is not asked for");
-        progress.keep(|_| false);
+        progress.retain(|_| false);
         assert_eq!((progress.durable(NODE), node.tasks.load(SeqCst)), (0, 2));
     }
 }

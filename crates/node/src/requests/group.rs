@@ -17,10 +17,12 @@ use quorate_commands::{Command, Ticket, Unblock, User};
 use quorate_keyspace::DbIndex;
 use quorate_resp::Request;
 
+#[doc(hidden)]
+pub use self::{BlockedClientHandle as Seat, RequestGroup as Group};
+pub use crate::clients::blocked::{BlockedClientHandle, Wake};
 use crate::clients::notifications::Action;
 use crate::clients::registry::ConnectedClient;
 pub use crate::clients::style::Style;
-pub use crate::clients::waiting::{Seat, Wake};
 use crate::log::batch::BatchBuilder;
 pub use crate::requests::transaction::{Queued, Transaction, Watched};
 
@@ -52,7 +54,7 @@ pub enum Slot {
         /// How to write the reply.
         style: Style,
         /// Where the client waits.
-        seat: Seat,
+        seat: BlockedClientHandle,
     },
     /// The end of somebody's wait, through the log; answered with 1, or with 0 where it was over before.
     Unblock {
@@ -91,22 +93,22 @@ pub enum Slot {
 
 impl Slot {
     /// Writes into a batch what of it goes through the log.
-    pub(crate) fn seal(&self, batch: &mut BatchBuilder) {
+    pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
         match self {
             Slot::Write { db, command, request, caller, .. } => {
                 let hashed = command.with_hashed_passwords(request);
                 let args = hashed.as_ref().unwrap_or(request).args();
                 match caller {
                     None => batch.push(*db, args),
-                    Some(caller) => batch.push_as(*db, caller.name(), args),
+                    Some(caller) => batch.push_as_user(*db, caller.name(), args),
                 }
             }
             Slot::Wait { db, request, seat, .. } => match seat.deadline {
                 None => batch.push(*db, request.args()),
-                Some(deadline) => batch.push_anew(*db, deadline, request.args()),
+                Some(deadline) => batch.push_reblock(*db, deadline, request.args()),
             },
             Slot::Unblock { ticket, how, .. } => batch.push_unblock(*ticket, *how),
-            Slot::Transaction(transaction) if transaction.writes() => transaction.seal(batch),
+            Slot::Transaction(transaction) if transaction.writes() => transaction.encode(batch),
             Slot::Internal(request) => batch.push_internal(request.args()),
             Slot::Read { .. } | Slot::Transaction(_) | Slot::Act(_) | Slot::Ready(_) => {}
         }
@@ -122,7 +124,7 @@ impl Slot {
     }
 
     /// The command that its client has sent, and how it is answered; nothing where that needs no command.
-    pub(crate) fn asked(&self) -> Option<(&'static Command, Style)> {
+    pub(crate) fn command(&self) -> Option<(&'static Command, Style)> {
         match self {
             Slot::Write { command, style, .. }
             | Slot::Wait { command, style, .. }
@@ -133,10 +135,12 @@ impl Slot {
     }
 
     /// Whether any command that it runs is such a one.
-    pub(crate) fn runs(&self, fits: impl Fn(&Command) -> bool) -> bool {
+    pub(crate) fn any_command(&self, predicate: impl Fn(&Command) -> bool) -> bool {
         match self {
-            Slot::Transaction(transaction) => transaction.commands.iter().any(|queued| fits(queued.command)),
-            _ => self.asked().is_some_and(|(command, _)| fits(command)),
+            Slot::Transaction(transaction) => {
+                transaction.commands.iter().any(|queued| predicate(queued.command))
+            }
+            _ => self.command().is_some_and(|(command, _)| predicate(command)),
         }
     }
 
@@ -161,24 +165,24 @@ pub struct Act(pub(crate) Action);
 
 /// Requests of one connection, in order.
 #[derive(Debug)]
-pub struct Group {
+pub struct RequestGroup {
     /// Whose they are; nothing of it goes through the log. None where the node itself asks.
     pub client: Option<Arc<ConnectedClient>>,
     /// The requests.
     pub slots: Vec<Slot>,
 }
 
-impl Group {
+impl RequestGroup {
     /// Requests of a client.
-    pub fn of(client: Arc<ConnectedClient>, slots: Vec<Slot>) -> Group {
-        Group { client: Some(client), slots }
+    pub fn of(client: Arc<ConnectedClient>, slots: Vec<Slot>) -> RequestGroup {
+        RequestGroup { client: Some(client), slots }
     }
 }
 
 /// Requests of the node itself.
-impl From<Vec<Slot>> for Group {
-    fn from(slots: Vec<Slot>) -> Group {
-        Group { client: None, slots }
+impl From<Vec<Slot>> for RequestGroup {
+    fn from(slots: Vec<Slot>) -> RequestGroup {
+        RequestGroup { client: None, slots }
     }
 }
 

@@ -22,7 +22,7 @@ use quorate_resp::Request;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::log::batch::{BatchItem, BatchRequest, RequestArgs};
-use crate::requests::group::{Group, Slot};
+use crate::requests::group::{RequestGroup, Slot};
 
 /// A batch of more bytes than this may take long whatever is in it: one command may have very many arguments.
 pub(crate) const LARGE_BATCH_BYTES: usize = 256 << 10;
@@ -34,14 +34,14 @@ const EVICTED_BYTES_MAX: usize = 256 << 10;
 const HUGE_ENTRY_BYTES: usize = 32 << 20;
 
 /// Runs something while all other tasks of this thread go on elsewhere, where there are other threads.
-pub(crate) fn apart<R>(run: impl FnOnce() -> R) -> R {
+pub(crate) fn run_blocking<R>(run: impl FnOnce() -> R) -> R {
     let has_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
     if Handle::try_current().is_ok_and(has_threads) { tokio::task::block_in_place(run) } else { run() }
 }
 
 /// Runs something [`apart`] if it may take long.
-pub(crate) fn apart_if<R>(takes_long: bool, run: impl FnOnce() -> R) -> R {
-    if takes_long { apart(run) } else { run() }
+pub(crate) fn run_blocking_if<R>(takes_long: bool, run: impl FnOnce() -> R) -> R {
+    if takes_long { run_blocking(run) } else { run() }
 }
 
 /// Runs one after the other up to the first error. The rest runs apart from the first that may take long, or once those
@@ -56,7 +56,7 @@ pub(crate) fn run_each<C, T, E>(
     while let Some(next) = all.next() {
         let is_late = began.is_some_and(|began| began.elapsed() > INLINE_TIMEOUT);
         if is_late || takes_long(context, &next) {
-            return apart(|| iter::once(next).chain(all).try_for_each(|next| run(context, next)));
+            return run_blocking(|| iter::once(next).chain(all).try_for_each(|next| run(context, next)));
         }
         began.get_or_insert_with(Instant::now);
         run(context, next)?;
@@ -77,7 +77,7 @@ pub(crate) fn item_takes_long(state: &State, item: &BatchItem<'_>) -> bool {
 }
 
 /// The same for a group on its origin, where its reads run as well.
-pub(crate) fn group_takes_long(state: &State, group: &Group) -> bool {
+pub(crate) fn group_takes_long(state: &State, group: &RequestGroup) -> bool {
     let work = |db, command, request: &Request| {
         let args: RequestArgs<'_> = request.args().collect();
         work_bytes(state, db, command, Args::new(&args))
@@ -129,7 +129,7 @@ mod tests {
     use tokio::runtime::Runtime;
 
     use super::*;
-    use crate::log::batch::{BatchBuilder, Data, Origin};
+    use crate::log::batch::{BatchBuilder, EntryData, Origin};
     use crate::{Components, Membership, Node, NodeOptions};
 
     type Words<'a> = &'a [&'a str];
@@ -141,7 +141,9 @@ mod tests {
         let mut batch = BatchBuilder::with_capacity(0);
         fill(&mut batch);
         let data = batch.seal(Origin { node: NodeId(2), incarnation: 1 }, 1);
-        let Ok(Data::Batch { mut requests, .. }) = Data::decode(&data) else { panic!("a batch was sealed") };
+        let Ok(EntryData::Batch { mut requests, .. }) = EntryData::decode(&data) else {
+            panic!("a batch was sealed")
+        };
         data.len() > LARGE_BATCH_BYTES
             || requests.any(|item| item_takes_long(&state, &item.expect("a whole batch")))
     }
@@ -252,7 +254,7 @@ mod tests {
 
     /// Whether the thread of consensus has time for others, for so long that each of its regular tasks has had its
     /// turn.
-    fn goes_on(node: &Node) -> bool {
+    fn is_responsive(node: &Node) -> bool {
         let (done, told) = std::sync::mpsc::channel();
         node.inner.spawn(async move {
             tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -273,9 +275,9 @@ mod tests {
             node
         });
         let command = node.inner.shared.write();
-        assert!(goes_on(&node), "a command is applied");
+        assert!(is_responsive(&node), "a command is applied");
         drop(command);
-        assert!(node.inner.shared.read(|_| goes_on(&node)), "a client reads");
+        assert!(node.inner.shared.read(|_| is_responsive(&node)), "a client reads");
         runtime.block_on(node.kill());
     }
 }

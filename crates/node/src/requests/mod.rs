@@ -5,9 +5,9 @@
 //!
 //! May be used by the storeys above it.
 
+pub(crate) mod batcher;
+pub(crate) mod coalesce;
 pub mod group;
+pub(crate) mod internal_requests;
 pub(crate) mod long_commands;
-pub(crate) mod pipeline;
-pub(crate) mod together;
 pub(crate) mod transaction;
-pub(crate) mod upkeep;

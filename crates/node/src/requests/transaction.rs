@@ -81,7 +81,7 @@ impl Transaction {
     }
 
     /// Writes into a batch what of it goes through the log.
-    pub(crate) fn seal(&self, batch: &mut BatchBuilder) {
+    pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
         let writes = self.commands.iter().filter(|queued| queued.command.is_write());
         let writes: Vec<_> =
             writes.map(|queued| (queued, queued.command.with_hashed_passwords(&queued.request))).collect();
@@ -93,7 +93,7 @@ impl Transaction {
     }
 
     /// Writes the reply: nothing has run where a watched key has changed; else what `run` writes for each command.
-    pub(crate) fn answer(
+    pub(crate) fn write_reply(
         &self,
         unchanged: bool,
         reply: &mut Reply,
@@ -119,7 +119,7 @@ impl Transaction {
     }
 
     /// Writes the reply of one that does not run, as a session does that refuses `EXEC`.
-    pub(crate) fn refuse(&self, error: &Error, reply: &mut Reply) {
+    pub(crate) fn write_abort(&self, error: &Error, reply: &mut Reply) {
         if !self.style.silent {
             reply.set_protocol(self.style.protocol);
             reply.error(&format!("EXECABORT Transaction discarded because of: {error}"));

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Category, Command, Denial, Denied, Error, User};
+use quorate_commands::{AclDenied, Args, Category, Command, DenialReason, Error, User};
 
 use super::Session;
 use super::acl_log::Context;
@@ -16,26 +16,28 @@ use super::backend::Backend;
 /// Most bits of a password that is made up.
 const PASSWORD_BITS_MAX: i64 = 4096;
 /// Entries that `ACL LOG` shows unless it is told how many.
-const ENTRIES_SHOWN: i64 = 10;
+const DEFAULT_LOG_COUNT: i64 = 10;
 
 impl<B: Backend> Session<B> {
     /// Whether the connection's user may make a request; the error of one that it may not.
     pub(super) fn check_permission(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
         let Err(denied) = self.user.check(command, args) else { return Ok(()) };
         let context = if self.multi.is_open() { Context::Multi } else { Context::Toplevel };
-        self.note_denied(context, self.user.name(), denied, command, args);
-        Err(Error::text(format!("NOPERM {}", denied.text(&self.user, command, args, false))))
+        self.record_denial(context, self.user.name(), denied, command, args);
+        Err(Error::text(format!("NOPERM {}", denied.message(&self.user, command, args, false))))
     }
 
     /// Whether it may still make one that has been queued.
     pub(super) fn check_queued(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
         let Err(denied) = self.user.check(command, args) else { return Ok(()) };
-        self.note_denied(Context::Multi, self.user.name(), denied, command, args);
-        let reason = match denied.denial {
-            Denial::Command => "no permission to execute the command or subcommand",
-            Denial::Key => "no permission to touch the specified keys",
-            Denial::Channel => "no permission to access one of the channels used as arguments to the command",
-            Denial::Auth => "no permission",
+        self.record_denial(Context::Multi, self.user.name(), denied, command, args);
+        let reason = match denied.reason {
+            DenialReason::Command => "no permission to execute the command or subcommand",
+            DenialReason::Key => "no permission to touch the specified keys",
+            DenialReason::Channel => {
+                "no permission to access one of the channels used as arguments to the command"
+            }
+            DenialReason::Auth => "no permission",
         };
         Err(Error::text(format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
@@ -43,16 +45,16 @@ impl<B: Backend> Session<B> {
         )))
     }
 
-    pub(super) fn note_denied(
+    pub(super) fn record_denial(
         &self,
         context: Context,
         user: &Bytes,
-        denied: Denied,
+        denied: AclDenied,
         command: &'static Command,
         args: Args<'_>,
     ) {
         let front = self.backend.front();
-        front.note_denied(context, user, denied, command, args, self.client.line(&front.stats).to_string());
+        front.record_denial(context, user, denied, command, args, self.client.line(&front.stats).to_string());
     }
 
     /// Who asks, for a command that has to know.
@@ -66,7 +68,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Makes the connection a user's.
-    pub(super) fn become_user(&mut self, user: Arc<User>) {
+    pub(super) fn set_user(&mut self, user: Arc<User>) {
         self.restricted = !user.is_unrestricted();
         self.client.set_user(Arc::clone(&user));
         self.user = user;
@@ -80,7 +82,7 @@ impl<B: Backend> Session<B> {
         match self.tunables.users.get(self.user.name()) {
             Some(user) if user.born() == self.user.born() => {
                 if !Arc::ptr_eq(user, &self.user) {
-                    self.become_user(Arc::clone(user));
+                    self.set_user(Arc::clone(user));
                 }
             }
             _ => self.client.revoke(),
@@ -137,7 +139,7 @@ impl<B: Backend> Session<B> {
         let log = &self.backend.front().denials.log;
         match args.len() {
             2 | 3 if !args.is(2, "RESET") => {
-                let count = if args.len() == 3 { args.integer(2)? } else { ENTRIES_SHOWN };
+                let count = if args.len() == 3 { args.integer(2)? } else { DEFAULT_LOG_COUNT };
                 log.write(usize::try_from(count).unwrap_or(0), &mut self.reply);
             }
             3 => {

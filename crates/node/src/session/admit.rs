@@ -10,7 +10,7 @@ use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 use super::Session;
 use super::backend::{Admission, Backend};
 
-const CRAMPED: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: delete data, or set \
+const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts are nearly out of memory: delete data, or set \
      'maxmemory' and an eviction policy";
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
@@ -28,13 +28,13 @@ impl<B: Backend> Session<B> {
             return Err(Some(no_auth()));
         }
         if !command.flags.has(Flag::NoAuth)
-            && let Some(refusal) = self.refusal_of_early()
-            && !self.serves_early(command)
+            && let Some(rejection) = self.startup_rejection()
+            && !self.runs_during_startup(command)
         {
-            return Err(Some(Error::text(refusal)));
+            return Err(Some(Error::text(rejection)));
         }
         let fits = || match command.route_of(args.as_slice().iter().copied()) {
-            Route::Session(kind) => kind.fits_transactions(),
+            Route::Session(kind) => kind.is_allowed_in_multi(),
             _ => true,
         };
         if self.multi.is_open() && (command.flags.has(Flag::NoMulti) || !fits()) {
@@ -43,7 +43,7 @@ impl<B: Backend> Session<B> {
         if self.restricted {
             self.check_permission(command, args)?;
         }
-        self.check_listening(command).map_err(Some)?;
+        self.check_subscribed_mode(command).map_err(Some)?;
         let admission = self.backend.admission();
         match admission {
             // Who was let in before, or is trusted, waits for a leader as in any election.
@@ -56,22 +56,24 @@ impl<B: Backend> Session<B> {
             Admission::Cramped { runs_scripts }
                 if self.needs_memory(command, true) || !runs_scripts && self.runs_script(command) =>
             {
-                Err(Some(Error::text(CRAMPED)))
+                Err(Some(Error::text(MEMORY_PRESSURE)))
             }
             Admission::OutOfMemory | Admission::Cramped { .. } => Ok(command),
         }
     }
 
     /// What a client is told who came before this node knew its users as they are now.
-    pub(super) fn refusal_of_early(&self) -> Option<&'static str> {
+    pub(super) fn startup_rejection(&self) -> Option<&'static str> {
         // It may have got to know them a moment ago: the connection goes by them from its next requests on.
-        self.early.then(|| self.backend.admission().refusal().or(Admission::Loading.refusal())).flatten()
+        self.awaits_startup
+            .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
+            .flatten()
     }
 
     /// Whether a client gets an answer that came before this node knew its users. Many ask by `INFO` whether they have
     /// to wait, and say first of all who they are; an error makes them give up what they were to send. None of these
     /// shows anything of the data or of others.
-    fn serves_early(&self, command: &Command) -> bool {
+    fn runs_during_startup(&self, command: &Command) -> bool {
         command.is_early && self.backend.admission() != Admission::Removed
     }
 
@@ -87,9 +89,9 @@ impl<B: Backend> Session<B> {
                 self.discard();
             }
         }
-        self.multi.refuse();
+        self.multi.abort();
         self.backend.front().stats.error(text.as_bytes());
-        self.ready(silent, |reply| reply.error(&text));
+        self.write_reply(silent, |reply| reply.error(&text));
     }
 
     /// Whether a command is refused while the memory limit is reached. Since Redis 7.4, `maxmemory` allows transactions that
@@ -97,7 +99,7 @@ impl<B: Backend> Session<B> {
     fn needs_memory(&self, command: &Command, counts_queue: bool) -> bool {
         match command.in_multi {
             InMulti::Executes => self.multi.has(|queued| queued.flags.has(Flag::DenyOom)),
-            InMulti::Ends => false,
+            InMulti::Discards => false,
             InMulti::Queued | InMulti::Runs => {
                 command.flags.has(Flag::DenyOom) || counts_queue && self.multi.is_open()
             }
@@ -112,8 +114,8 @@ impl<B: Backend> Session<B> {
 
     /// Whether a command is served before the data is there.
     fn runs_while_loading(&self, command: &Command) -> bool {
-        let fits = |command: &Command| command.flags.has(Flag::Loading);
-        fits(command) && !(is_exec(command) && self.multi.has(|queued| !fits(queued)))
+        let is_allowed = |command: &Command| command.flags.has(Flag::Loading);
+        is_allowed(command) && !(is_exec(command) && self.multi.has(|queued| !is_allowed(queued)))
     }
 }
 

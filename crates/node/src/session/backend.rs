@@ -1,7 +1,7 @@
 //! What a session needs of the node behind it.
 //!
 //! For: the one seam between connections and the replicated node, so that sessions run the same on a node
-//! of a cluster, on [`Solo`](super::Solo) and on a test's fake.
+//! of a cluster, on [`InMemoryBackend`](super::InMemoryBackend) and on a test's fake.
 //! Leaves to others: how a group is replicated, how a barrier is agreed, where figures come from (the node).
 //!
 //! Invariants that an implementation keeps:
@@ -20,16 +20,16 @@ use quorate_commands::{State, Ticket};
 use quorate_keyspace::{DbIndex, Millis};
 pub use quorate_settings::ReadMode;
 
-use super::front::Front;
-use crate::clients::waiting::Reader;
+use super::context::ServerContext;
+use crate::clients::blocked::Reader;
 use crate::membership::admin::Role;
 use crate::replication::health::NotReady;
-use crate::requests::group::{Failure, Group};
+use crate::requests::group::{Failure, RequestGroup};
 
 /// A node as its sessions see it.
 pub trait Backend: Send + Sync + 'static {
     /// Replicates and applies a group that holds at least one write, and gives all its replies.
-    fn write(&self, group: Group) -> impl Future<Output = Result<Bytes, Failure>> + Send;
+    fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 
     /// Waits until reads on this node are as strong as `mode` says; gives the least time to read at.
     ///
@@ -87,10 +87,10 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Looks at the state under the read lock, which holds up apply: keep it short.
-    fn with_state<R>(&self, look: impl FnOnce(&State) -> R) -> R;
+    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
     /// What all sessions of the node share.
-    fn front(&self) -> &Front;
+    fn front(&self) -> &ServerContext;
 
     /// The clients of the other nodes that can be reached, of one type if one is named, as lines of `CLIENT LIST`.
     fn clients_elsewhere(&self, _kind: &[u8]) -> impl Future<Output = String> + Send {

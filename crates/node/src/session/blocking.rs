@@ -14,39 +14,39 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, Read, Shown, Ticket, UNBLOCKED, Unblock};
+use quorate_commands::{Args, Command, Error, Read, ReplyTime, Ticket, UNBLOCKED, Unblock};
 use quorate_keyspace::Millis;
 use quorate_resp::{Protocol, Request};
 use tokio::sync::oneshot;
 
-use super::answering::{Asked, error_text};
 use super::backend::Backend;
-use super::due::is_read;
+use super::call_stats::{CallContext, error_text};
 use super::execute::Step;
+use super::expiry_check::reads_due_key;
 use super::registry::ConnectedClient;
-use super::{Flow, Session, elsewhere};
-use crate::requests::group::{Failure, Group, Seat, Slot, Style, Wake};
-use crate::state::reading::Reading;
+use super::{Flow, Session, remote_clients};
+use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
+use crate::state::reading::ReadContext;
 
 /// Longer waits than this are as good as endless.
-pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Whether a request is one that may wait: most can do nothing else, those on streams have to be asked for it.
-pub(super) fn may_wait(command: &Command, request: &Request) -> bool {
+pub(super) fn may_block(command: &Command, request: &Request) -> bool {
     command.waits.is_possible() && {
         let args: Vec<&[u8]> = request.args().collect();
-        command.waits.may(Args::new(&args))
+        command.waits.applies_to(Args::new(&args))
     }
 }
 
 /// A wait in the log, from before the request is in it until it is over.
-struct Sitting<B: Backend> {
+struct ReplicatedBlockGuard<B: Backend> {
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
     wake: Option<oneshot::Receiver<Wake>>,
 }
 
-impl<B: Backend> Drop for Sitting<B> {
+impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
     fn drop(&mut self) {
         // First the end of the channel, then the ticket: the apply task does it the other way round.
         self.wake = None;
@@ -54,9 +54,9 @@ impl<B: Backend> Drop for Sitting<B> {
         if ticket != 0 {
             self.backend.abandon(Ticket(ticket));
         }
-        let given = self.client.given.swap(0, SeqCst);
-        if given != 0 {
-            self.backend.settle(Ticket(given), false);
+        let served = self.client.served_ticket.swap(0, SeqCst);
+        if served != 0 {
+            self.backend.settle(Ticket(served), false);
         }
     }
 }
@@ -64,33 +64,33 @@ impl<B: Backend> Drop for Sitting<B> {
 /// What a connection was given, from when its session has the reply until that is written. Dropped before, it goes
 /// back.
 #[derive(Debug)]
-pub(super) struct Parcels<B: Backend> {
+pub(super) struct UnflushedDeliveries<B: Backend> {
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
     /// Those whose replies the session still has.
-    packed: Vec<Ticket>,
+    buffered: Vec<Ticket>,
 }
 
-impl<B: Backend> Parcels<B> {
-    fn new(backend: &Arc<B>, client: Arc<ConnectedClient>) -> Parcels<B> {
-        Parcels { backend: Arc::clone(backend), client, packed: Vec::new() }
+impl<B: Backend> UnflushedDeliveries<B> {
+    fn new(backend: &Arc<B>, client: Arc<ConnectedClient>) -> UnflushedDeliveries<B> {
+        UnflushedDeliveries { backend: Arc::clone(backend), client, buffered: Vec::new() }
     }
 
     /// The session's replies are on their way to the socket.
-    pub(super) fn leave(&mut self) {
-        if !self.packed.is_empty() {
-            self.client.unwritten.lock().append(&mut self.packed);
+    pub(super) fn mark_writing(&mut self) {
+        if !self.buffered.is_empty() {
+            self.client.unwritten.lock().append(&mut self.buffered);
             self.client.has_unwritten.store(true, Relaxed);
         }
     }
 }
 
-impl<B: Backend> Drop for Parcels<B> {
+impl<B: Backend> Drop for UnflushedDeliveries<B> {
     fn drop(&mut self) {
         // Replies that have left the session may have reached the client in part; the others certainly have not.
         let is_received = self.backend.front().tunables().settings().delivers_at_most_once();
         self.client.settle_all(&*self.backend, is_received);
-        self.packed.drain(..).for_each(|ticket| self.backend.settle(ticket, false));
+        self.buffered.drain(..).for_each(|ticket| self.backend.settle(ticket, false));
     }
 }
 
@@ -120,18 +120,18 @@ impl ConnectedClient {
 }
 
 /// A wait that this node alone knows of.
-pub(super) struct Parked<'a> {
+pub(super) struct LocalBlockGuard<'a> {
     client: &'a ConnectedClient,
     unblocked: oneshot::Receiver<Unblock>,
 }
 
-impl<'a> Parked<'a> {
-    pub(super) fn new(client: &'a ConnectedClient) -> Parked<'a> {
+impl<'a> LocalBlockGuard<'a> {
+    pub(super) fn new(client: &'a ConnectedClient) -> LocalBlockGuard<'a> {
         let (unblock, unblocked) = oneshot::channel();
         *client.unblock.lock() = Some(unblock);
         client.set_blocked(true);
         client.set_between_replies(true);
-        Parked { client, unblocked }
+        LocalBlockGuard { client, unblocked }
     }
 
     /// Resolves when another client ends the wait.
@@ -144,7 +144,7 @@ impl<'a> Parked<'a> {
     }
 
     /// Ends the wait for another reason; gives how another client has ended it just before, who was told so.
-    pub(super) async fn leave(&mut self) -> Option<Unblock> {
+    pub(super) async fn finish(&mut self) -> Option<Unblock> {
         if self.client.unblock.lock().take().is_some() {
             return None;
         }
@@ -152,7 +152,7 @@ impl<'a> Parked<'a> {
     }
 }
 
-impl Drop for Parked<'_> {
+impl Drop for LocalBlockGuard<'_> {
     fn drop(&mut self) {
         self.client.set_between_replies(false);
         self.client.set_blocked(false);
@@ -162,7 +162,7 @@ impl Drop for Parked<'_> {
 
 impl<B: Backend> Session<B> {
     /// Executes a request that may wait, in one order with all others in the cluster.
-    pub(super) async fn wait_for_turn(
+    pub(super) async fn execute_blocking_write(
         &mut self,
         command: &'static Command,
         request: Request,
@@ -172,7 +172,7 @@ impl<B: Backend> Session<B> {
         let reply = loop {
             let (wake, woken) = oneshot::channel();
             let client = self.client.handle();
-            let mut sitting = Sitting {
+            let mut guard = ReplicatedBlockGuard {
                 backend: Arc::clone(&self.backend),
                 client: Arc::clone(&client),
                 wake: Some(woken),
@@ -182,18 +182,19 @@ impl<B: Backend> Session<B> {
                 command,
                 request: request.clone(),
                 style,
-                seat: Seat { deadline, client, wake },
+                seat: BlockedClientHandle { deadline, client, wake },
             };
-            let answered = match self.backend.write(Group::of(self.client.handle(), vec![slot])).await {
+            let answered = match self.backend.write(RequestGroup::of(self.client.handle(), vec![slot])).await
+            {
                 Ok(reply) if !reply.is_empty() => reply,
                 Ok(_) => {
                     has_waited = true;
-                    match self.woken(&mut sitting, command, &request).await {
+                    match self.wait_for_wake(&mut guard, command, &request).await {
                         Some(Wake::Reply { reply, is_marked }) => {
                             if is_marked {
-                                self.take_mail_before_reply();
+                                self.take_pushes_before_reply();
                             }
-                            self.count_wait(command, &request, &reply);
+                            self.count_blocked_call(command, &request, &reply);
                             reply
                         }
                         // Nobody will see it, so nobody has to know what it was.
@@ -205,10 +206,10 @@ impl<B: Backend> Session<B> {
                         Some(Wake::Unknown) | None => return Step::Close,
                     }
                 }
-                Err(Failure::Refused(text)) => return self.refused(command, style, &text),
+                Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
                 Err(Failure::Unknown) => return Step::Close,
             };
-            match self.take_over().await {
+            match self.claim_delivery().await {
                 Ok(()) => break answered,
                 // It has waited for seconds, and may have hung up meanwhile.
                 Err(until) => (deadline, has_waited) = (Some(until), true),
@@ -221,48 +222,49 @@ impl<B: Backend> Session<B> {
 
     /// Counts a request that has waited: it has run in no time, or else it would not have. One that is answered at once
     /// is counted where it runs.
-    fn count_wait(&self, command: &'static Command, request: &Request, reply: &[u8]) {
-        let asked = Asked::new(self.backend.front(), Some(self.client.handle()));
-        asked.count(command, Duration::ZERO, reply);
+    fn count_blocked_call(&self, command: &'static Command, request: &Request, reply: &[u8]) {
+        let call = CallContext::new(self.backend.front(), Some(self.client.handle()));
+        call.count(command, Duration::ZERO, reply);
         let args: Vec<&[u8]> = request.args().collect();
-        asked.front.note_if_slow(&self.client, command, Duration::ZERO, &args);
+        call.context.record_if_slow(&self.client, command, Duration::ZERO, &args);
     }
 
     /// Takes over what the client was given with its reply. An error: that may be somebody else's by now, and the
     /// client waits anew until this deadline.
-    async fn take_over(&mut self) -> Result<(), Option<Millis>> {
-        let ticket = Ticket(self.client.given.swap(0, SeqCst));
+    async fn claim_delivery(&mut self) -> Result<(), Option<Millis>> {
+        let ticket = Ticket(self.client.served_ticket.swap(0, SeqCst));
         if ticket == Ticket(0) {
             return Ok(());
         }
-        let Session { parcels, backend, client, .. } = self;
+        let Session { deliveries: parcels, backend, client, .. } = self;
         // From here on it goes back if the session ends.
-        let parcels = parcels.get_or_insert_with(|| Box::new(Parcels::new(backend, client.handle())));
-        parcels.packed.push(ticket);
+        let parcels =
+            parcels.get_or_insert_with(|| Box::new(UnflushedDeliveries::new(backend, client.handle())));
+        parcels.buffered.push(ticket);
         let claimed = backend.claim(ticket).await;
         if claimed.is_err() {
-            parcels.packed.pop();
+            parcels.buffered.pop();
         }
         claimed
     }
 
     /// Answers that nothing was done, and counts it.
-    fn refused(&mut self, command: &'static Command, style: Style, text: &str) -> Step {
+    fn reply_rejected(&mut self, command: &'static Command, style: Style, text: &str) -> Step {
         let stats = &self.backend.front().stats;
         stats.rejected(command);
         stats.error(text.as_bytes());
-        self.ready(style.silent, |reply| reply.error(text));
+        self.write_reply(style.silent, |reply| reply.error(text));
         Step::Taken
     }
 
     /// Waits for the end of a wait; nothing if there is none, or nobody to tell of it.
-    async fn woken(
+    async fn wait_for_wake(
         &mut self,
-        sitting: &mut Sitting<B>,
+        guard: &mut ReplicatedBlockGuard<B>,
         command: &'static Command,
         request: &Request,
     ) -> Option<Wake> {
-        let woken = sitting.wake.as_mut()?;
+        let woken = guard.wake.as_mut()?;
         match woken.try_recv() {
             Ok(wake) => return Some(wake),
             Err(oneshot::error::TryRecvError::Closed) => return None,
@@ -272,7 +274,7 @@ impl<B: Backend> Session<B> {
             return Some(Wake::Unknown);
         }
         let client = self.client.handle();
-        client.is_seated.store(true, Relaxed);
+        client.is_blocked_in_log.store(true, Relaxed);
         client.set_blocked(true);
         client.set_between_replies(true);
         let mut denied = None;
@@ -280,20 +282,20 @@ impl<B: Backend> Session<B> {
             tokio::select! {
                 biased;
                 wake = &mut *woken => break wake.ok(),
-                () = client.rights_changed.notified(), if denied.is_none() => {}
+                () = client.permissions_changed.notified(), if denied.is_none() => {}
             }
-            denied = self.denied_now(command, request);
+            denied = self.recheck_permission(command, request);
             let ticket = client.ticket.load(SeqCst);
             if denied.is_some() && ticket != 0 {
                 let (how, style) = (Unblock::Error, self.style(false));
                 // If it does not get through, it waits on, and what it is given is lost with the cluster's answer.
                 let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
-                let _told = self.backend.write(vec![slot].into()).await;
+                let _best_effort = self.backend.write(vec![slot].into()).await;
             }
         };
         client.set_between_replies(false);
         client.set_blocked(false);
-        client.is_seated.store(false, Relaxed);
+        client.is_blocked_in_log.store(false, Relaxed);
         match (wake, denied) {
             // What it was given before the log has heard of it, it has got by its older rights.
             (Some(Wake::Reply { reply, is_marked }), Some(denied)) if error_text(&reply).is_some() => {
@@ -304,14 +306,14 @@ impl<B: Backend> Session<B> {
     }
 
     /// Why the connection's user may not make this request, as the user is now.
-    fn denied_now(&mut self, command: &'static Command, request: &Request) -> Option<Error> {
+    fn recheck_permission(&mut self, command: &'static Command, request: &Request) -> Option<Error> {
         self.refresh();
         let args: Vec<&[u8]> = request.args().collect();
         self.check_permission(command, Args::new(&args)).err()
     }
 
     /// Executes a read that waits until there is something to read.
-    pub(super) async fn wait_for_entries(
+    pub(super) async fn execute_blocking_read(
         &mut self,
         command: &'static Command,
         request: &Request,
@@ -319,45 +321,46 @@ impl<B: Backend> Session<B> {
     ) -> Step {
         let now = match self.backend.barrier(self.read_mode).await {
             Ok(now) => now,
-            Err(Failure::Refused(text)) => return self.refused(command, style, &text),
+            Err(Failure::Refused(text)) => return self.reply_rejected(command, style, &text),
             Err(Failure::Unknown) => return Step::Close,
         };
-        if self.meets_due(|state, by| is_read(self.db, command, request, state, by)) {
+        if self.needs_timestamp(|state, by| reads_due_key(self.db, command, request, state, by)) {
             self.backend.stamp().await;
         }
         let start = self.reply.len();
         let tracked = self.keys_to_track(command, request);
         let args: Vec<&[u8]> = request.args().collect();
-        let wait = quorate_commands::read_wait(Args::new(&args));
+        let wait = quorate_commands::xread_block(Args::new(&args));
         let keys = wait.as_ref().map_or(&[][..], |wait| &args[wait.keys.clone()]);
         // Known before the first look: see `clients::waiting::readers`.
         let reader = self.backend.wait_for(self.db, keys.iter().copied());
-        let settled = self.backend.with_state(|state| {
+        let resolved = self.backend.with_state(|state| {
             let (db, now, seed) = (self.db, now.max(state.clock), self.seed);
-            let shown = Shown::new(now, now);
-            let read = Read { state, db, now, shown, seed, node: None, lookups: None, user: None };
-            quorate_commands::settle_ids(&read, Args::new(&args))
+            let shown = ReplyTime::new(now, now);
+            let read =
+                Read { state, db, now, reply_time: shown, seed, node: None, lookups: None, user: None };
+            quorate_commands::resolve_last_ids(&read, Args::new(&args))
         });
-        let request = settled.as_ref().unwrap_or(request);
-        let mut mail = 0;
-        if self.try_read(command, request, style, now, &tracked) == Look::Nothing
+        let request = resolved.as_ref().unwrap_or(request);
+        let mut earlier_pushes = 0;
+        if self.try_read(command, request, style, now, &tracked) == ReadOutcome::Empty
             && let Some(wait) = wait
         {
             if self.client.input_ended.load(Relaxed) {
                 return Step::Close;
             }
             let client = self.client.handle();
-            let mut parked = Parked::new(&client);
-            let timeout = Duration::from_millis(wait.timeout_millis).min(TIMEOUT_MAX);
-            let timeout = if timeout.is_zero() { TIMEOUT_MAX } else { timeout };
+            let mut guard = LocalBlockGuard::new(&client);
+            let timeout = Duration::from_millis(wait.timeout_millis).min(BLOCK_TIMEOUT_MAX);
+            let timeout = if timeout.is_zero() { BLOCK_TIMEOUT_MAX } else { timeout };
             let until = tokio::time::Instant::now() + timeout;
             loop {
                 let ended = tokio::select! {
                     () = reader.changed() => None,
-                    () = tokio::time::sleep_until(until) => parked.leave().await.or(Some(Unblock::Timeout)),
-                    how = parked.unblocked() => Some(how),
-                    () = client.rights_changed.notified() => {
-                        let Some(denied) = self.denied_now(command, request) else { continue };
+                    () = tokio::time::sleep_until(until) => guard.finish().await.or(Some(Unblock::Timeout)),
+                    how = guard.unblocked() => Some(how),
+                    () = client.permissions_changed.notified() => {
+                        let Some(denied) = self.recheck_permission(command, request) else { continue };
                         self.reply.set_protocol(style.protocol);
                         break self.reply.error(&denied.to_string());
                     }
@@ -368,12 +371,12 @@ impl<B: Backend> Session<B> {
                 self.reply.set_protocol(style.protocol);
                 // What is applied by now comes before the reply, what is applied from now on behind it: of a key that
                 // changes after the look the client hears after it has read the key.
-                mail = self.mail_so_far();
+                earlier_pushes = self.queued_push_count();
                 let before = self.reply.len();
                 let ended = match ended {
                     None => match self.try_read(command, request, style, Millis(0), &tracked) {
-                        Look::Nothing => continue,
-                        Look::Something => parked.leave().await,
+                        ReadOutcome::Empty => continue,
+                        ReadOutcome::Replied => guard.finish().await,
                     },
                     ended => ended,
                 };
@@ -390,7 +393,7 @@ impl<B: Backend> Session<B> {
         if style.silent {
             self.reply.truncate(start);
         }
-        self.put_before(start, mail);
+        self.insert_pushes(start, earlier_pushes);
         Step::Taken
     }
 
@@ -402,38 +405,38 @@ impl<B: Backend> Session<B> {
         style: Style,
         now: Millis,
         tracked: &[Bytes],
-    ) -> Look {
+    ) -> ReadOutcome {
         let Session { backend, client, reply, seed, db, tunables, .. } = self;
         let start = reply.len();
-        let asked = Asked::new(backend.front(), Some(client.handle()));
+        let call = CallContext::new(backend.front(), Some(client.handle()));
         let args: Vec<&[u8]> = request.args().collect();
         let shown = backend.time();
         backend.with_state(|state| {
             if !tracked.is_empty() {
                 let (keys_max, limits) = (tunables.tracked_keys_max, &tunables.output_limits);
-                asked.front.notifications.tracking.remember(client.id, tracked, keys_max, limits);
+                call.context.notifications.tracking.remember(client.id, tracked, keys_max, limits);
             }
             reply.set_protocol(style.protocol);
-            let mut reading = Reading { state, now: now.max(state.clock), shown, seed, asked: &asked };
-            reading.look(*db, None, command, Args::new(&args), reply);
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            reading.read_uncounted(*db, None, command, Args::new(&args), reply);
         });
-        let given = &reply.as_bytes()[start..];
+        let written = &reply.as_bytes()[start..];
         // A key of another type is an error at first; to one who waits it is no more than a key without entries.
-        let is_error = error_text(given).is_some();
-        let is_nothing = matches!(given, b"*-1\r\n" | b"_\r\n") || is_error && now == Millis(0);
-        if is_nothing {
+        let is_error = error_text(written).is_some();
+        let is_empty = matches!(written, b"*-1\r\n" | b"_\r\n") || is_error && now == Millis(0);
+        if is_empty {
             reply.truncate(start);
-            return Look::Nothing;
+            return ReadOutcome::Empty;
         }
-        asked.ran(command, &args, given);
-        Look::Something
+        call.record_call(command, &args, written);
+        ReadOutcome::Replied
     }
 
     /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`
     pub(super) async fn client_unblock(&mut self, args: Args<'_>) -> Result<Flow, Error> {
-        let (id, how) = whom_to_unblock(args)?;
-        let ended = if self.backend.front().clients.elsewhere(id).is_some() {
-            Ok(self.backend.ask_elsewhere(Some(id), elsewhere::question(args.from(0))).await)
+        let (id, how) = parse_unblock(args)?;
+        let ended = if self.backend.front().clients.remote_node_of(id).is_some() {
+            Ok(self.backend.ask_elsewhere(Some(id), remote_clients::encode(args.from(0))).await)
         } else {
             unblock(&*self.backend, id, how).await
         };
@@ -447,7 +450,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// What `CLIENT UNBLOCK` asks for.
-fn whom_to_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
+fn parse_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
     if args.len() > 4 {
         return Err(Error::Syntax);
     }
@@ -466,8 +469,8 @@ async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, 
     let Some(client) = backend.front().clients.get(id) else { return Ok(0) };
     let ticket = client.ticket.load(SeqCst);
     if ticket == 0 {
-        let parked = client.unblock.lock().take();
-        return Ok(i64::from(parked.is_some_and(|parked| parked.send(how).is_ok())));
+        let sender = client.unblock.lock().take();
+        return Ok(i64::from(sender.is_some_and(|parked| parked.send(how).is_ok())));
     }
     let style = Style { protocol: Protocol::Resp2, silent: false };
     let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
@@ -476,14 +479,14 @@ async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, 
 }
 
 /// As [`unblock`], for a client of another node.
-pub(super) async fn unblock_for_others<B: Backend>(backend: &B, args: Args<'_>) -> i64 {
-    let Ok((id, how)) = whom_to_unblock(args) else { return 0 };
+pub(super) async fn unblock_for_peer<B: Backend>(backend: &B, args: Args<'_>) -> i64 {
+    let Ok((id, how)) = parse_unblock(args) else { return 0 };
     unblock(backend, id, how).await.unwrap_or(0)
 }
 
 /// What a look at streams has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Look {
-    Something,
-    Nothing,
+enum ReadOutcome {
+    Replied,
+    Empty,
 }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use quorate_commands::{Args, Error, State};
 
 use super::backend::{Backend, ReadMode};
-use super::front::Front;
+use super::context::ServerContext;
 use super::pause::PauseScope;
-use super::registry::{Class, ConnectedClient, in_cluster};
-use super::{Flow, Session, elsewhere};
+use super::registry::{Class, ConnectedClient, cluster_wide_id};
+use super::{Flow, Session, remote_clients};
 
 const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -23,11 +23,11 @@ const NAME_BYTES_MAX: usize = 4096;
 
 /// Which clients `CLIENT KILL` ends.
 #[derive(Default)]
-struct Filter<'a> {
+struct KillFilter<'a> {
     id: Option<u64>,
     addr: Option<&'a [u8]>,
     laddr: Option<&'a [u8]>,
-    kind: Option<Kind>,
+    kind: Option<ClientType>,
     user: Option<&'a [u8]>,
     /// `MAXAGE`: younger connections are kept.
     age_seconds_min: Option<u64>,
@@ -36,7 +36,7 @@ struct Filter<'a> {
 
 /// Redis' classes of clients. None of ours is a master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ClientType {
     Normal,
     Master,
     Replica,
@@ -105,17 +105,20 @@ impl<B: Backend> Session<B> {
     /// `CLIENT LIST [TYPE type|ID id [id ...]]`: those of the whole cluster, this node's first.
     pub(super) async fn client_list(&mut self, args: Args<'_>) -> Result<(), Error> {
         let front = self.backend.front();
-        let (mut lines, elsewhere) = if args.len() == 4 && args.is(2, "TYPE") {
+        let (mut lines, remote_lines) = if args.len() == 4 && args.is(2, "TYPE") {
             let kind = client_kind(&args[3])?;
-            (front.list_clients(|client| kind.is_of(client)), self.backend.clients_elsewhere(&args[3]).await)
+            (
+                front.list_clients(|client| kind.matches(client)),
+                self.backend.clients_elsewhere(&args[3]).await,
+            )
         } else if args.len() > 3 && args.is(2, "ID") {
             let mut ids = Vec::new();
             for id in args.from(3) {
                 ids.push(quorate_resp::parse_i64(id).ok_or_else(|| Error::text("ERR Invalid client ID"))?);
             }
-            let is_elsewhere =
-                |id: &i64| u64::try_from(*id).is_ok_and(|id| front.clients.elsewhere(id).is_some());
-            let elsewhere = if ids.iter().any(is_elsewhere) {
+            let is_remote =
+                |id: &i64| u64::try_from(*id).is_ok_and(|id| front.clients.remote_node_of(id).is_some());
+            let remote_lines = if ids.iter().any(is_remote) {
                 self.backend.clients_elsewhere(b"").await
             } else {
                 String::new()
@@ -124,7 +127,7 @@ impl<B: Backend> Session<B> {
             for id in ids {
                 found += &front.list_clients(|client| i64::try_from(client.id) == Ok(id));
                 let start = format!("id={id} ");
-                elsewhere
+                remote_lines
                     .split_inclusive('\n')
                     .filter(|line| line.starts_with(&start))
                     .for_each(|line| found += line);
@@ -135,7 +138,7 @@ impl<B: Backend> Session<B> {
         } else {
             return Err(Error::Syntax);
         };
-        lines += &elsewhere;
+        lines += &remote_lines;
         self.reply.verbatim("txt", lines.as_bytes());
         Ok(())
     }
@@ -152,11 +155,11 @@ impl<B: Backend> Session<B> {
             let user = String::from_utf8_lossy(user);
             return Err(Error::text(format!("ERR No such user '{user}'")));
         }
-        let is_here = filter.id.is_some_and(|id| self.backend.front().clients.elsewhere(id).is_none());
+        let is_here = filter.id.is_some_and(|id| self.backend.front().clients.remote_node_of(id).is_none());
         let mut killed = if is_here {
             0
         } else {
-            self.backend.ask_elsewhere(filter.id, elsewhere::question(args.from(0))).await
+            self.backend.ask_elsewhere(filter.id, remote_clients::encode(args.from(0))).await
         };
         let mut flow = Flow::Continue;
         for client in filter.matching(self.backend.front()) {
@@ -195,47 +198,47 @@ impl<B: Backend> Session<B> {
 }
 
 /// Ends clients of this node that one of another node wants ended; gives how many.
-pub(super) fn kill_for_others(front: &Front, args: Args<'_>) -> i64 {
+pub(super) fn kill_for_peer(front: &ServerContext, args: Args<'_>) -> i64 {
     let Ok(filter) = kill_filter(args) else { return 0 };
     let killed = filter.matching(front);
     killed.iter().for_each(|client| client.kill());
     i64::try_from(killed.len()).unwrap_or(i64::MAX)
 }
 
-impl Front {
-    fn list_clients(&self, fits: impl Fn(&ConnectedClient) -> bool) -> String {
+impl ServerContext {
+    fn list_clients(&self, filter: impl Fn(&ConnectedClient) -> bool) -> String {
         let clients = self.clients.all();
         // Who has been ended is gone, whether or not its task has noticed.
-        let open = clients.iter().filter(|client| !client.is_killed() && fits(client));
+        let open = clients.iter().filter(|client| !client.is_killed() && filter(client));
         open.map(|client| format!("{}\n", client.line(&self.stats))).collect()
     }
 
     /// The lines of this node's clients, or of those of one type, as another node shows them. Their ids say which node
     /// that is, by its number.
-    pub(crate) fn list_clients_for_others(&self, number: u32, kind: &[u8]) -> String {
+    pub(crate) fn list_clients_for_peer(&self, number: u32, kind: &[u8]) -> String {
         let kind = client_kind(kind).ok();
-        let lines = self.list_clients(|client| kind.is_none_or(|kind| kind.is_of(client)));
+        let lines = self.list_clients(|client| kind.is_none_or(|kind| kind.matches(client)));
         let with_node = |line: &str| {
             let (id, rest) = line.strip_prefix("id=")?.split_once(' ')?;
-            let id = in_cluster(id.parse().ok()?, number);
+            let id = cluster_wide_id(id.parse().ok()?, number);
             Some(format!("id={id} {rest}"))
         };
         lines.split_inclusive('\n').filter_map(with_node).collect()
     }
 }
 
-impl Kind {
-    fn is_of(self, client: &ConnectedClient) -> bool {
+impl ClientType {
+    fn matches(self, client: &ConnectedClient) -> bool {
         self == match client.class() {
-            Class::Normal => Kind::Normal,
-            Class::Replica => Kind::Replica,
-            Class::Pubsub => Kind::Pubsub,
+            Class::Normal => ClientType::Normal,
+            Class::Replica => ClientType::Replica,
+            Class::Pubsub => ClientType::Pubsub,
         }
     }
 }
 
-impl Filter<'_> {
-    fn matching(&self, front: &Front) -> Vec<Arc<ConnectedClient>> {
+impl KillFilter<'_> {
+    fn matching(&self, front: &ServerContext) -> Vec<Arc<ConnectedClient>> {
         let mut clients = match self.id {
             Some(id) => front.clients.get(id).into_iter().collect(),
             None => front.clients.all(),
@@ -248,17 +251,17 @@ impl Filter<'_> {
         self.addr.is_none_or(|addr| addr == client.origin.addr.as_bytes())
             && self.laddr.is_none_or(|laddr| laddr == client.origin.laddr.as_bytes())
             && self.user.is_none_or(|user| user == client.user().name())
-            && self.kind.is_none_or(|kind| kind.is_of(client))
+            && self.kind.is_none_or(|kind| kind.matches(client))
             && self.age_seconds_min.is_none_or(|seconds| client.age_seconds() >= seconds)
     }
 }
 
-fn kill_filter(args: Args<'_>) -> Result<Filter<'_>, Error> {
+fn kill_filter(args: Args<'_>) -> Result<KillFilter<'_>, Error> {
     if args.len() == 3 {
         // The old form, with an address alone, may end its own connection.
-        return Ok(Filter { addr: Some(args.at(2)), ..Filter::default() });
+        return Ok(KillFilter { addr: Some(args.at(2)), ..KillFilter::default() });
     }
-    let mut filter = Filter { keep_self: true, ..Filter::default() };
+    let mut filter = KillFilter { keep_self: true, ..KillFilter::default() };
     for pair in args.from(2).chunks(2) {
         let &[option, value] = pair else { return Err(Error::Syntax) };
         match option.to_ascii_lowercase().as_slice() {
@@ -286,12 +289,12 @@ fn kill_filter(args: Args<'_>) -> Result<Filter<'_>, Error> {
     Ok(filter)
 }
 
-fn client_kind(name: &[u8]) -> Result<Kind, Error> {
+fn client_kind(name: &[u8]) -> Result<ClientType, Error> {
     match name.to_ascii_lowercase().as_slice() {
-        b"normal" => Ok(Kind::Normal),
-        b"master" => Ok(Kind::Master),
-        b"slave" | b"replica" => Ok(Kind::Replica),
-        b"pubsub" => Ok(Kind::Pubsub),
+        b"normal" => Ok(ClientType::Normal),
+        b"master" => Ok(ClientType::Master),
+        b"slave" | b"replica" => Ok(ClientType::Replica),
+        b"pubsub" => Ok(ClientType::Pubsub),
         _ => {
             let name = String::from_utf8_lossy(name);
             Err(Error::text(format!("ERR Unknown client type '{name}'")))

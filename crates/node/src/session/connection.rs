@@ -12,7 +12,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, DEFAULT_USER, Denial, Denied, Error, InPlace, SessionCommand};
+use quorate_commands::{
+    AclDenied, Args, DEFAULT_USER, DenialReason, Error, ImmediateCommand, SessionCommand,
+};
 use quorate_keyspace::DbIndex;
 use quorate_resp::Protocol;
 
@@ -22,8 +24,8 @@ use super::diagnosis::MEMORY_DOCTOR;
 use super::{Flow, ReplyMode, Session};
 
 /// How long a login waits for a node that starts, and how often it looks.
-const START_MAX: Duration = Duration::from_secs(10);
-const START_PAUSE: Duration = Duration::from_millis(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD_SET: &str = "ERR AUTH <password> called without any password configured for the default user. \
@@ -33,8 +35,8 @@ const HELLO_NOT_AUTHENTICATED: &str = "NOAUTH HELLO must be called with the clie
 
 impl<B: Backend> Session<B> {
     /// Answers a command that depends on nothing but the connection.
-    pub(super) fn answer(&mut self, kind: InPlace, args: Args<'_>) -> Result<(), Error> {
-        use InPlace as Kind;
+    pub(super) fn run_in_place(&mut self, kind: ImmediateCommand, args: Args<'_>) -> Result<(), Error> {
+        use ImmediateCommand as Kind;
         match kind {
             Kind::Ping => self.ping(args)?,
             Kind::Echo => self.reply.bulk(&args[1]),
@@ -73,14 +75,10 @@ impl<B: Backend> Session<B> {
     }
 
     /// Answers a command that follows everything before it.
-    pub(super) async fn answer_in_turn(
-        &mut self,
-        kind: SessionCommand,
-        args: Args<'_>,
-    ) -> Result<Flow, Error> {
+    pub(super) async fn run_in_order(&mut self, kind: SessionCommand, args: Args<'_>) -> Result<Flow, Error> {
         use SessionCommand as Kind;
         match kind {
-            Kind::InPlace(kind) => self.answer(kind, args)?,
+            Kind::Immediate(kind) => self.run_in_place(kind, args)?,
             Kind::Quit => {
                 self.reply.ok();
                 return Ok(Flow::Close);
@@ -90,8 +88,8 @@ impl<B: Backend> Session<B> {
                 self.reset();
                 return Ok(flow);
             }
-            Kind::Subscribe(what) => return self.subscription(what, true, args),
-            Kind::Unsubscribe(what) => return self.subscription(what, false, args),
+            Kind::Subscribe(what) => return self.change_subscriptions(what, true, args),
+            Kind::Unsubscribe(what) => return self.change_subscriptions(what, false, args),
             Kind::Migrate => return self.migrate(args).await,
             Kind::ClientKill => return self.client_kill(args).await,
             Kind::ClientUnblock => return self.client_unblock(args).await,
@@ -146,7 +144,7 @@ impl<B: Backend> Session<B> {
 
     fn ping(&mut self, args: Args<'_>) -> Result<(), Error> {
         match args.len() {
-            1 | 2 if self.only_listens() => {
+            1 | 2 if self.is_in_subscribed_mode() => {
                 self.reply.array(2);
                 self.reply.bulk(b"pong");
                 self.reply.bulk(args.get(1).unwrap_or_default());
@@ -162,9 +160,9 @@ impl<B: Backend> Session<B> {
         let number = args.integer(1)?;
         // What is no `int` of C is refused before it is looked at as a database.
         if i32::try_from(number).is_err() {
-            let (least, most) = (i32::MIN, i32::MAX);
+            let (min, max) = (i32::MIN, i32::MAX);
             return Err(Error::text(format!(
-                "ERR value is out of range, value must between {least} and {most}"
+                "ERR value is out of range, value must between {min} and {max}"
             )));
         }
         let db = self.tunables.settings().database(number)?;
@@ -176,7 +174,7 @@ impl<B: Backend> Session<B> {
     /// Before `SELECT` rejects a number, waits for a higher `databases` that another node may have acknowledged.
     pub(super) async fn wait_for_database(&mut self, args: Args<'_>) {
         if args.integer(1).is_ok_and(|number| self.is_above_databases(number)) && !self.multi.is_running() {
-            Box::pin(self.ask_for_settings()).await;
+            Box::pin(self.sync_settings()).await;
         }
     }
 
@@ -208,8 +206,8 @@ impl<B: Backend> Session<B> {
             _ => return Err(Error::Syntax),
         };
         self.wait_for_start().await;
-        if args.len() == 2 && !self.tunables.has_password && !self.early {
-            self.ask_for_settings().await;
+        if args.len() == 2 && !self.tunables.has_password && !self.awaits_startup {
+            self.sync_settings().await;
             if !self.tunables.has_password {
                 return Err(Error::text(NO_PASSWORD_SET));
             }
@@ -221,48 +219,48 @@ impl<B: Backend> Session<B> {
 
     async fn authenticate(&mut self, name: &[u8], password: &[u8], args: Args<'_>) -> Result<(), Error> {
         self.wait_for_start().await;
-        if let Some(refusal) = self.refusal_of_early() {
+        if let Some(refusal) = self.startup_rejection() {
             return Err(Error::text(refusal));
         }
         // What the log has applied here may be newer than what the session goes by.
-        self.take_settings(|_| ());
+        self.reload_settings(|_| ());
         let mut user = self.tunables.users.authenticate(name, password).cloned();
         if user.is_none() {
-            self.ask_for_settings().await;
+            self.sync_settings().await;
             user = self.tunables.users.authenticate(name, password).cloned();
         }
         let Some(user) = user else {
-            let denied = Denied { denial: Denial::Auth, at: 0 };
+            let denied = AclDenied { reason: DenialReason::Auth, arg_index: 0 };
             if let Some(command) = quorate_commands::lookup(args.at(0)) {
-                self.note_denied(Context::Toplevel, &Bytes::copy_from_slice(name), denied, command, args);
+                self.record_denial(Context::Toplevel, &Bytes::copy_from_slice(name), denied, command, args);
             }
             return Err(Error::text(WRONG_PASSWORD));
         };
         self.authenticated = true;
-        self.become_user(user);
+        self.set_user(user);
         Ok(())
     }
 
     /// A client that logs in while the node starts waits for it: in Redis this never fails for a start, and some
     /// clients give up all that they were to send when it does.
     async fn wait_for_start(&mut self) {
-        if !self.early {
+        if !self.awaits_startup {
             return;
         }
         let started = async {
             while self.backend.admission() == Admission::Loading {
-                tokio::time::sleep(START_PAUSE).await;
+                tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
             }
         };
         // After that it is told to wait.
-        let _late = tokio::time::timeout(START_MAX, started).await;
+        let _late = tokio::time::timeout(STARTUP_TIMEOUT, started).await;
         self.refresh();
     }
 
     /// Waits for what was changed on other nodes before. If there is no quorum, what is known has to do.
-    async fn ask_for_settings(&mut self) {
+    async fn sync_settings(&mut self) {
         if self.backend.barrier(self.read_mode).await.is_ok() {
-            self.take_settings(|_| ());
+            self.reload_settings(|_| ());
         }
     }
 
@@ -292,11 +290,11 @@ impl<B: Backend> Session<B> {
         if let Some(protocol) = protocol {
             self.set_protocol(protocol);
         }
-        self.greet();
+        self.write_hello_reply();
         Ok(())
     }
 
-    fn greet(&mut self) {
+    fn write_hello_reply(&mut self) {
         let facts = self.backend.facts();
         let role = if facts.shown_master().is_some() { "replica" } else { "master" };
         let version = if self.protocol() == Protocol::Resp3 { 3 } else { 2 };
@@ -326,18 +324,18 @@ impl<B: Backend> Session<B> {
         self.discard();
         self.subscriber = None;
         self.tracking = None;
-        self.client.show_tracking(None);
-        self.watching = None;
-        self.client.show_monitoring(false);
-        self.client.show_subscriptions([0; 3]);
+        self.client.set_tracking_mode(None);
+        self.monitor = None;
+        self.client.set_monitoring(false);
+        self.client.set_subscription_counts([0; 3]);
     }
 
     fn reset(&mut self) {
         self.leave();
         self.reply_mode = ReplyMode::On;
-        self.authenticated = self.trusted || self.tunables.default_is_open && !self.early;
+        self.authenticated = self.trusted || self.tunables.default_is_open && !self.awaits_startup;
         if !self.trusted {
-            self.become_user(Arc::clone(self.tunables.users.default_user()));
+            self.set_user(Arc::clone(self.tunables.users.default_user()));
         }
         self.set_protocol(Protocol::Resp2);
         self.set_db(DbIndex::default());

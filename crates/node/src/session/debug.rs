@@ -72,9 +72,9 @@ impl<B: Backend> Session<B> {
     }
 
     /// Looks at the state as a read does, with the agreed time.
-    async fn look<R>(&self, look: impl FnOnce(&State, Millis) -> R) -> Result<R, Error> {
+    async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Error> {
         match self.backend.barrier(self.read_mode).await {
-            Ok(now) => Ok(self.backend.with_state(|state| look(state, now.max(state.clock)))),
+            Ok(now) => Ok(self.backend.with_state(|state| f(state, now.max(state.clock)))),
             Err(Failure::Refused(text)) => Err(Error::text(text)),
             Err(Failure::Unknown) => Err(Error::text("CLUSTERDOWN The cluster is down")),
         }
@@ -82,7 +82,7 @@ impl<B: Backend> Session<B> {
 
     async fn debug_object(&mut self, args: Args<'_>) -> Result<(), Error> {
         let db = self.db;
-        let found = self.look(|state, now| {
+        let found = self.read_state(|state, now| {
             let entry = state.keyspace.db(db).get(&args[2], now)?;
             Some((entry.value().encoding_name(), entry.value().heap_bytes()))
         });
@@ -97,7 +97,7 @@ impl<B: Backend> Session<B> {
 
     async fn debug_digest_value(&mut self, args: Args<'_>) -> Result<(), Error> {
         let db = self.db;
-        let digests = self.look(|state, now| -> Result<Vec<String>, Error> {
+        let digests = self.read_state(|state, now| -> Result<Vec<String>, Error> {
             let entry = |key: &&[u8]| state.keyspace.db(db).get(key, now);
             args.from(2)
                 .iter()
@@ -194,9 +194,9 @@ const DIGEST_DIGITS: usize = 40;
 /// It depends on neither encoding nor hash seed, so it is the same on every node and in every cluster.
 fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
     let value = entry.value();
-    let mut sum = words(&[value.type_name().as_bytes()]);
+    let mut sum = hash_parts(&[value.type_name().as_bytes()]);
     let mut add = |parts: &[&[u8]]| {
-        let more = words(parts);
+        let more = hash_parts(parts);
         (0..DIGEST_WORDS).for_each(|i| sum[i] = sum[i].wrapping_add(more[i]));
     };
     match value {
@@ -234,7 +234,7 @@ fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
 }
 
 /// Hashes parts, none of which runs into the next.
-fn words(parts: &[&[u8]]) -> [u64; DIGEST_WORDS] {
+fn hash_parts(parts: &[&[u8]]) -> [u64; DIGEST_WORDS] {
     let mut bytes = Vec::new();
     for part in parts {
         bytes.extend_from_slice(&(part.len() as u64).to_le_bytes());

@@ -27,7 +27,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_graph(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let Some((event, series)) = self.backend.front().delays.of(&args[2]) else {
+        let Some((event, series)) = self.backend.front().delays.series(&args[2]) else {
             let event = String::from_utf8_lossy(&args[2]);
             return Err(Error::text(format!("ERR No samples available for event '{event}'")));
         };
@@ -36,8 +36,8 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_reset(&mut self, args: Args<'_>) {
-        let forgotten = self.backend.front().delays.reset(args.from(2));
-        self.reply.count(forgotten);
+        let removed = self.backend.front().delays.reset(args.from(2));
+        self.reply.count(removed);
     }
 
     pub(super) fn slowlog_get(&mut self, args: Args<'_>) -> Result<(), Error> {
@@ -64,7 +64,7 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_history(&mut self, event: &[u8]) {
-        let found = self.backend.front().delays.of(event);
+        let found = self.backend.front().delays.series(event);
         let samples: Vec<_> = found.iter().flat_map(|(_, series)| series.samples()).collect();
         self.reply.array(samples.len());
         for sample in samples {
@@ -88,12 +88,12 @@ impl<B: Backend> Session<B> {
     }
 
     pub(super) fn latency_histogram(&mut self, args: Args<'_>) {
-        let asked = args.from(2);
+        let names = args.from(2);
         let stats = &self.backend.front().stats;
         let named = |stats: &&CommandStats| {
             let name = stats.command.full_name();
-            asked.is_empty()
-                || asked.iter().any(|asked| {
+            names.is_empty()
+                || names.iter().any(|asked| {
                     let container = stats.command.parent.unwrap_or_default().as_bytes();
                     name.as_bytes().eq_ignore_ascii_case(asked) || container.eq_ignore_ascii_case(asked)
                 })
@@ -120,7 +120,7 @@ impl<B: Backend> Session<B> {
         let peak = self.backend.front().peak_bytes(used);
         let allocated = self.backend.facts().allocated_bytes;
         let resident = process::resident_bytes();
-        let figures = [
+        let fields = [
             ("peak.allocated", peak),
             ("total.allocated", allocated.unwrap_or(used)),
             ("startup.allocated", base),
@@ -138,8 +138,8 @@ impl<B: Backend> Session<B> {
             ("allocator.allocated", allocated.unwrap_or(used)),
             ("allocator.resident", resident),
         ];
-        self.reply.map(figures.len());
-        for (name, value) in figures {
+        self.reply.map(fields.len());
+        for (name, value) in fields {
             self.reply.bulk(name.as_bytes());
             self.reply.integer(signed(value));
         }
@@ -147,7 +147,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// Bytes in the buffers of all clients.
-pub(super) fn client_bytes(front: &super::Front) -> u64 {
+pub(super) fn client_bytes(front: &super::ServerContext) -> u64 {
     let bytes = |client: &super::ConnectedClient| {
         [&client.input_bytes, &client.input_free_bytes, &client.output_bytes]
             .iter()

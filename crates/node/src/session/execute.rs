@@ -19,22 +19,22 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate_commands::{
-    Args, Command, Error, InMulti, InPlace, Route, SessionCommand, State, declares_no_writes,
+    Args, Command, Error, ImmediateCommand, InMulti, Route, SessionCommand, State, declares_no_writes,
 };
 use quorate_keyspace::Millis;
 use quorate_resp::{Reply, Request};
 use smallvec::SmallVec;
 
 use super::admit::is_exec;
-use super::answering::Asked;
 use super::backend::Backend;
-use super::blocking::may_wait;
-use super::due::is_met;
+use super::blocking::may_block;
+use super::call_stats::CallContext;
+use super::expiry_check::any_reads_due_key;
 use super::stats::StatsIndex;
-use super::subscribe::is_answered_by_mail;
+use super::subscribe::is_answered_by_push;
 use super::{Flow, ReplyMode, Session};
-use crate::requests::group::{Failure, Group, Slot};
-use crate::state::reading::Reading;
+use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::state::reading::ReadContext;
 
 /// Most requests that are executed together.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
@@ -49,16 +49,16 @@ pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 pub const GROUP_READS_MAX: usize = 128;
 
 /// How long reads of one connection may hold up apply before they give way.
-const READ_SLICE: Duration = Duration::from_micros(200);
+const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
 
 /// From this size on, a group's replies are passed on rather than copied behind the others.
-const PIECE_BYTES_MIN: usize = 16 * 1024;
+const CHUNK_BYTES_MIN: usize = 16 * 1024;
 
 /// Requests with at most so many arguments need no allocation to be looked at.
 pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
 
 /// How a request is answered whose group is refused.
-enum Refusal {
+enum FallbackReply {
     /// As it was.
     Ready(Bytes),
     /// With an error, unless the client wants no reply.
@@ -70,7 +70,7 @@ pub(super) enum Step {
     /// It is answered or pending.
     Taken,
     /// There was no room to execute what precedes it; it is to be taken again.
-    Again(Request),
+    Retry(Request),
     /// The connection is to be closed.
     Close,
 }
@@ -84,7 +84,7 @@ impl<B: Backend> Session<B> {
         self.client.set_executing(true);
         self.refresh();
         self.now = Instant::now();
-        self.hear();
+        self.drain_pushes();
         let mut flow = self.execute_some(requests).await;
         self.client.set_executing(false);
         if self.client.is_revoked() {
@@ -99,12 +99,12 @@ impl<B: Backend> Session<B> {
 
     /// A client that is told of changes hears of all that this node has applied before it asks again: a write that any
     /// client has been answered comes before the replies that follow.
-    fn hear(&mut self) {
+    fn drain_pushes(&mut self) {
         let notifications = &self.backend.front().notifications;
         let listens = self.tracking.is_some() || self.subscriber.is_some();
-        if listens && self.pending.is_empty() && notifications.has_work() {
+        if listens && self.pending.is_empty() && notifications.has_undelivered() {
             notifications.catch_up(&self.tunables.output_limits);
-            self.take_mail();
+            self.take_pushes();
         }
     }
 
@@ -118,7 +118,7 @@ impl<B: Backend> Session<B> {
         while let Some(request) = requests.pop_front() {
             match self.step(request).await {
                 Step::Taken => {}
-                Step::Again(request) => {
+                Step::Retry(request) => {
                     requests.push_front(request);
                     return Flow::More;
                 }
@@ -127,7 +127,7 @@ impl<B: Backend> Session<B> {
             let full = self.pending.len() >= GROUP_REQUESTS_MAX
                 || self.pending_bytes >= GROUP_BYTES_MAX
                 || self.pending_writes && self.pending_reads >= GROUP_READS_MAX
-                || self.has_much_untold();
+                || self.subscription_backlog_full();
             // What changes settings or users may change what the next request may do.
             if full || self.pending_settings {
                 let flow = self.flush().await;
@@ -150,54 +150,54 @@ impl<B: Backend> Session<B> {
     ///
     /// What few connections wait for is boxed, or every connection would have room for it all the time.
     async fn step(&mut self, request: Request) -> Step {
-        if self.has_untold() && !self.joins_untold(&request) {
-            let flow = Box::pin(self.tell_subscriptions(false)).await;
+        if self.has_unlogged_subscriptions() && !self.can_join_unlogged(&request) {
+            let flow = Box::pin(self.log_subscriptions(false)).await;
             if flow != Flow::Continue {
                 return Step::Close;
             }
         }
-        let command = match self.look_up(&request) {
+        let command = match self.resolve_command(&request) {
             Ok(command) => command,
             Err(step) => return step,
         };
         let stats = self.stats_index(command);
         self.client.touch(self.now, stats);
         let mut writes = command.may_write() || is_exec(command) && self.multi.has(Command::may_write);
-        let mut held = self.backend.front().pause.holds(writes);
-        if held && writes {
+        let mut is_paused = self.backend.front().pause.holds(writes);
+        if is_paused && writes {
             writes = self.changes_data(command, &request)
                 || is_exec(command)
                     && self.multi.queued().any(|(command, request)| self.changes_data(command, request));
-            held = self.backend.front().pause.holds(writes);
+            is_paused = self.backend.front().pause.holds(writes);
         }
         let queued = self.multi.is_open() && command.in_multi == InMulti::Queued;
-        let waits = !queued && may_wait(command, &request);
+        let blocks = !queued && may_block(command, &request);
         let route = command.route_of(request.args());
-        if held || waits || !queued && self.must_wait_for_pending(route) {
+        if is_paused || blocks || !queued && self.must_wait_for_pending(route) {
             match self.flush().await {
                 Flow::Continue => {}
-                Flow::More => return Step::Again(request),
+                Flow::More => return Step::Retry(request),
                 Flow::Close => return Step::Close,
             }
         }
-        if (waits || held) && self.output_bytes() > 0 {
+        if (blocks || is_paused) && self.output_bytes() > 0 {
             // Replies to what precedes it must not wait as well.
-            return Step::Again(request);
+            return Step::Retry(request);
         }
-        if held {
+        if is_paused {
             self.client.set_blocked(true);
             self.client.set_between_replies(true);
             Box::pin(self.backend.front().pause.wait(writes)).await;
             self.client.set_between_replies(false);
             self.client.set_blocked(false);
         }
-        let silent = self.takes_no_reply();
+        let silent = self.take_silent();
         if queued {
             self.queue(command, &request, silent);
             return Step::Taken;
         }
         // A copy: who waits for long must not hold the buffer that the request came in.
-        let request = if waits {
+        let request = if blocks {
             let copy = Request::from_args(request.args());
             drop(request);
             copy
@@ -208,17 +208,17 @@ impl<B: Backend> Session<B> {
         // A change of database is shown with the new one, once it is made; and who watches no more does not see why.
         let is_shown_after = matches!(
             command.route,
-            Route::Session(SessionCommand::InPlace(InPlace::Select) | SessionCommand::Reset)
+            Route::Session(SessionCommand::Immediate(ImmediateCommand::Select) | SessionCommand::Reset)
         );
         if !is_shown_after {
-            self.show_to_monitors(command, &request);
+            self.feed_monitors(command, &request);
         }
         match route {
             Route::Session(SessionCommand::Exec) => Box::pin(self.exec(command, request, style)).await,
-            Route::Write(_) if waits => Box::pin(self.wait_for_turn(command, request, style)).await,
-            Route::Read(_) if waits => Box::pin(self.wait_for_entries(command, &request, style)).await,
+            Route::Write(_) if blocks => Box::pin(self.execute_blocking_write(command, request, style)).await,
+            Route::Read(_) if blocks => Box::pin(self.execute_blocking_read(command, &request, style)).await,
             Route::Read(_) => {
-                self.note_tracked(std::iter::once((command, &request)));
+                self.push_tracking_slots(std::iter::once((command, &request)));
                 self.pending_reads += 1;
                 self.pending_bytes += request.frame_bytes();
                 let caller = self.caller(command);
@@ -226,7 +226,7 @@ impl<B: Backend> Session<B> {
                 Step::Taken
             }
             Route::Write(_) => {
-                self.note_tracked(std::iter::once((command, &request)));
+                self.push_tracking_slots(std::iter::once((command, &request)));
                 self.pending_writes = true;
                 self.pending_settings |= command.changes_settings();
                 self.pending_bytes += request.frame_bytes();
@@ -237,7 +237,7 @@ impl<B: Backend> Session<B> {
             Route::Session(kind) => {
                 let flow = self.session_command(kind, stats, &request, silent).await;
                 if is_shown_after {
-                    self.show_to_monitors(command, &request);
+                    self.feed_monitors(command, &request);
                 }
                 match flow {
                     Flow::Close => Step::Close,
@@ -263,11 +263,11 @@ impl<B: Backend> Session<B> {
     }
 
     /// The command that a request may run; else what became of it.
-    fn look_up(&mut self, request: &Request) -> Result<&'static Command, Step> {
+    fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
         let args: ArgList<'_> = request.args().collect();
-        self.admit(Args::new(&args)).map_err(|refusal| {
-            let Some(error) = refusal else { return Step::Close };
-            let silent = self.takes_no_reply();
+        self.admit(Args::new(&args)).map_err(|rejection| {
+            let Some(error) = rejection else { return Step::Close };
+            let silent = self.take_silent();
             self.reject(Args::new(&args), &error, silent);
             Step::Taken
         })
@@ -282,14 +282,14 @@ impl<B: Backend> Session<B> {
             }
             // Reads before the first write need no place in the log.
             Route::Write(_) => !self.pending_writes && self.pending_reads > 0,
-            Route::Session(SessionCommand::InPlace(_)) => false,
+            Route::Session(SessionCommand::Immediate(_)) => false,
             Route::Session(_) => !self.pending.is_empty(),
             Route::Read(_) | Route::Container | Route::Unsupported => false,
         }
     }
 
     /// Whether the request that is taken gets no reply.
-    fn takes_no_reply(&mut self) -> bool {
+    fn take_silent(&mut self) -> bool {
         match self.reply_mode {
             ReplyMode::On => false,
             ReplyMode::Skip => {
@@ -301,7 +301,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Writes a reply in its place: at once, or behind what is pending.
-    pub(super) fn ready(&mut self, silent: bool, write: impl FnOnce(&mut Reply)) {
+    pub(super) fn write_reply(&mut self, silent: bool, write: impl FnOnce(&mut Reply)) {
         if silent {
             return;
         }
@@ -327,16 +327,18 @@ impl<B: Backend> Session<B> {
         silent: bool,
     ) -> Flow {
         let args: ArgList<'_> = request.args().collect();
-        if kind == SessionCommand::InPlace(InPlace::Cluster) {
+        if kind == SessionCommand::Immediate(ImmediateCommand::Cluster) {
             Box::pin(self.wait_for_topology(Args::new(&args))).await;
-        } else if kind == SessionCommand::InPlace(InPlace::Select) {
+        } else if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
             self.wait_for_database(Args::new(&args)).await;
         }
         let start = self.reply.len();
         let started = Instant::now();
         let result = match kind {
-            SessionCommand::InPlace(kind) => self.answer(kind, Args::new(&args)).map(|()| Flow::Continue),
-            kind => Box::pin(self.answer_in_turn(kind, Args::new(&args))).await,
+            SessionCommand::Immediate(kind) => {
+                self.run_in_place(kind, Args::new(&args)).map(|()| Flow::Continue)
+            }
+            kind => Box::pin(self.run_in_order(kind, Args::new(&args))).await,
         };
         let (flow, failed) = match result {
             Ok(flow) => (flow, false),
@@ -350,33 +352,34 @@ impl<B: Backend> Session<B> {
         };
         // What switches replies on or off holds for its own reply as well.
         let switches =
-            matches!(kind, SessionCommand::InPlace(InPlace::ClientReply) | SessionCommand::Reset) && !failed;
+            matches!(kind, SessionCommand::Immediate(ImmediateCommand::ClientReply) | SessionCommand::Reset)
+                && !failed;
         if if switches { self.reply_mode != ReplyMode::On } else { silent } {
             self.reply.truncate(start);
         }
         self.queue_reply(start);
-        if is_answered_by_mail(kind) {
+        if is_answered_by_push(kind) {
             // Silence is for replies, errors among them, and not for what comes as mail.
-            if silent && Box::pin(self.tell_subscriptions(true)).await == Flow::Close {
+            if silent && Box::pin(self.log_subscriptions(true)).await == Flow::Close {
                 return Flow::Close;
             }
-            self.take_mail();
+            self.take_pushes();
         }
         let took = started.elapsed();
         self.backend.front().stats.called(stats, took, failed);
         let args: ArgList<'_> = request.args().collect();
         let command = self.backend.front().stats.command(stats);
         // Who waits does not run.
-        let ran = if may_wait(command, request) { Duration::ZERO } else { took };
-        self.backend.front().note_if_slow(&self.client, command, ran, &args);
+        let ran = if may_block(command, request) { Duration::ZERO } else { took };
+        self.backend.front().record_if_slow(&self.client, command, ran, &args);
         flow
     }
 
     /// Executes everything that is pending, or as much as there is room for replies.
     pub(super) async fn flush(&mut self) -> Flow {
-        if self.has_untold() {
+        if self.has_unlogged_subscriptions() {
             // Nothing else is pending beside them.
-            return Box::pin(self.tell_subscriptions(false)).await;
+            return Box::pin(self.log_subscriptions(false)).await;
         }
         if self.pending.is_empty() {
             return Flow::Continue;
@@ -394,9 +397,11 @@ impl<B: Backend> Session<B> {
     async fn flush_reads(&mut self) -> Flow {
         let barrier = match self.reading_at.take() {
             Some(now) => Ok(now),
-            None if self.pending.iter().any(needs_barrier) => {
+            None if self.pending.iter().any(needs_read_index) => {
                 let barrier = self.backend.barrier(self.read_mode).await;
-                if barrier.is_ok() && self.meets_due(|state, by| is_met(&self.pending, state, by)) {
+                if barrier.is_ok()
+                    && self.needs_timestamp(|state, by| any_reads_due_key(&self.pending, state, by))
+                {
                     self.backend.stamp().await;
                 }
                 barrier
@@ -417,8 +422,8 @@ impl<B: Backend> Session<B> {
                 tokio::task::yield_now().await;
             },
             Err(Failure::Refused(text)) => {
-                let refusals = self.refusals();
-                self.refuse(refusals, &text);
+                let fallbacks = self.fallback_replies();
+                self.reject_pending(fallbacks, &text);
                 Flow::Continue
             }
             Err(Failure::Unknown) => Flow::Close,
@@ -429,36 +434,36 @@ impl<B: Backend> Session<B> {
     fn read_slice(&mut self, now: Millis) -> usize {
         let mut done = 0;
         let Session { backend, pending, reply, seed, client, .. } = self;
-        let asked = Asked::new(backend.front(), Some(client.handle()));
+        let call = CallContext::new(backend.front(), Some(client.handle()));
         let shown = backend.time();
         backend.with_state(|state| {
-            let started = asked.last();
-            let mut reading = Reading { state, now: now.max(state.clock), shown, seed, asked: &asked };
+            let started = call.last_end();
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
             while let Some(slot) = pending.get_mut(done) {
-                reading.answer(slot, reply);
+                reading.run_slot(slot, reply);
                 done += 1;
-                if asked.last() - started > READ_SLICE || reply.len() >= OUTPUT_BYTES_PAUSE {
+                if call.last_end() - started > READ_SLICE_DURATION || reply.len() >= OUTPUT_BYTES_PAUSE {
                     break;
                 }
             }
-            asked.front.refresh(state);
+            call.context.refresh(state);
         });
         done
     }
 
     async fn flush_group(&mut self) -> Flow {
-        let refusals = self.refusals();
+        let fallbacks = self.fallback_replies();
         if !self.backend.front().memory.fits_log(self.pending_bytes) {
             self.pending_settings = false;
-            self.refuse(refusals, &Error::MemoryCeiling.to_string());
+            self.reject_pending(fallbacks, &Error::MemoryCeiling.to_string());
             return Flow::Continue;
         }
-        let group = Group::of(self.client.handle(), std::mem::take(&mut self.pending));
+        let group = RequestGroup::of(self.client.handle(), std::mem::take(&mut self.pending));
         let settings = std::mem::take(&mut self.pending_settings);
         let flow = match self.backend.write(group).await {
             Ok(bytes) => {
-                if bytes.len() >= PIECE_BYTES_MIN {
-                    self.finish_piece();
+                if bytes.len() >= CHUNK_BYTES_MIN {
+                    self.finish_chunk();
                     self.output.push(bytes);
                 } else {
                     self.reply.raw(&bytes);
@@ -466,33 +471,33 @@ impl<B: Backend> Session<B> {
                 Flow::Continue
             }
             Err(Failure::Refused(text)) => {
-                self.refuse(refusals, &text);
+                self.reject_pending(fallbacks, &text);
                 Flow::Continue
             }
             Err(Failure::Unknown) => Flow::Close,
         };
         if settings {
-            self.take_settings(|_| ());
+            self.reload_settings(|_| ());
         }
         flow
     }
 
     /// How each of the pending is answered if they are refused.
-    fn refusals(&self) -> Vec<Refusal> {
-        let refusal = |slot: &Slot| match slot {
-            Slot::Ready(bytes) => Some(Refusal::Ready(bytes.clone())),
-            _ => slot.asked().map(|(command, style)| Refusal::Error(command, style.silent)),
+    fn fallback_replies(&self) -> Vec<FallbackReply> {
+        let fallback = |slot: &Slot| match slot {
+            Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
+            _ => slot.command().map(|(command, style)| FallbackReply::Error(command, style.silent)),
         };
-        self.pending.iter().filter_map(refusal).collect()
+        self.pending.iter().filter_map(fallback).collect()
     }
 
     /// Answers an error to all that was asked; what needed no data keeps its reply.
-    fn refuse(&mut self, refusals: Vec<Refusal>, text: &str) {
+    fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
         let stats = &self.backend.front().stats;
-        for refusal in refusals {
-            match refusal {
-                Refusal::Ready(bytes) => self.reply.raw(&bytes),
-                Refusal::Error(command, silent) => {
+        for fallback in fallbacks {
+            match fallback {
+                FallbackReply::Ready(bytes) => self.reply.raw(&bytes),
+                FallbackReply::Error(command, silent) => {
                     stats.rejected(command);
                     stats.error(text.as_bytes());
                     if !silent {
@@ -504,11 +509,11 @@ impl<B: Backend> Session<B> {
     }
 
     /// Looks at the state as it is, and takes over its settings.
-    pub(super) fn take_settings<R>(&mut self, look: impl FnOnce(&State) -> R) -> R {
+    pub(super) fn reload_settings<R>(&mut self, f: impl FnOnce(&State) -> R) -> R {
         let front = self.backend.front();
         let result = self.backend.with_state(|state| {
             front.refresh(state);
-            look(state)
+            f(state)
         });
         self.refresh();
         result
@@ -528,7 +533,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// Commands that tell of the program and not of data need no barrier.
-pub(super) fn needs_barrier(slot: &Slot) -> bool {
+pub(super) fn needs_read_index(slot: &Slot) -> bool {
     let watches = matches!(slot, Slot::Transaction(transaction) if !transaction.watched.is_empty());
-    watches || slot.runs(|command| !command.stateless)
+    watches || slot.any_command(|command| !command.stateless)
 }

@@ -13,16 +13,16 @@ use crate::clients::audit;
 impl<B: Backend> Session<B> {
     /// `CONFIG SET loglevel level`
     pub(super) fn set_log_level(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let refused = |why: &str| {
+        let failed = |why: &str| {
             Error::text(format!("ERR CONFIG SET failed (possibly related to argument 'loglevel') - {why}"))
         };
         if args.len() != 4 {
-            return Err(refused("loglevel is a per-node setting; set it in a separate CONFIG SET"));
+            return Err(failed("loglevel is a per-node setting; set it in a separate CONFIG SET"));
         }
         let mut wanted = Settings::default();
         wanted.set_node(&[(args.at(2), args.at(3))])?;
         let Some(log) = self.backend.front().log() else {
-            return Err(refused("logging is controlled by the application that embeds this node"));
+            return Err(failed("logging is controlled by the application that embeds this node"));
         };
         // Either the old or the new level may hide the audit trail.
         let (action, is_audited) =
@@ -30,7 +30,7 @@ impl<B: Backend> Session<B> {
         if is_audited {
             audit::accepted(&self.client, &action);
         }
-        log.set_level(wanted.loglevel()).map_err(|why| refused(&why))?;
+        log.set_level(wanted.loglevel()).map_err(|why| failed(&why))?;
         if !is_audited {
             audit::accepted(&self.client, &action);
         }

@@ -14,43 +14,43 @@
 //!   Whatever breaks off in between leaves it here, and perhaps there as well.
 //! - One client of a node at a time moves a key: who asks again, because it has waited too long, does not overwrite what the
 //!   target's clients have written since.
-//! - What is in memory for it is bounded by [`PARCEL_BYTES_MAX`] and one value more.
+//! - What is in memory for it is bounded by [`ROUND_BYTES_MAX`] and one value more.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_commands::rdb::{self, Expiries};
-use quorate_commands::{Args, Error, Shown};
+use quorate_commands::rdb::{self, FieldExpiries};
+use quorate_commands::{Args, Error, ReplyTime};
 use quorate_keyspace::{Millis, Value, Version};
 use quorate_resp::{Protocol, Request, encode_request, parse_u64};
 
-use super::answering::error_text;
 use super::backend::{Backend, ReadMode};
+use super::call_stats::error_text;
 use super::{Flow, Lost, Session, Target, replies};
-use crate::requests::group::{Failure, Group, Queued, Slot, Style, Transaction, Watched};
+use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 
 /// Most keys that are sent, and then deleted, together.
-const PARCEL_KEYS_MAX: usize = 256;
+const ROUND_KEYS_MAX: usize = 256;
 /// Bytes of payloads beyond which no more keys are sent together with them.
-const PARCEL_BYTES_MAX: usize = 8 * 1024 * 1024;
+const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How often a key is sent that changes each time before it is deleted.
 const TRIES_MAX: u32 = 16;
 /// What Redis takes where the timeout is none.
-const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NO_CONNECTIONS: &str =
     "ERR MIGRATE is not supported: the application that embeds this node does not allow outgoing connections";
 const NOT_EMPTY: &str =
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string";
-const NEVER_THE_SAME: &str = "ERR A key was modified during every transfer attempt and was not removed. The target instance holds \
+const KEY_KEPT_CHANGING: &str = "ERR A key was modified during every transfer attempt and was not removed. The target instance holds \
      an older value; retry MIGRATE with REPLACE";
-const REMOVED_MEANWHILE: &str =
+const KEY_DELETED: &str =
     "ERR A key was deleted during the transfer. The target instance holds its previous value";
 /// Payloads of a stream, from that with most to that for the oldest servers.
 const STREAM_FORMS: [fn(&Value) -> Vec<u8>; 3] =
-    [rdb::dump, |value| rdb::dump_with(value, Expiries::Kept), rdb::dump_for_older];
+    [rdb::dump, |value| rdb::dump_with(value, FieldExpiries::Kept), rdb::dump_legacy];
 /// How a server begins to refuse a payload for its version.
 const TOO_NEW: &str = "ERR DUMP payload version";
 
@@ -61,14 +61,14 @@ struct Migration {
     replace: bool,
     /// Which of [`STREAM_FORMS`] the target is sent.
     stream_form: usize,
-    keys: VecDeque<Wanted>,
+    keys: VecDeque<QueuedKey>,
     found: bool,
     /// What went wrong first.
     error: Option<Error>,
 }
 
 /// A key that is to be sent.
-struct Wanted {
+struct QueuedKey {
     key: Bytes,
     /// How often it was sent and is still here.
     tries: u32,
@@ -77,8 +77,8 @@ struct Wanted {
 }
 
 /// A key that has been sent.
-struct Sent {
-    wanted: Wanted,
+struct SentKey {
+    wanted: QueuedKey,
     version: Version,
     /// For a stream, the next form that has less than what was sent.
     next_form: Option<usize>,
@@ -120,25 +120,25 @@ impl Migration {
             port: parse_u64(args.at(2)).and_then(|port| u16::try_from(port).ok()).unwrap_or(0),
             credentials: credentials.into_iter().map(Bytes::copy_from_slice).collect(),
             db: args.integer(4)?,
-            timeout: millis.map_or(TIMEOUT_DEFAULT, Duration::from_millis),
+            timeout: millis.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
         };
         let mut known = BTreeSet::new();
         let keys = keys.map(|at| args.at(at)).filter(|key| known.insert(*key));
-        let keys = keys.map(|key| Wanted { key: Bytes::copy_from_slice(key), tries: 0, expires: None });
+        let keys = keys.map(|key| QueuedKey { key: Bytes::copy_from_slice(key), tries: 0, expires: None });
         let keys = keys.collect();
         Ok(Migration { target, copy, replace, stream_form: 0, keys, found: false, error: None })
     }
 
-    fn failed(&mut self, error: Error) {
+    fn record_error(&mut self, error: Error) {
         self.error.get_or_insert(error);
     }
 
     /// The request that brings a key to the target.
-    fn request(&self, wanted: &Wanted, value: &Value, ttl: i64, out: &mut BytesMut) {
+    fn encode_restore(&self, wanted: &QueuedKey, value: &Value, ttl: i64, out: &mut BytesMut) {
         // A server that reads a newer payload reads an older one, too. Of streams that has less.
         let payload = match value {
             Value::Stream(_) => STREAM_FORMS[self.stream_form](value),
-            _ => rdb::dump_for_older(value),
+            _ => rdb::dump_legacy(value),
         };
         let ttl = ttl.to_string();
         let args = [b"RESTORE", &wanted.key[..], ttl.as_bytes(), &payload, b"REPLACE"];
@@ -148,7 +148,7 @@ impl Migration {
     }
 
     /// Takes the target's replies; gives the keys that it has now.
-    fn take(&mut self, sent: Vec<Sent>, replies: Vec<Result<(), String>>) -> Vec<Sent> {
+    fn handle_replies(&mut self, sent: Vec<SentKey>, replies: Vec<Result<(), String>>) -> Vec<SentKey> {
         let mut confirmed = Vec::with_capacity(sent.len());
         for (sent, reply) in sent.into_iter().zip(replies) {
             match reply {
@@ -159,7 +159,9 @@ impl Migration {
                         self.keys.push_back(sent.wanted);
                     }
                     None => {
-                        self.failed(Error::text(format!("ERR Target instance replied with error: {text}")));
+                        self.record_error(Error::text(format!(
+                            "ERR Target instance replied with error: {text}"
+                        )));
                     }
                 },
             }
@@ -174,12 +176,12 @@ impl<B: Backend> Session<B> {
         let mut migration = Migration::parse(args)?;
         let backend = Arc::clone(&self.backend);
         let front = backend.front();
-        let mut mine = None;
+        let mut guard = None;
         if !migration.copy {
             let keys = migration.keys.iter().map(|wanted| (self.db, wanted.key.clone())).collect();
             // Who goes away while it waits for others wants nothing any more.
             self.client.set_blocked(true);
-            mine = Some(front.outside.moving.enter(keys).await);
+            guard = Some(front.hooks.migrate_locks.lock(keys).await);
             self.client.set_blocked(false);
         }
         loop {
@@ -188,23 +190,23 @@ impl<B: Backend> Session<B> {
                 Err(Failure::Refused(text)) => return Err(Error::text(text)),
                 Err(Failure::Unknown) => return Ok(Flow::Close),
             };
-            let (sent, requests) = self.pack(&mut migration, now);
+            let (sent, requests) = self.next_round(&mut migration, now);
             if sent.is_empty() {
                 break;
             }
             migration.found = true;
             let targets = front.targets().ok_or(Error::text(NO_CONNECTIONS))?;
             let answers = targets.send(&migration.target, requests, sent.len()).await;
-            let confirmed = migration.take(sent, answers.replies);
+            let confirmed = migration.handle_replies(sent, answers.replies);
             if !migration.copy && !confirmed.is_empty() {
-                match self.remove(&mut migration, confirmed).await {
+                match self.delete_confirmed(&mut migration, confirmed).await {
                     Ok(()) => {}
                     Err(Failure::Refused(text)) => return Err(Error::text(text)),
                     Err(Failure::Unknown) => return Ok(Flow::Close),
                 }
             }
             if let Some(lost) = answers.lost {
-                migration.failed(Error::text(match lost {
+                migration.record_error(Error::text(match lost {
                     Lost::Connecting => "IOERR error or timeout connecting to the client",
                     Lost::Writing => "IOERR error or timeout writing to target instance",
                     Lost::Reading => "IOERR error or timeout reading to target instance",
@@ -212,7 +214,7 @@ impl<B: Backend> Session<B> {
                 break;
             }
         }
-        drop(mine);
+        drop(guard);
         match (migration.error, migration.found) {
             (Some(error), _) => return Err(error),
             (None, true) => self.reply.ok(),
@@ -222,9 +224,9 @@ impl<B: Backend> Session<B> {
     }
 
     /// Takes keys that are there, as many as may go together, and the requests that bring them to the target.
-    fn pack(&self, migration: &mut Migration, now: Millis) -> (Vec<Sent>, Bytes) {
+    fn next_round(&self, migration: &mut Migration, now: Millis) -> (Vec<SentKey>, Bytes) {
         let (mut sent, mut requests) = (Vec::new(), BytesMut::new());
-        while sent.len() < PARCEL_KEYS_MAX && requests.len() < PARCEL_BYTES_MAX {
+        while sent.len() < ROUND_KEYS_MAX && requests.len() < ROUND_BYTES_MAX {
             let Some(mut wanted) = migration.keys.pop_front() else { break };
             // Large values are shared: it is outside that they are written out, where nobody waits for it.
             let found = self.backend.with_state(|state| {
@@ -237,33 +239,33 @@ impl<B: Backend> Session<B> {
             let (Some((value, expires, version)), now) = found else {
                 let has_expired = wanted.expires.is_some_and(|at| at <= found.1);
                 if wanted.tries > 0 && !has_expired {
-                    migration.failed(Error::text(REMOVED_MEANWHILE));
+                    migration.record_error(Error::text(KEY_DELETED));
                 }
                 continue;
             };
             if value.heap_bytes() > self.backend.front().memory.request_bytes_max() {
-                migration.failed(Error::MemoryCeiling);
+                migration.record_error(Error::MemoryCeiling);
                 continue;
             }
-            let ttl = expires.map_or(0, |at| Shown::new(self.backend.time(), now).left(at));
-            migration.request(&wanted, &value, ttl, &mut requests);
+            let ttl = expires.map_or(0, |at| ReplyTime::new(self.backend.time(), now).remaining(at));
+            migration.encode_restore(&wanted, &value, ttl, &mut requests);
             wanted.expires = expires;
             let next_form = match (&value, migration.stream_form) {
                 (Value::Stream(stream), 0) if stream.producers().is_some() => Some(1),
                 (Value::Stream(_), 0 | 1) => Some(2),
                 _ => None,
             };
-            sent.push(Sent { wanted, version, next_form });
+            sent.push(SentKey { wanted, version, next_form });
         }
         (sent, requests.freeze())
     }
 
     /// Deletes what the target has confirmed. What has changed since it was sent is to be sent again.
-    async fn remove(&self, migration: &mut Migration, sent: Vec<Sent>) -> Result<(), Failure> {
+    async fn delete_confirmed(&self, migration: &mut Migration, sent: Vec<SentKey>) -> Result<(), Failure> {
         let row = |name: &[u8]| quorate_commands::lookup(name).expect("the command is in the command table");
         let (exec, del, db) = (row(b"EXEC"), row(b"DEL"), self.db);
         let (protocol, silent) = (Protocol::Resp2, false);
-        let slots = sent.iter().map(|Sent { wanted: Wanted { key, .. }, version, .. }| {
+        let slots = sent.iter().map(|SentKey { wanted: QueuedKey { key, .. }, version, .. }| {
             let request = Request::from_args([b"DEL", &key[..]]);
             Slot::Transaction(Box::new(Transaction {
                 command: exec,
@@ -275,21 +277,21 @@ impl<B: Backend> Session<B> {
             }))
         });
         // Of the node itself: what is counted is that its client has asked for a move.
-        let group = Group::from(slots.collect::<Vec<_>>());
+        let group = RequestGroup::from(slots.collect::<Vec<_>>());
         let answers = self.backend.write(group).await?;
         let mut rest = &answers[..];
-        for Sent { mut wanted, .. } in sent {
+        for SentKey { mut wanted, .. } in sent {
             let (reply, others) = replies::split_first(rest).unwrap_or_default();
             rest = others;
             wanted.tries += 1;
             if let Some(text) = error_text(reply) {
-                migration.failed(Error::text(String::from_utf8_lossy(text).into_owned()));
+                migration.record_error(Error::text(String::from_utf8_lossy(text).into_owned()));
             } else if replies::elements(reply).is_some() {
                 // It is gone.
             } else if wanted.tries < TRIES_MAX {
                 migration.keys.push_back(wanted);
             } else {
-                migration.failed(Error::text(NEVER_THE_SAME));
+                migration.record_error(Error::text(KEY_KEPT_CHANGING));
             }
         }
         Ok(())

@@ -17,7 +17,7 @@
 //!   first call has no room for ([`Flow::More`]).
 //! - What a session holds is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and
 //!   [`GROUP_BYTES_MAX`], what it queues and watches by [`TRANSACTION_BYTES_MAX`], the replies of reads by
-//!   [`OUTPUT_BYTES_PAUSE`] and one reply more, its mail by [`MAIL_BYTES_MAX`].
+//!   [`OUTPUT_BYTES_PAUSE`] and one reply more, its mail by [`PUSH_BYTES_MAX`].
 //!
 //! Called by: each connection's task, and the typed client inside the process.
 
@@ -30,20 +30,20 @@ mod cluster;
 mod connection;
 mod debug;
 mod diagnosis;
-mod due;
-pub(crate) mod elsewhere;
 mod execute;
+mod expiry_check;
+mod in_memory;
 mod info;
 mod log_level;
-mod mail;
 mod migrate;
 mod monitor;
 mod psync;
+mod pushes;
+pub(crate) mod remote_clients;
 mod replica_feed;
 mod replies;
 mod save;
 mod server;
-mod solo;
 mod subscribe;
 #[cfg(test)]
 mod tests;
@@ -61,28 +61,33 @@ use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::{Limits, Protocol, Reply};
 
 pub use self::backend::{Admission, Backend, MemberFacts, NodeFacts, ReadMode};
-use self::blocking::Parcels;
+use self::blocking::UnflushedDeliveries;
 pub use self::execute::{GROUP_BYTES_MAX, GROUP_READS_MAX, GROUP_REQUESTS_MAX, OUTPUT_BYTES_PAUSE};
-use self::monitor::Watching;
-pub use self::solo::Solo;
+pub use self::in_memory::InMemoryBackend;
+use self::monitor::MonitorGuard;
 use self::subscribe::Subscriber;
 use self::tracking::TrackingMode;
 use self::transaction::Multi;
 pub use self::transaction::TRANSACTION_BYTES_MAX;
-pub use crate::clients::front::{Front, Tunables};
-pub use crate::clients::latency::Delays;
-pub use crate::clients::mailbox::{MAIL_BYTES_MAX, OUTPUT_BYTES_UNCOUNTED, OutputLimits};
 #[doc(hidden)]
-pub use crate::clients::outside::ClusterEmulation;
-pub use crate::clients::outside::{Answers, Log, Lost, Target, Targets};
+pub use self::{
+    InMemoryBackend as Solo, LatencyMonitor as Delays, PUSH_BYTES_MAX as MAIL_BYTES_MAX,
+    ServerContext as Front,
+};
+pub use crate::clients::blocked::Reader;
+pub use crate::clients::context::{ServerContext, Tunables};
+#[doc(hidden)]
+pub use crate::clients::host_hooks::ClusterEmulation;
+pub use crate::clients::host_hooks::{Answers, Log, Lost, Target, Targets};
+pub use crate::clients::latency::LatencyMonitor;
 pub use crate::clients::pause::{Pause, PauseScope};
+pub use crate::clients::push_queue::{OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX};
 /// What released versions call it.
 pub use crate::clients::registry::ConnectedClient as Client;
 pub use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient, Names, Registration};
 pub use crate::clients::slowlog::{SlowEntry, Slowlog};
 pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
-pub use crate::clients::waiting::Reader;
-use crate::clients::{acl_log, answering, front, latency, pause, registry, stats};
+use crate::clients::{acl_log, call_stats, context, latency, pause, registry, stats};
 use crate::host::process;
 use crate::membership::level::LEVEL;
 use crate::requests::group::{Slot, Style};
@@ -98,7 +103,7 @@ pub(crate) const REMOVED: &str =
     "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
 
 /// Bytes of room that a session's reply buffer keeps between requests.
-const REPLY_ROOM_BYTES_MAX: usize = 64 * 1024;
+const REPLY_CAPACITY_MAX: usize = 64 * 1024;
 
 /// What the owner of a connection does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,7 +125,7 @@ pub struct Session<B: Backend> {
     db: DbIndex,
     authenticated: bool,
     /// It came while the node did not know its users as they are now, and nothing has been decided about it.
-    early: bool,
+    awaits_startup: bool,
     /// The user that the connection acts for.
     user: Arc<User>,
     /// Whether there is anything that this user may not do.
@@ -132,10 +137,10 @@ pub struct Session<B: Backend> {
     /// Behind `client`, which has to be dropped first: what is gone is entered nowhere again.
     subscriber: Option<Subscriber>,
     tracking: Option<Box<TrackingMode>>,
-    watching: Option<Watching>,
-    following: psync::Handshake,
+    monitor: Option<MonitorGuard>,
+    handshake: psync::Handshake,
     /// Nothing before the first command that has waited, or might have.
-    parcels: Option<Box<Parcels<B>>>,
+    deliveries: Option<Box<UnflushedDeliveries<B>>>,
     read_mode: ReadMode,
     tunables: Arc<Tunables>,
     tunables_version: u64,
@@ -172,7 +177,7 @@ impl<B: Backend> Session<B> {
     /// A new connection to a node.
     pub fn new(backend: Arc<B>, origin: ClientOrigin) -> Session<B> {
         // Before the users are looked at: those of a settled node are as they are.
-        let early = backend.admission().is_unsettled();
+        let awaits_startup = backend.admission().is_unsettled();
         backend.with_state(|state| backend.front().refresh(state));
         let front = backend.front();
         let tunables_version = front.version();
@@ -184,8 +189,8 @@ impl<B: Backend> Session<B> {
         Session {
             client,
             db: DbIndex::default(),
-            authenticated: tunables.default_is_open && !early,
-            early,
+            authenticated: tunables.default_is_open && !awaits_startup,
+            awaits_startup,
             restricted: !tunables.users.default_user().is_unrestricted(),
             user: Arc::clone(tunables.users.default_user()),
             trusted: false,
@@ -193,9 +198,9 @@ impl<B: Backend> Session<B> {
             multi: Multi::default(),
             subscriber: None,
             tracking: None,
-            watching: None,
-            following: psync::Handshake::default(),
-            parcels: None,
+            monitor: None,
+            handshake: psync::Handshake::default(),
+            deliveries: None,
             read_mode: backend.read_mode(),
             tunables,
             tunables_version,
@@ -217,9 +222,9 @@ impl<B: Backend> Session<B> {
     /// Gives this connection all rights: for callers inside the process, who hold the node itself.
     pub fn trust(&mut self) {
         self.authenticated = true;
-        self.early = false;
+        self.awaits_startup = false;
         self.trusted = true;
-        self.become_user(Arc::clone(Users::default().default_user()));
+        self.set_user(Arc::clone(Users::default().default_user()));
     }
 
     /// Chooses how strong reads of this connection are.
@@ -282,7 +287,7 @@ impl<B: Backend> Session<B> {
 
     /// Takes over changed settings; cheap if there are none.
     pub fn refresh(&mut self) {
-        let settles = self.early && !self.backend.admission().is_unsettled();
+        let has_caught_up = self.awaits_startup && !self.backend.admission().is_unsettled();
         let front = self.backend.front();
         let version = front.version();
         if version != self.tunables_version {
@@ -290,8 +295,8 @@ impl<B: Backend> Session<B> {
             self.tunables = front.tunables();
             self.refresh_user();
         }
-        if settles {
-            self.early = false;
+        if has_caught_up {
+            self.awaits_startup = false;
             self.authenticated = self.tunables.default_is_open;
         }
     }
@@ -305,9 +310,9 @@ impl<B: Backend> Session<B> {
     /// reached the client, [`ConnectedClient::note_written`] is to be told: what it was given by commands that may wait
     /// goes to somebody else without that.
     pub fn take_output(&mut self) -> Vec<Bytes> {
-        self.finish_piece();
-        if let Some(parcels) = &mut self.parcels {
-            parcels.leave();
+        self.finish_chunk();
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.mark_writing();
         }
         std::mem::take(&mut self.output)
     }
@@ -326,21 +331,25 @@ impl<B: Backend> Session<B> {
         self.reply.capacity() + self.pending.capacity() * size_of::<Slot>()
     }
 
-    fn finish_piece(&mut self) {
+    fn finish_chunk(&mut self) {
         if self.reply.is_empty() {
             return;
         }
-        let piece = self.reply.take();
-        if piece.len() > REPLY_ROOM_BYTES_MAX {
+        let chunk = self.reply.take();
+        if chunk.len() > REPLY_CAPACITY_MAX {
             self.reply = Reply::new(self.reply.protocol());
         }
-        self.output.push(self.backend.front().memory.count_replies(piece));
+        self.output.push(self.backend.front().memory.count_replies(chunk));
     }
 
     /// The version of Redis to report. A starting node does not know the cluster's level yet, and reports its own:
     /// libraries keep the first version that they see, and some silently skip features if it is too low.
     fn redis_version(&self) -> &'static str {
-        quorate_commands::redis_version(if self.early { LEVEL } else { self.backend.front().feature_level() })
+        quorate_commands::redis_version(if self.awaits_startup {
+            LEVEL
+        } else {
+            self.backend.front().feature_level()
+        })
     }
 
     fn style(&self, silent: bool) -> Style {

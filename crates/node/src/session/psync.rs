@@ -10,9 +10,9 @@ use quorate_commands::{Args, Error};
 
 use super::Session;
 use super::backend::{Backend, ReadMode};
-use super::replica_feed::{Wish, feed};
+use super::replica_feed::{SyncRequest, feed};
 use crate::clients::audit;
-use crate::clients::replicas::{Parts, Replica};
+use crate::clients::replicas::{RdbParts, Replica};
 use crate::requests::group::Failure;
 
 /// Longest address that a replica may say to be reached at, in bytes.
@@ -22,11 +22,11 @@ const HOST_BYTES_MAX: usize = 255;
 #[derive(Debug, Default)]
 pub(super) struct Handshake {
     /// It knows how to take a copy whose length is not known before.
-    takes_mark: bool,
+    supports_eof_mark: bool,
     /// It wants a copy, and not what follows.
-    copy_only: bool,
+    rdb_only: bool,
     /// The only parts of the copy that it wants.
-    parts: Option<Parts>,
+    parts: Option<RdbParts>,
     host: Option<String>,
     port: u16,
 }
@@ -45,7 +45,7 @@ impl<B: Backend> Session<B> {
                 return Ok(());
             }
             if args.is(i, "listening-port") {
-                self.following.port = u16::try_from(args.integer(i + 1)?).map_err(|_| Error::NotInteger)?;
+                self.handshake.port = u16::try_from(args.integer(i + 1)?).map_err(|_| Error::NotInteger)?;
                 continue;
             }
             if args.is(i, "ip-address") {
@@ -56,15 +56,15 @@ impl<B: Backend> Session<B> {
                         "ERR REPLCONF ip-address provided by replica instance is too long or not a valid address",
                     ));
                 }
-                self.following.host = Some(host).filter(|host| !host.is_empty());
+                self.handshake.host = Some(host).filter(|host| !host.is_empty());
                 continue;
             }
             if args.is(i, "rdb-only") {
-                self.following.copy_only = args.integer(i + 1)? == 1;
+                self.handshake.rdb_only = args.integer(i + 1)? == 1;
                 continue;
             }
             if args.is(i, "rdb-filter-only") {
-                self.following.parts = Some(filter(args.at(i + 1))?);
+                self.handshake.parts = Some(parse_filter(args.at(i + 1))?);
                 continue;
             }
             let known = ["capa", "version"];
@@ -72,7 +72,7 @@ impl<B: Backend> Session<B> {
                 let option = String::from_utf8_lossy(&args[i]).into_owned();
                 return Err(Error::text(format!("ERR Unrecognized REPLCONF option: {option}")));
             }
-            self.following.takes_mark |= args.is(i, "capa") && args.is(i + 1, "eof");
+            self.handshake.supports_eof_mark |= args.is(i, "capa") && args.is(i + 1, "eof");
         }
         self.reply.ok();
         Ok(())
@@ -81,15 +81,15 @@ impl<B: Backend> Session<B> {
     /// `PSYNC replicationid offset`
     pub(super) async fn psync(&mut self, args: Args<'_>) -> Result<(), Error> {
         let next = args.integer(2)?;
-        self.begin_to_follow(Some((args.at(1), next))).await
+        self.start_replication(Some((args.at(1), next))).await
     }
 
     /// `SYNC`: as `PSYNC ? -1`, for replicas that know no histories.
     pub(super) async fn sync(&mut self) -> Result<(), Error> {
-        self.begin_to_follow(None).await
+        self.start_replication(None).await
     }
 
-    async fn begin_to_follow(&mut self, place: Option<(&[u8], i64)>) -> Result<(), Error> {
+    async fn start_replication(&mut self, position: Option<(&[u8], i64)>) -> Result<(), Error> {
         if self.client.replica.get().is_some() {
             return Err(Error::text("ERR This connection is already a replica"));
         }
@@ -98,47 +98,47 @@ impl<B: Backend> Session<B> {
             Err(Failure::Refused(text)) => return Err(Error::text(text)),
             Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
         }
-        audit::accepted(&self.client, if place.is_some() { "PSYNC" } else { "SYNC" });
-        let host = self.following.host.clone().unwrap_or_else(|| {
+        audit::accepted(&self.client, if position.is_some() { "PSYNC" } else { "SYNC" });
+        let host = self.handshake.host.clone().unwrap_or_else(|| {
             let (host, _) = super::server::host_and_port(&self.client.origin.addr);
             host.to_owned()
         });
-        let replica = Arc::new(Replica::new(host, self.following.port));
+        let replica = Arc::new(Replica::new(host, self.handshake.port));
         let front = self.backend.front();
-        let wish = Wish {
-            takes_place: place.is_some(),
-            takes_mark: self.following.takes_mark,
-            copy_only: self.following.copy_only,
-            parts: self.following.parts.unwrap_or(Parts::ALL),
+        let request = SyncRequest {
+            is_psync: position.is_some(),
+            supports_eof_mark: self.handshake.supports_eof_mark,
+            rdb_only: self.handshake.rdb_only,
+            parts: self.handshake.parts.unwrap_or(RdbParts::ALL),
         };
-        let known = place.map(|(id, next)| (std::str::from_utf8(id), u64::try_from(next)));
-        let known = match known {
+        let requested = position.map(|(id, next)| (std::str::from_utf8(id), u64::try_from(next)));
+        let resumed = match requested {
             Some((Ok(id), Ok(next))) => {
-                let stream = front.followers.places.claim(id, &replica).await;
+                let stream = front.replicas.streams.claim(id, &replica).await;
                 stream
-                    .and_then(|stream| Some((stream.from(next)?, stream)))
+                    .and_then(|stream| Some((stream.backlog_from(next)?, stream)))
                     .map(|(missed, stream)| (stream, missed))
             }
             _ => None,
         };
-        let syncs = &front.followers.places.syncs;
-        match (&known, place.is_none_or(|(id, _)| id == b"?")) {
-            (Some(_), _) => syncs.gone_on.fetch_add(1, Relaxed),
+        let syncs = &front.replicas.streams.syncs;
+        match (&resumed, position.is_none_or(|(id, _)| id == b"?")) {
+            (Some(_), _) => syncs.partial_ok.fetch_add(1, Relaxed),
             (None, is_new) => {
-                syncs.refused.fetch_add(u64::from(!is_new), Relaxed);
-                syncs.whole.fetch_add(1, Relaxed)
+                syncs.partial_err.fetch_add(u64::from(!is_new), Relaxed);
+                syncs.full.fetch_add(1, Relaxed)
             }
         };
         self.client.replica.get_or_init(|| Arc::clone(&replica));
         // All that is sent from now on comes as mail; there is no reply.
-        tokio::spawn(feed(Arc::clone(&self.backend), self.client.handle(), replica, wish, known));
+        tokio::spawn(feed(Arc::clone(&self.backend), self.client.handle(), replica, request, resumed));
         Ok(())
     }
 }
 
 /// The parts of a copy that are named, which may be none.
-fn filter(names: &[u8]) -> Result<Parts, Error> {
-    let mut parts = Parts { keys: false, functions: false };
+fn parse_filter(names: &[u8]) -> Result<RdbParts, Error> {
+    let mut parts = RdbParts { keys: false, functions: false };
     for name in names.split(u8::is_ascii_whitespace).filter(|name| !name.is_empty()) {
         if !name.eq_ignore_ascii_case(b"functions") {
             let name = String::from_utf8_lossy(name);

@@ -40,7 +40,7 @@ pub(super) fn elements(reply: &[u8]) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::answering::error_text;
+    use crate::clients::call_stats::error_text;
 
     #[test]
     fn every_kind_of_reply_is_walked_over() {

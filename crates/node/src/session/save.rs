@@ -11,30 +11,30 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
-use quorate_commands::rdb::Expiries;
+use quorate_commands::rdb::FieldExpiries;
 use quorate_commands::{Args, Error};
 use quorate_storage::{Disk, RealDisk};
 
 use super::Session;
 use super::backend::{Backend, NodeFacts, ReadMode};
 use crate::clients::audit;
-use crate::clients::replicas::{Copier, Moment, Parts};
-use crate::clients::saves::Saves;
+use crate::clients::replicas::{RdbEncoder, RdbParts, RdbSource};
+use crate::clients::saves::SaveStatus;
 use crate::host::clock::unix_time;
 
 /// What stands behind the file's name until it is whole.
 const PARTIAL: &str = ".partial";
 
 /// A save that is under way, until it is dropped.
-struct Running<B: Backend>(Arc<B>);
+struct SaveGuard<B: Backend>(Arc<B>);
 
-impl<B: Backend> Drop for Running<B> {
+impl<B: Backend> Drop for SaveGuard<B> {
     fn drop(&mut self) {
         self.0.front().saves.is_running.store(false, Release);
     }
 }
 
-impl Saves {
+impl SaveStatus {
     /// Whether one is under way; without a file of its own, the node's own snapshots count as well.
     pub(super) fn is_running(&self, facts: &NodeFacts) -> bool {
         self.is_running.load(Acquire) || self.file.is_none() && facts.snapshot_running
@@ -59,7 +59,7 @@ impl Saves {
 impl<B: Backend> Session<B> {
     /// `SAVE`
     pub(super) async fn save(&mut self) -> Result<(), Error> {
-        let running = self.begin_to_save("ERR Background save already in progress")?;
+        let running = self.begin_save("ERR Background save already in progress")?;
         audit::accepted(&self.client, "SAVE");
         write_file(&running.0).await?;
         running.0.snapshot().await.map_err(|reason| Error::text(format!("ERR {reason}")))?;
@@ -72,7 +72,7 @@ impl<B: Backend> Session<B> {
         if args.len() > 2 || args.len() == 2 && !args.is(1, "SCHEDULE") {
             return Err(Error::Syntax);
         }
-        let running = self.begin_to_save("ERR Background save already in progress")?;
+        let running = self.begin_save("ERR Background save already in progress")?;
         audit::accepted(&self.client, "BGSAVE");
         let has_file = running.0.front().saves.file.is_some();
         tokio::spawn(async move {
@@ -94,18 +94,18 @@ impl<B: Backend> Session<B> {
 
     /// `BGREWRITEAOF`
     pub(super) fn rewrite_log(&mut self) -> Result<(), Error> {
-        let running = self.begin_to_save("ERR Background append only file rewriting already in progress")?;
+        let running = self.begin_save("ERR Background append only file rewriting already in progress")?;
         tokio::spawn(async move { snapshot(&*running.0).await });
         self.reply.simple("Background append only file rewriting started");
         Ok(())
     }
 
-    fn begin_to_save(&self, refusal: &'static str) -> Result<Running<B>, Error> {
+    fn begin_save(&self, busy_error: &'static str) -> Result<SaveGuard<B>, Error> {
         let backend = Arc::clone(&self.backend);
         if backend.front().saves.is_running.swap(true, Acquire) {
-            return Err(Error::text(refusal));
+            return Err(Error::text(busy_error));
         }
-        Ok(Running(backend))
+        Ok(SaveGuard(backend))
     }
 }
 
@@ -120,10 +120,10 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
     let saves = &backend.front().saves;
     let Some(file) = saves.file.clone() else { return Ok(()) };
     let written = async {
-        let settled = backend.barrier(ReadMode::Index).await;
-        settled.map_err(|failure| io::Error::other(failure.to_string()))?;
-        let moment = backend.with_state(Moment::of);
-        let written = tokio::task::spawn_blocking(move || write(&moment, &file)).await;
+        let read_index = backend.barrier(ReadMode::Index).await;
+        read_index.map_err(|failure| io::Error::other(failure.to_string()))?;
+        let source = backend.with_state(RdbSource::of);
+        let written = tokio::task::spawn_blocking(move || write(&source, &file)).await;
         written.map_err(io::Error::other)?
     }
     .await;
@@ -137,16 +137,16 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
 }
 
 /// Writes a file beside the one of this name, which it replaces once it is whole and on disk.
-fn write(moment: &Moment, path: &Path) -> io::Result<()> {
+fn write(source: &RdbSource, path: &Path) -> io::Result<()> {
     let name = path.file_name().and_then(OsStr::to_str);
     let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let disk = RealDisk::new(folder)?;
+    let dir = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let disk = RealDisk::new(dir)?;
     let partial = format!("{name}{PARTIAL}");
     let written = (|| {
         let file = disk.create(&partial)?;
-        let (mut copier, mut offset) = (Copier::new(moment, Parts::ALL, Expiries::Kept), 0);
-        while let Some(piece) = copier.next_piece() {
+        let (mut copier, mut offset) = (RdbEncoder::new(source, RdbParts::ALL, FieldExpiries::Kept), 0);
+        while let Some(piece) = copier.next_chunk() {
             file.write_at(offset, &[IoSlice::new(&piece)])?;
             offset += piece.len() as u64;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_commands::{Args, Error, UNBLOCKED, Unblock};
 
 use super::backend::Backend;
-use super::blocking::{Parked, TIMEOUT_MAX};
+use super::blocking::{BLOCK_TIMEOUT_MAX, LocalBlockGuard};
 use super::client::timeout_millis;
 use super::{Flow, NodeFacts, Session};
 use crate::requests::group::Failure;
@@ -29,7 +29,7 @@ impl<B: Backend> Session<B> {
 
     pub(super) async fn wait(&mut self, args: Args<'_>) -> Result<(), Error> {
         let (wanted, timeout) = (args.integer(1)?, timeout_millis(&args[2])?);
-        let (_, others) = self.interruptible(false, wanted, timeout).await?;
+        let (_, others) = self.wait_for_replicas(false, wanted, timeout).await?;
         self.reply.integer(others);
         Ok(())
     }
@@ -65,7 +65,7 @@ impl<B: Backend> Session<B> {
         reply.bulk(b"master");
         reply.integer(offset);
         // Stock replicas stand behind the nodes of the cluster, as in INFO.
-        let replicas = self.backend.front().followers.places.replicas();
+        let replicas = self.backend.front().replicas.streams.replicas();
         reply.array(facts.connected().count() + replicas.len());
         for member in facts.connected() {
             let (host, port) = host_and_port(&member.resp);
@@ -78,7 +78,7 @@ impl<B: Backend> Session<B> {
             reply.array(3);
             reply.bulk(replica.host.as_bytes());
             reply.bulk_integer(replica.port.into());
-            reply.bulk_integer(index(facts.applied.saturating_sub(replica.behind_bytes())));
+            reply.bulk_integer(index(facts.applied.saturating_sub(replica.lag_bytes())));
         }
     }
 
@@ -116,7 +116,7 @@ impl<B: Backend> Session<B> {
             return Err(Error::NotPositive);
         }
         let timeout = timeout_millis(&args[3])?;
-        let (here, others) = self.interruptible(local == 1, replicas, timeout).await?;
+        let (here, others) = self.wait_for_replicas(local == 1, replicas, timeout).await?;
         self.reply.array(2);
         self.reply.integer(here.into());
         self.reply.integer(others);
@@ -125,7 +125,7 @@ impl<B: Backend> Session<B> {
 
     /// Whether this node has on disk what was written, and how many others have. Every write was on a majority before
     /// it was answered; only a wish for more has to wait, and another client may end that.
-    async fn interruptible(
+    async fn wait_for_replicas(
         &mut self,
         here: bool,
         others: i64,
@@ -138,12 +138,12 @@ impl<B: Backend> Session<B> {
             return Ok(shown(self.backend.durable(false, 0, Some(now)).await));
         }
         let others = usize::try_from(others.max(0)).unwrap_or(usize::MAX);
-        let until = (!timeout.is_zero()).then(|| now + timeout.min(TIMEOUT_MAX));
+        let until = (!timeout.is_zero()).then(|| now + timeout.min(BLOCK_TIMEOUT_MAX));
         let client = self.client.handle();
-        let mut wait = Parked::new(&client);
+        let mut wait = LocalBlockGuard::new(&client);
         let ended = tokio::select! {
             biased;
-            reached = self.backend.durable(here, others, until) => match wait.leave().await {
+            reached = self.backend.durable(here, others, until) => match wait.finish().await {
                 None => return Ok(shown(reached)),
                 Some(how) => how,
             },

@@ -19,14 +19,14 @@ use quorate_resp::{Protocol, Reply, Request};
 
 use super::backend::{Admission, Backend};
 use super::{Flow, OutputLimits, ReplyMode, Session};
-use crate::clients::notifications::{Action, Effect, Notifications, Subscribers, report};
+use crate::clients::notifications::{Action, Notification, Notifications, Subscribers, counts};
 use crate::requests::group::{Act, Failure, Slot};
 
 /// Subscriptions of one connection at most, of all kinds together.
 const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
 
 /// Commands that the log is told of together.
-const UNTOLD_MAX: usize = 1024;
+const UNLOGGED_CHANGES_MAX: usize = 1024;
 
 const TOO_LONG: &str = "ERR The channel name or pattern is too long";
 const TOO_MANY: &str =
@@ -38,7 +38,7 @@ pub(super) struct Subscriber {
     names: [BTreeSet<Bytes>; 3],
     /// What the log is to be told of next: a client that comes back subscribes to thousands of channels, with a command
     /// for each.
-    untold: Vec<Change>,
+    unlogged: Vec<Change>,
     client: u64,
     notifications: Arc<Notifications>,
 }
@@ -50,15 +50,15 @@ struct Change {
     adds: bool,
     /// Those that it is news for.
     names: Vec<Bytes>,
-    answer: Bytes,
+    confirmation: Bytes,
 }
 
 impl Subscriber {
     fn new(client: u64, notifications: &Arc<Notifications>) -> Subscriber {
-        notifications.enter();
+        notifications.add_listener();
         Subscriber {
             names: Default::default(),
-            untold: Vec::new(),
+            unlogged: Vec::new(),
             client,
             notifications: Arc::clone(notifications),
         }
@@ -70,7 +70,7 @@ impl Subscriber {
 
     /// Takes back the last change, which the log does not know of.
     fn undo(&mut self, change: Change) {
-        let set = &mut self.names[change.kind.place()];
+        let set = &mut self.names[change.kind.index()];
         for name in change.names {
             if change.adds {
                 set.remove(&name);
@@ -83,34 +83,34 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        self.notifications.leave(self.client);
+        self.notifications.remove_listener(self.client);
     }
 }
 
 /// Sees to it that the log's counts are looked at if nobody comes to enter what it has counted.
-struct Entering(Option<Arc<Notifications>>);
+struct RecountGuard(Option<Arc<Notifications>>);
 
-impl Entering {
-    fn done(mut self) {
+impl RecountGuard {
+    fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Entering {
+impl Drop for RecountGuard {
     fn drop(&mut self) {
         if let Some(notifications) = self.0.take() {
-            notifications.doubt();
+            notifications.request_recount();
         }
     }
 }
 
 /// Whether a command's answers are mail.
-pub(super) fn is_answered_by_mail(command: SessionCommand) -> bool {
+pub(super) fn is_answered_by_push(command: SessionCommand) -> bool {
     matches!(command, SessionCommand::Subscribe(_) | SessionCommand::Unsubscribe(_))
 }
 
 /// The word in the answers to a command.
-fn word(kind: SubscriptionKind, adds: bool) -> &'static str {
+fn confirmation_kind(kind: SubscriptionKind, adds: bool) -> &'static str {
     match (kind, adds) {
         (SubscriptionKind::Channel, true) => "subscribe",
         (SubscriptionKind::Channel, false) => "unsubscribe",
@@ -123,13 +123,13 @@ fn word(kind: SubscriptionKind, adds: bool) -> &'static str {
 
 impl<B: Backend> Session<B> {
     /// Whether only commands about subscriptions may run.
-    pub(super) fn only_listens(&self) -> bool {
+    pub(super) fn is_in_subscribed_mode(&self) -> bool {
         self.protocol() == Protocol::Resp2 && self.subscriber.is_some()
     }
 
     /// Refuses a command that does not go with subscriptions in RESP2.
-    pub(super) fn check_listening(&self, command: &Command) -> Result<(), Error> {
-        if command.while_subscribed || !self.only_listens() {
+    pub(super) fn check_subscribed_mode(&self, command: &Command) -> Result<(), Error> {
+        if command.while_subscribed || !self.is_in_subscribed_mode() {
             return Ok(());
         }
         let name = command.full_name();
@@ -139,31 +139,31 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether the log is still to be told of subscriptions, which other commands wait for.
-    pub(super) fn has_untold(&self) -> bool {
-        self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.untold.is_empty())
+    pub(super) fn has_unlogged_subscriptions(&self) -> bool {
+        self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.unlogged.is_empty())
     }
 
     /// Whether that is as much as it is told of at a time.
-    pub(super) fn has_much_untold(&self) -> bool {
-        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.untold.len() >= UNTOLD_MAX)
+    pub(super) fn subscription_backlog_full(&self) -> bool {
+        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.unlogged.len() >= UNLOGGED_CHANGES_MAX)
     }
 
     /// Whether a request can go together with those that the log is still to be told of. One that may be refused
     /// cannot: its error has its place behind their answers.
-    pub(super) fn joins_untold(&self, request: &Request) -> bool {
+    pub(super) fn can_join_unlogged(&self, request: &Request) -> bool {
         let args: Vec<&[u8]> = request.args().collect();
-        let is_one =
-            |command: &Command| matches!(command.route, Route::Session(kind) if is_answered_by_mail(kind));
+        let is_subscription =
+            |command: &Command| matches!(command.route, Route::Session(kind) if is_answered_by_push(kind));
         let len = self.subscriber.as_ref().map_or(0, Subscriber::len) + args.len();
         !self.restricted
             && self.backend.admission() == Admission::Open
             && len <= SUBSCRIPTIONS_MAX
             && args.iter().all(|name| name.len() <= SUBSCRIPTION_BYTES_MAX)
-            && quorate_commands::resolve(Args::new(&args)).is_ok_and(is_one)
+            && quorate_commands::resolve(Args::new(&args)).is_ok_and(is_subscription)
     }
 
     /// Subscribes or unsubscribes; the answers come as mail, once the log has been told of it and of those that follow.
-    pub(super) fn subscription(
+    pub(super) fn change_subscriptions(
         &mut self,
         kind: SubscriptionKind,
         adds: bool,
@@ -174,28 +174,28 @@ impl<B: Backend> Session<B> {
             Some(subscriber) => subscriber,
             None => Subscriber::new(self.client.id, notifications),
         };
-        let (names, answer) = change(&mut own, kind, adds, args, self.protocol());
+        let (names, answer) = apply_change(&mut own, kind, adds, args, self.protocol());
         let error = names.iter().any(|name| name.len() > SUBSCRIPTION_BYTES_MAX && adds).then_some(TOO_LONG);
         let error = error.or((own.len() > SUBSCRIPTIONS_MAX).then_some(TOO_MANY)).map(Error::text);
-        let change = Change { kind, adds, names, answer };
+        let change = Change { kind, adds, names, confirmation: answer };
         match error {
             Some(_) => own.undo(change),
-            None => own.untold.push(change),
+            None => own.unlogged.push(change),
         }
-        self.keep(own);
+        self.store_subscriber(own);
         error.map_or(Ok(Flow::Continue), Err)
     }
 
-    fn keep(&mut self, own: Subscriber) {
-        self.subscriber = (own.len() > 0 || !own.untold.is_empty()).then_some(own);
+    fn store_subscriber(&mut self, own: Subscriber) {
+        self.subscriber = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
     }
 
     /// Has the changes counted and entered, all in one request; the answers are in the output after that.
-    pub(super) async fn tell_subscriptions(&mut self, silent: bool) -> Flow {
+    pub(super) async fn log_subscriptions(&mut self, silent: bool) -> Flow {
         let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
-        let changes = std::mem::take(&mut own.untold);
+        let changes = std::mem::take(&mut own.unlogged);
         if changes.is_empty() {
-            self.keep(own);
+            self.store_subscriber(own);
             return Flow::Continue;
         }
         let front = self.backend.front();
@@ -209,27 +209,27 @@ impl<B: Backend> Session<B> {
             .collect();
         let (client, entered) = (self.client.handle(), changes.clone());
         let enter = move |subscribers: &mut Subscribers, limits: &OutputLimits| {
-            for Change { kind, adds, names, answer } in entered {
+            for Change { kind, adds, names, confirmation: answer } in entered {
                 subscribers.change(&client, kind, adds, names, answer, limits);
             }
         };
-        let told = if counts.is_empty() {
+        let result = if counts.is_empty() {
             notifications
-                .deliver(vec![Effect::Subscribers(Box::new(enter))], || front.tunables().output_limits);
+                .enqueue(vec![Notification::Subscribers(Box::new(enter))], || front.tunables().output_limits);
             Ok(Bytes::new())
         } else {
-            let entering = Entering(Some(Arc::clone(&notifications)));
+            let guard = RecountGuard(Some(Arc::clone(&notifications)));
             let action = Action::new(move |effects| {
-                entering.done();
-                effects.push(Effect::Subscribers(Box::new(enter)));
+                guard.disarm();
+                effects.push(Notification::Subscribers(Box::new(enter)));
             });
-            let group = vec![Slot::Internal(report::count(&counts)), Slot::Act(Act(action))];
+            let group = vec![Slot::Internal(counts::count(&counts)), Slot::Act(Act(action))];
             self.backend.write(group.into()).await
         };
-        let flow = match told {
+        let flow = match result {
             Ok(_) => {
                 // What apply has left is done by the task that comes first; the answers are in the mailbox after that.
-                while notifications.work(&front.tunables().output_limits) {}
+                while notifications.deliver_batch(&front.tunables().output_limits) {}
                 Flow::Continue
             }
             Err(Failure::Refused(text)) => {
@@ -244,8 +244,8 @@ impl<B: Backend> Session<B> {
             }
             Err(Failure::Unknown) => Flow::Close,
         };
-        self.keep(own);
-        self.take_mail();
+        self.store_subscriber(own);
+        self.take_pushes();
         flow
     }
 
@@ -261,10 +261,10 @@ impl<B: Backend> Session<B> {
             .zip(&names)
             .flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.clone(), -1)))
             .collect();
-        let entering = Entering(Some(Arc::clone(&notifications)));
+        let guard = RecountGuard(Some(Arc::clone(&notifications)));
         let action = Action::new(move |effects| {
-            entering.done();
-            effects.push(Effect::Subscribers(Box::new(move |subscribers, limits| {
+            guard.disarm();
+            effects.push(Notification::Subscribers(Box::new(move |subscribers, limits| {
                 for (kind, names) in SubscriptionKind::ALL.into_iter().zip(names) {
                     subscribers.change(
                         &client,
@@ -277,10 +277,10 @@ impl<B: Backend> Session<B> {
                 }
             })));
         });
-        let group = vec![Slot::Internal(report::count(&counts)), Slot::Act(Act(action))];
+        let group = vec![Slot::Internal(counts::count(&counts)), Slot::Act(Act(action))];
         match self.backend.write(group.into()).await {
             Ok(_) => {
-                while notifications.work(&front.tunables().output_limits) {}
+                while notifications.deliver_batch(&front.tunables().output_limits) {}
                 Flow::Continue
             }
             // What is still entered leaves with the subscriber, and the log is told later.
@@ -291,7 +291,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// Changes what a connection is subscribed to; the names that this is news for, and the answers.
-fn change(
+fn apply_change(
     own: &mut Subscriber,
     kind: SubscriptionKind,
     adds: bool,
@@ -302,22 +302,22 @@ fn change(
     let mut changed = Vec::new();
     let mut names: Vec<Bytes> = args.from(1).iter().map(|name| Bytes::copy_from_slice(name)).collect();
     if names.is_empty() {
-        names.extend(own.names[kind.place()].iter().cloned());
+        names.extend(own.names[kind.index()].iter().cloned());
     }
     let none = names.is_empty();
     let mut answer = |own: &Subscriber, name: Option<&[u8]>| {
         let [channels, patterns, shards] = own.names.each_ref().map(BTreeSet::len);
         let count = if kind == SubscriptionKind::Shard { shards } else { channels + patterns };
         reply.push(3);
-        reply.bulk(word(kind, adds).as_bytes());
+        reply.bulk(confirmation_kind(kind, adds).as_bytes());
         reply.bulk_or_null(name);
         reply.count(count);
     };
     for name in names {
-        let set = &mut own.names[kind.place()];
-        let is_news = if adds { set.insert(name.clone()) } else { set.remove(&name) };
+        let set = &mut own.names[kind.index()];
+        let has_changed = if adds { set.insert(name.clone()) } else { set.remove(&name) };
         answer(own, Some(&name));
-        if is_news {
+        if has_changed {
             changed.push(name);
         }
     }

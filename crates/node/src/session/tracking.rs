@@ -13,9 +13,9 @@ use quorate_commands::{Args, Command, Error};
 use quorate_resp::Request;
 
 use super::backend::Backend;
-use super::{Session, elsewhere};
+use super::{Session, remote_clients};
 use crate::clients::notifications::tracking::read_keys;
-use crate::clients::notifications::{Action, Effect, Notifications, Tracker};
+use crate::clients::notifications::{Action, Notification, Notifications, Tracker};
 use crate::requests::group::{Act, Slot};
 
 const SYNTAX: Error = Error::Syntax;
@@ -47,7 +47,7 @@ struct Options {
 
 impl TrackingMode {
     /// Whether the client keeps what its next request reads; that is chosen for one request alone.
-    fn take_choice(&mut self) -> bool {
+    fn take_caching_choice(&mut self) -> bool {
         let Options { bcast, optin, optout, .. } = self.options;
         let caching = std::mem::take(&mut self.caching);
         !(bcast || optin && !caching || optout && caching)
@@ -56,21 +56,21 @@ impl TrackingMode {
 
 impl Drop for TrackingMode {
     fn drop(&mut self) {
-        self.notifications.tracking.leave(self.client);
+        self.notifications.tracking.disable(self.client);
     }
 }
 
 impl<B: Backend> Session<B> {
     pub(super) async fn client_tracking(&mut self, args: Args<'_>) -> Result<(), Error> {
         let (options, prefixes) = tracking_options(args)?;
-        if options.redirect != 0 && !self.is_there(options.redirect).await {
+        if options.redirect != 0 && !self.can_redirect_to(options.redirect).await {
             return Err(Error::text("ERR The client ID you want redirect to does not exist"));
         }
         if args.is(2, "ON") {
             self.track(options, prefixes)?;
         } else if args.is(2, "OFF") {
             self.tracking = None;
-            self.client.show_tracking(None);
+            self.client.set_tracking_mode(None);
         } else {
             return Err(SYNTAX);
         }
@@ -79,13 +79,13 @@ impl<B: Backend> Session<B> {
     }
 
     /// Whether a client can be told of keys, here or on another node.
-    async fn is_there(&self, id: u64) -> bool {
+    async fn can_redirect_to(&self, id: u64) -> bool {
         let clients = &self.backend.front().clients;
-        if clients.elsewhere(id).is_some() {
-            let question = elsewhere::question(&[b"KNOWS", id.to_string().as_bytes()]);
-            return self.backend.ask_elsewhere(Some(id), question).await > 0;
+        if clients.remote_node_of(id).is_some() {
+            let request = remote_clients::encode(&[b"KNOWS", id.to_string().as_bytes()]);
+            return self.backend.ask_elsewhere(Some(id), request).await > 0;
         }
-        clients.get(id).is_some_and(|other| !other.is_deaf())
+        clients.get(id).is_some_and(|other| !other.is_push_queue_closed())
     }
 
     fn track(&mut self, options: Options, mut prefixes: Vec<Bytes>) -> Result<(), Error> {
@@ -101,7 +101,7 @@ impl<B: Backend> Session<B> {
         let notifications = Arc::clone(&self.backend.front().notifications);
         let Options { redirect, bcast, noloop, .. } = options;
         let tracker = Tracker { client: self.client.handle(), redirect, bcast, noloop };
-        notifications.tracking.enter(tracker, prefixes.iter().cloned());
+        notifications.tracking.enable(tracker, prefixes.iter().cloned());
         let client = self.client.id;
         let mode = self.tracking.get_or_insert_with(|| {
             let prefixes = BTreeSet::new();
@@ -109,7 +109,7 @@ impl<B: Backend> Session<B> {
         });
         mode.options = options;
         mode.prefixes.extend(prefixes);
-        self.client.show_tracking(Some((redirect, bcast)));
+        self.client.set_tracking_mode(Some((redirect, bcast)));
         Ok(())
     }
 
@@ -184,7 +184,7 @@ impl<B: Backend> Session<B> {
     /// The keys that the client of a request keeps, of one that is not executed with others.
     pub(super) fn keys_to_track(&mut self, command: &Command, request: &Request) -> Vec<Bytes> {
         let Some(mode) = self.tracking.as_deref_mut() else { return Vec::new() };
-        if !mode.take_choice() {
+        if !mode.take_caching_choice() {
             return Vec::new();
         }
         let args: Vec<&[u8]> = request.args().collect();
@@ -193,15 +193,15 @@ impl<B: Backend> Session<B> {
 
     /// Puts what a request needs for tracking before it: its keys are remembered, and what it changes is known as the
     /// client's own.
-    pub(super) fn note_tracked<'r>(
+    pub(super) fn push_tracking_slots<'r>(
         &mut self,
         requests: impl Iterator<Item = (&'static Command, &'r Request)>,
     ) {
         let Some(mode) = self.tracking.as_deref_mut() else { return };
-        let keeps = mode.take_choice();
+        let is_tracked = mode.take_caching_choice();
         let id = self.client.id;
         if mode.options.noloop {
-            let author = Action::new(move |effects| effects.push(Effect::Author(Some(id))));
+            let author = Action::new(move |effects| effects.push(Notification::Author(Some(id))));
             self.pending.push(Slot::Act(Act(author)));
         }
         let (mut keys, mut has_script) = (Vec::new(), false);
@@ -212,10 +212,10 @@ impl<B: Backend> Session<B> {
         }
         if has_script {
             let client = self.client.handle();
-            let keep = Action::new(move |_| client.keeps_script_reads.store(keeps, Relaxed));
+            let keep = Action::new(move |_| client.tracks_script_reads.store(is_tracked, Relaxed));
             self.pending.push(Slot::Act(Act(keep)));
         }
-        if keys.is_empty() || !keeps {
+        if keys.is_empty() || !is_tracked {
             return;
         }
         let notifications = Arc::clone(&mode.notifications);
@@ -280,7 +280,7 @@ fn check_options(new: Options, old: Option<Options>, has_prefixes: bool) -> Resu
 
 fn check_prefixes(new: &[Bytes], own: &BTreeSet<Bytes>) -> Result<(), Error> {
     let overlap = |a: &[u8], b: &[u8]| a.starts_with(b) || b.starts_with(a);
-    let refuse = |prefix: &[u8], what: &str, other: &[u8]| {
+    let reject = |prefix: &[u8], what: &str, other: &[u8]| {
         let (prefix, other) = (String::from_utf8_lossy(prefix), String::from_utf8_lossy(other));
         Err(Error::text(format!(
             "ERR Prefix '{prefix}' overlaps with {what} prefix '{other}'. Prefixes for a single client must not overlap."
@@ -291,10 +291,10 @@ fn check_prefixes(new: &[Bytes], own: &BTreeSet<Bytes>) -> Result<(), Error> {
     }
     for (i, prefix) in new.iter().enumerate() {
         if let Some(other) = own.iter().find(|other| overlap(other, prefix)) {
-            return refuse(prefix, "an existing", other);
+            return reject(prefix, "an existing", other);
         }
         if let Some(other) = new[i + 1..].iter().find(|other| overlap(prefix, other)) {
-            return refuse(prefix, "another provided", other);
+            return reject(prefix, "another provided", other);
         }
     }
     Ok(())

@@ -22,19 +22,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Command, Error, InPlace, Route, SessionCommand};
+use quorate_commands::{Args, Command, Error, ImmediateCommand, Route, SessionCommand};
 use quorate_keyspace::{DbIndex, Millis, Version};
 use quorate_resp::{Protocol, Reply, Request, parse_i64};
 
-use super::answering::Asked;
 use super::backend::Backend;
-use super::due::{is_due, is_met};
-use super::execute::{GROUP_BYTES_MAX, Step, needs_barrier};
+use super::call_stats::CallContext;
+use super::execute::{GROUP_BYTES_MAX, Step, needs_read_index};
+use super::expiry_check::{any_reads_due_key, is_due};
 use super::stats::StatsIndex;
 use super::{Flow, Session, replies};
-use crate::requests::group::{Failure, Group, Queued, Slot, Style, Transaction, Watched};
-use crate::requests::pipeline::MESSAGE_BYTES_MAX;
-use crate::state::reading::Reading;
+use crate::requests::batcher::MESSAGE_BYTES_MAX;
+use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
+use crate::state::reading::ReadContext;
 
 /// Bytes of commands and watched keys that one transaction may hold, whatever `client-query-buffer-limit` says. It is
 /// one entry of the log: one that is much larger keeps nodes, their links and their disks busy for so long that it
@@ -56,7 +56,7 @@ const ABORTED: &str = "EXECABORT Transaction discarded because of previous error
 pub(super) struct Multi {
     open: bool,
     /// A command could not be queued: `EXEC` runs nothing.
-    refused: bool,
+    is_aborted: bool,
     queue: Vec<(&'static Command, Request)>,
     watched: BTreeMap<(DbIndex, Bytes), Version>,
     bytes: usize,
@@ -66,7 +66,7 @@ pub(super) struct Multi {
 
 /// A command of a transaction that the session answers itself, or a gap for the next reply about data.
 enum Part {
-    Own {
+    Session {
         kind: SessionCommand,
         stats: StatsIndex,
         request: Request,
@@ -93,8 +93,8 @@ impl Multi {
     }
 
     /// Whether any queued command is such a one.
-    pub(super) fn has(&self, fits: impl Fn(&Command) -> bool) -> bool {
-        self.queue.iter().any(|(command, _)| fits(command))
+    pub(super) fn has(&self, predicate: impl Fn(&Command) -> bool) -> bool {
+        self.queue.iter().any(|(command, _)| predicate(command))
     }
 
     /// Whether the session itself has to answer a part of the queue.
@@ -103,9 +103,9 @@ impl Multi {
     }
 
     /// A command could not be queued.
-    pub(super) fn refuse(&mut self) {
+    pub(super) fn abort(&mut self) {
         if self.open {
-            self.refused = true;
+            self.is_aborted = true;
             self.queue = Vec::new();
         }
     }
@@ -136,7 +136,7 @@ impl<B: Backend> Session<B> {
             return Err(Error::text(NESTED));
         }
         self.multi.open = true;
-        self.note_queue();
+        self.publish_queue_size();
         self.reply.ok();
         Ok(())
     }
@@ -153,7 +153,7 @@ impl<B: Backend> Session<B> {
     /// Forgets the queue and the watched keys.
     pub(super) fn discard(&mut self) {
         self.multi = Multi::default();
-        self.note_queue();
+        self.publish_queue_size();
     }
 
     pub(super) fn unwatch(&mut self) -> Result<(), Error> {
@@ -161,7 +161,7 @@ impl<B: Backend> Session<B> {
         if !self.multi.running {
             self.multi.watched.clear();
             self.multi.bytes = 0;
-            self.note_queue();
+            self.publish_queue_size();
         }
         self.reply.ok();
         Ok(())
@@ -177,30 +177,30 @@ impl<B: Backend> Session<B> {
             Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
         };
         // What has expired by now is watched as missing, and its removal is no change.
-        if self.meets_due(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
+        if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.stamp().await;
         }
         let limit = self.tunables.request_bytes_max;
         let Session { backend, multi, db, .. } = self;
         let result = backend.with_state(|state| {
             for key in args.from(1) {
-                let place = (*db, Bytes::copy_from_slice(key));
+                let db_key = (*db, Bytes::copy_from_slice(key));
                 // A key that is watched already keeps its older version.
-                if !multi.watched.contains_key(&place) {
+                if !multi.watched.contains_key(&db_key) {
                     multi.grow(key.len(), limit)?;
                     let version = state.keyspace.db(*db).key_version(key, now.max(state.clock));
-                    multi.watched.insert(place, version);
+                    multi.watched.insert(db_key, version);
                 }
             }
             Ok(())
         });
-        self.note_queue();
+        self.publish_queue_size();
         result.map(|()| self.reply.ok())
     }
 
     /// Queues a command of an open transaction.
     pub(super) fn queue(&mut self, command: &'static Command, request: &Request, silent: bool) {
-        if !self.multi.refused {
+        if !self.multi.is_aborted {
             let bytes = request.args().map(|arg| arg.len() + size_of::<u32>()).sum();
             let fits = self.backend.front().memory.fits_log(self.multi.bytes + bytes);
             let grown = if fits {
@@ -214,33 +214,33 @@ impl<B: Backend> Session<B> {
             }
             // A copy: what is kept must not hold the buffer that it came in.
             self.multi.queue.push((command, Request::from_args(request.args())));
-            self.note_queue();
+            self.publish_queue_size();
         }
-        self.ready(silent, |reply| reply.simple("QUEUED"));
+        self.write_reply(silent, |reply| reply.simple("QUEUED"));
     }
 
     /// Runs the queue, or has it run with what is pending.
     pub(super) async fn exec(&mut self, command: &'static Command, request: Request, style: Style) -> Step {
-        let refusal = match (self.multi.open, self.multi.refused) {
+        let error = match (self.multi.open, self.multi.is_aborted) {
             (false, _) => Some(EXEC_WITHOUT),
             (true, true) => Some(ABORTED),
             (true, false) => None,
         };
-        if let Some(text) = refusal {
+        if let Some(text) = error {
             let front = self.backend.front();
             front.stats.error(text.as_bytes());
             front.stats.called(front.stats.index(command), Duration::ZERO, true);
             if self.multi.open {
                 self.discard();
             }
-            self.ready(style.silent, |reply| reply.error(text));
+            self.write_reply(style.silent, |reply| reply.error(text));
             return Step::Taken;
         }
         drop(request);
         let multi = std::mem::take(&mut self.multi);
-        self.note_queue();
-        let (transaction, parts) = self.transaction(command, multi, style);
-        self.note_tracked(transaction.commands.iter().map(|queued| (queued.command, &queued.request)));
+        self.publish_queue_size();
+        let (transaction, parts) = self.split_queue(command, multi, style);
+        self.push_tracking_slots(transaction.commands.iter().map(|queued| (queued.command, &queued.request)));
         if transaction.commands.len() < parts.len() {
             return match self.execute_alone(transaction, parts).await {
                 Flow::Close => Step::Close,
@@ -259,7 +259,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// The part of a queue that is about data, and the order of all.
-    fn transaction(&self, command: &'static Command, multi: Multi, style: Style) -> (Transaction, Vec<Part>) {
+    fn split_queue(&self, command: &'static Command, multi: Multi, style: Style) -> (Transaction, Vec<Part>) {
         let stats = &self.backend.front().stats;
         let (mut db, mut protocol) = (self.db, style.protocol);
         let elements = multi.queue.len();
@@ -277,7 +277,7 @@ impl<B: Backend> Session<B> {
             asks_user |= command.asks_user;
             match command.route {
                 Route::Session(kind) => {
-                    if kind == SessionCommand::InPlace(InPlace::Select) {
+                    if kind == SessionCommand::Immediate(ImmediateCommand::Select) {
                         let number = parse_i64(request.arg(1));
                         // Decided here: the transaction itself may raise `databases` before `SELECT` is answered.
                         if number.is_some_and(|number| self.is_above_databases(number)) {
@@ -288,7 +288,7 @@ impl<B: Backend> Session<B> {
                     } else if kind == SessionCommand::Hello {
                         protocol = chosen_protocol(&request).unwrap_or(protocol);
                     }
-                    parts.push(Part::Own { kind, stats: stats.index(command), request });
+                    parts.push(Part::Session { kind, stats: stats.index(command), request });
                 }
                 _ => {
                     parts.push(Part::Data);
@@ -306,10 +306,10 @@ impl<B: Backend> Session<B> {
         let style = transaction.style;
         let (exec, settings) = (transaction.command, transaction.changes_settings());
         // The data's replies are wanted even if the client is not: they tell whether the rest is to run.
-        let heard = Style { silent: false, ..style };
-        let result = self.run(Transaction { style: heard, ..transaction }).await;
+        let with_reply = Style { silent: false, ..style };
+        let result = self.run_data_commands(Transaction { style: with_reply, ..transaction }).await;
         if settings {
-            self.take_settings(|_| ());
+            self.reload_settings(|_| ());
         }
         let replies = match result {
             Ok(replies) => replies,
@@ -318,7 +318,7 @@ impl<B: Backend> Session<B> {
                 let stats = &self.backend.front().stats;
                 stats.rejected(exec);
                 stats.error(text.as_bytes());
-                self.ready(style.silent, |reply| reply.error(&text));
+                self.write_reply(style.silent, |reply| reply.error(&text));
                 return Flow::Continue;
             }
         };
@@ -326,7 +326,7 @@ impl<B: Backend> Session<B> {
         let flow = match replies::elements(&replies) {
             Some(elements) => {
                 self.reply.raw(&replies[..replies.len() - elements.len()]);
-                self.join(parts, elements).await
+                self.merge_replies(parts, elements).await
             }
             None => {
                 self.reply.raw(&replies);
@@ -340,7 +340,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Writes the elements of a transaction's reply, those of the session's own commands in their places.
-    async fn join(&mut self, parts: Vec<Part>, mut replies: &[u8]) -> Flow {
+    async fn merge_replies(&mut self, parts: Vec<Part>, mut replies: &[u8]) -> Flow {
         let mut flow = Flow::Continue;
         self.multi.running = true;
         for part in parts {
@@ -356,11 +356,11 @@ impl<B: Backend> Session<B> {
                     stats.error(text.as_bytes());
                     self.reply.error(&text);
                 }
-                Part::Own { kind, stats, request } => {
+                Part::Session { kind, stats, request } => {
                     let start = self.reply.len();
                     let done = self.session_command(kind, stats, &request, false).await;
                     // What it is subscribed to is answered here, and not behind the transaction.
-                    if done == Flow::Close || self.tell_subscriptions(false).await == Flow::Close {
+                    if done == Flow::Close || self.log_subscriptions(false).await == Flow::Close {
                         flow = Flow::Close;
                     }
                     // What turns replies off still has its place in the reply that is being written.
@@ -375,31 +375,31 @@ impl<B: Backend> Session<B> {
     }
 
     /// Runs the part of a transaction that is about data; its reply.
-    async fn run(&mut self, transaction: Transaction) -> Result<Bytes, Failure> {
+    async fn run_data_commands(&mut self, transaction: Transaction) -> Result<Bytes, Failure> {
         // What it has to remember, if anything: nothing else is pending.
         let mut group = std::mem::take(&mut self.pending);
         group.push(Slot::Transaction(Box::new(transaction)));
         if group.iter().any(Slot::is_logged) {
-            return self.backend.write(Group::of(self.client.handle(), group)).await;
+            return self.backend.write(RequestGroup::of(self.client.handle(), group)).await;
         }
-        let asks = group.iter().any(needs_barrier);
-        let now = if asks { self.backend.barrier(self.read_mode).await? } else { Millis(0) };
-        if asks && self.meets_due(|state, by| is_met(&group, state, by)) {
+        let is_data_read = group.iter().any(needs_read_index);
+        let now = if is_data_read { self.backend.barrier(self.read_mode).await? } else { Millis(0) };
+        if is_data_read && self.needs_timestamp(|state, by| any_reads_due_key(&group, state, by)) {
             self.backend.stamp().await;
         }
         let Session { backend, client, seed, reply, .. } = self;
         let mut reply = Reply::new(reply.protocol());
-        let asked = Asked::new(backend.front(), Some(client.handle()));
+        let call = CallContext::new(backend.front(), Some(client.handle()));
         let shown = backend.time();
         backend.with_state(|state| {
-            let mut reading = Reading { state, now: now.max(state.clock), shown, seed, asked: &asked };
-            group.iter_mut().for_each(|slot| reading.answer(slot, &mut reply));
+            let mut reading = ReadContext { state, now: now.max(state.clock), shown, seed, asked: &call };
+            group.iter_mut().for_each(|slot| reading.run_slot(slot, &mut reply));
         });
         Ok(reply.take())
     }
 
     /// Shows others how much is queued.
-    fn note_queue(&self) {
+    fn publish_queue_size(&self) {
         let Multi { open, queue, watched, bytes, .. } = &self.multi;
         let queued = if *open { i64::try_from(queue.len()).unwrap_or(i64::MAX) } else { -1 };
         self.client.queued.store(queued, Relaxed);

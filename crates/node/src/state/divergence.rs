@@ -33,9 +33,9 @@ pub(crate) struct Divergence {
 
 /// What the comparison says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Comparison {
     /// Nothing speaks against this node.
-    Fine,
+    Consistent,
     /// Somebody differs, and no majority says who is right.
     Disputed {
         /// The log index.
@@ -50,7 +50,7 @@ pub(crate) enum Verdict {
 
 impl Divergence {
     /// Computes the digest of a state captured at `index`, on a thread of its own, or at once.
-    pub(crate) fn begin(self: &Arc<Self>, index: u64, state: Counted<StateSnapshot>, inline: bool) {
+    pub(crate) fn compute(self: &Arc<Self>, index: u64, state: Counted<StateSnapshot>, inline: bool) {
         let divergence = self.clone();
         let compute = move || {
             divergence.computed(index, state.value.digest());
@@ -73,19 +73,19 @@ impl Divergence {
     }
 
     /// This node's digests, for others.
-    pub(crate) fn mine(&self) -> Vec<Check> {
+    pub(crate) fn own_checks(&self) -> Vec<Check> {
         self.mine.lock().iter().map(|(index, digest)| (*index, *digest)).collect()
     }
 
     /// Notes what another node told.
-    pub(crate) fn heard(&self, node: NodeId, checks: Vec<Check>) {
+    pub(crate) fn record_peer(&self, node: NodeId, checks: Vec<Check>) {
         self.others.lock().insert(node, checks);
     }
 
     /// Compares this node's digests with the others'. `voters` are the voters but for this node.
-    pub(crate) fn verdict(&self, voters: &[NodeId], majority: usize) -> Verdict {
+    pub(crate) fn compare(&self, voters: &[NodeId], majority: usize) -> Comparison {
         let others = self.others.lock();
-        let mut verdict = Verdict::Fine;
+        let mut verdict = Comparison::Consistent;
         for (index, mine) in self.mine.lock().iter() {
             let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
             for checks in voters.iter().filter_map(|node| others.get(node)) {
@@ -94,10 +94,10 @@ impl Divergence {
                 }
             }
             if counts.iter().any(|(digest, count)| digest != mine && *count >= majority) {
-                return Verdict::Diverged { index: *index };
+                return Comparison::Diverged { index: *index };
             }
             if counts.keys().any(|digest| digest != mine) {
-                verdict = Verdict::Disputed { index: *index };
+                verdict = Comparison::Disputed { index: *index };
             }
         }
         verdict
@@ -113,25 +113,25 @@ mod tests {
         let divergence = Divergence::default();
         let voters = [NodeId(2), NodeId(3)];
         divergence.computed(10, 7);
-        assert_eq!(divergence.verdict(&voters, 2), Verdict::Fine, "nobody else has said anything");
-        divergence.heard(NodeId(2), vec![(10, 8)]);
-        assert_eq!(divergence.verdict(&voters, 2), Verdict::Disputed { index: 10 });
-        divergence.heard(NodeId(3), vec![(10, 7)]);
-        assert_eq!(divergence.verdict(&voters, 2), Verdict::Disputed { index: 10 }, "node 2 has diverged");
-        divergence.heard(NodeId(3), vec![(10, 8)]);
-        assert_eq!(divergence.verdict(&voters, 2), Verdict::Diverged { index: 10 });
-        divergence.heard(NodeId(2), vec![(11, 8)]);
-        divergence.heard(NodeId(3), vec![(11, 8)]);
-        assert_eq!(divergence.verdict(&voters, 2), Verdict::Fine, "other indexes say nothing");
+        assert_eq!(divergence.compare(&voters, 2), Comparison::Consistent, "nobody else has said anything");
+        divergence.record_peer(NodeId(2), vec![(10, 8)]);
+        assert_eq!(divergence.compare(&voters, 2), Comparison::Disputed { index: 10 });
+        divergence.record_peer(NodeId(3), vec![(10, 7)]);
+        assert_eq!(divergence.compare(&voters, 2), Comparison::Disputed { index: 10 }, "node 2 has diverged");
+        divergence.record_peer(NodeId(3), vec![(10, 8)]);
+        assert_eq!(divergence.compare(&voters, 2), Comparison::Diverged { index: 10 });
+        divergence.record_peer(NodeId(2), vec![(11, 8)]);
+        divergence.record_peer(NodeId(3), vec![(11, 8)]);
+        assert_eq!(divergence.compare(&voters, 2), Comparison::Consistent, "other indexes say nothing");
     }
 
     #[test]
     fn a_learner_does_not_decide() {
         let divergence = Divergence::default();
         divergence.computed(10, 7);
-        divergence.heard(NodeId(2), vec![(10, 8)]);
-        divergence.heard(NodeId(4), vec![(10, 8)]);
-        assert_eq!(divergence.verdict(&[NodeId(2), NodeId(3)], 2), Verdict::Disputed { index: 10 });
+        divergence.record_peer(NodeId(2), vec![(10, 8)]);
+        divergence.record_peer(NodeId(4), vec![(10, 8)]);
+        assert_eq!(divergence.compare(&[NodeId(2), NodeId(3)], 2), Comparison::Disputed { index: 10 });
     }
 
     #[test]
@@ -140,6 +140,6 @@ mod tests {
         for index in 0..100 {
             divergence.computed(index, index);
         }
-        assert_eq!(divergence.mine().first(), Some(&(96, 96)));
+        assert_eq!(divergence.own_checks().first(), Some(&(96, 96)));
     }
 }

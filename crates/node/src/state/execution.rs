@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{
-    Answering, Args, Command, Error, Events, Flag, MayWait, SHORT_WORK_BYTES_MAX, Service, State, Ticket,
-    User, Work, WriteContext, work_bytes,
+    Args, BlockContext, Command, Error, Events, Flag, LocalNode, SHORT_WORK_BYTES_MAX, State, Ticket,
+    Unblocker, User, Work, WriteContext, work_bytes,
 };
 use quorate_keyspace::{DbIndex, Millis, Rng, Version};
 use quorate_mutations::Mutation;
@@ -27,21 +27,21 @@ use quorate_raft::NodeId;
 use quorate_resp::{Protocol, Reply};
 use tokio::sync::oneshot;
 
-use crate::clients::answering::Asked;
 use crate::clients::audit;
-use crate::clients::front::Front;
-use crate::clients::notifications::{Effect, report};
-use crate::clients::waiting::{Serving, receipts};
+use crate::clients::blocked::{UnblockContext, delivery_acks};
+use crate::clients::call_stats::CallContext;
+use crate::clients::context::ServerContext;
+use crate::clients::notifications::{Notification, counts};
 use crate::log::batch::{
-    BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, Stamp, WatchedKey,
+    BatchItem, BatchRequest, DecodeError, Origin, POSITION_BITS, Requests, Timestamp, WatchedKey,
 };
-use crate::requests::group::{Failure, Group, Seat, Slot, Style};
+use crate::requests::batcher::PendingGroup;
+use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style};
 use crate::requests::long_commands::{
-    apart_if, evicts_much, group_takes_long, has_many_waiters, item_takes_long, run_each,
+    evicts_much, group_takes_long, has_many_waiters, item_takes_long, run_blocking_if, run_each,
 };
-use crate::requests::pipeline::Handed;
 use crate::requests::transaction::{Transaction, is_unchanged};
-use crate::state::reading::Reading;
+use crate::state::reading::ReadContext;
 use crate::state::{first_password, voter_memory};
 
 /// What a stored argument takes beside its bytes, at most.
@@ -58,19 +58,19 @@ pub(crate) fn last_version(index: u64) -> Version {
 /// A batch that passed, and on its origin the groups that wait for its replies.
 pub(crate) struct BatchEntry<'a> {
     pub(crate) index: u64,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: Timestamp,
     /// Who sent it.
     pub(crate) origin: Origin,
     /// Whether that is this node, since it has started.
     pub(crate) is_own: bool,
     pub(crate) requests: Requests<'a>,
-    pub(crate) groups: Vec<Handed>,
+    pub(crate) groups: Vec<PendingGroup>,
 }
 
 /// The node that runs a batch: what of it shows in replies and effects, but never in the state.
-pub(crate) struct Here<'a> {
+pub(crate) struct LocalContext<'a> {
     pub(crate) node: NodeId,
-    pub(crate) front: &'a Front,
+    pub(crate) front: &'a ServerContext,
     /// Whether any connection is to be told of messages.
     pub(crate) has_listeners: bool,
     /// Whether any connection is to be told of changed keys.
@@ -95,8 +95,8 @@ pub(crate) struct Executed {
 pub(crate) fn run_batch(
     state: &mut State,
     entry: BatchEntry<'_>,
-    here: &Here<'_>,
-    serving: &mut Serving<'_>,
+    here: &LocalContext<'_>,
+    serving: &mut UnblockContext<'_>,
     outbox: &mut Outbox,
     discard: &mut Reply,
 ) -> Result<Executed, DecodeError> {
@@ -113,7 +113,7 @@ pub(crate) fn run_batch(
         version: Version(index << POSITION_BITS),
         events,
         executed: Executed::default(),
-        asked: Asked::new(here.front, None),
+        asked: CallContext::new(here.front, None),
         origin,
         is_own,
         serving,
@@ -121,7 +121,7 @@ pub(crate) fn run_batch(
         // The seed of reads is this node's alone: a read's choice is nobody else's business.
         read_seed: stamp.seed ^ index,
     };
-    let is_long = |run: &Run<'_, '_>, handed: &Handed| group_takes_long(run.state, &handed.group);
+    let is_long = |run: &Run<'_, '_>, handed: &PendingGroup| group_takes_long(run.state, &handed.group);
     run_each(&mut run, groups.into_iter(), is_long, |run, handed| -> Result<(), DecodeError> {
         // Without replies the sender is dropped: the outcome is unknown to the client, and its connection is closed.
         if let Some(replies) = run.group(handed.group, &mut requests, discard)? {
@@ -153,11 +153,11 @@ struct Run<'a, 'd> {
     version: Version,
     events: Events,
     executed: Executed,
-    asked: Asked<'a>,
+    asked: CallContext<'a>,
     origin: Origin,
     is_own: bool,
-    serving: &'a mut Serving<'d>,
-    here: &'a Here<'a>,
+    serving: &'a mut UnblockContext<'d>,
+    here: &'a LocalContext<'a>,
     read_seed: u64,
 }
 
@@ -165,7 +165,7 @@ impl<'d> Run<'_, 'd> {
     /// Runs a group with its part of the batch, and gives its replies; none if those of its writes are too large.
     fn group(
         &mut self,
-        group: Group,
+        group: RequestGroup,
         requests: &mut Requests<'_>,
         discard: &mut Reply,
     ) -> Result<Option<Bytes>, DecodeError> {
@@ -173,7 +173,7 @@ impl<'d> Run<'_, 'd> {
         let mut replies = Reply::new(Protocol::Resp2);
         let mut is_whole = true;
         for mut slot in group.slots {
-            let is_silent = slot.asked().is_some_and(|(_, style)| style.silent);
+            let is_silent = slot.command().is_some_and(|(_, style)| style.silent);
             let reply = if is_silent || !is_whole { &mut *discard } else { &mut replies };
             if slot.is_logged() {
                 let item = requests.next().transpose()?;
@@ -189,12 +189,12 @@ impl<'d> Run<'_, 'd> {
                 self.collect();
                 act.0.run(&mut self.serving.effects);
             } else {
-                self.reading().answer(&mut slot, reply);
+                self.reading().run_slot(&mut slot, reply);
             }
         }
         if self.here.has_trackers {
             self.collect();
-            self.serving.effects.push(Effect::Author(None));
+            self.serving.effects.push(Notification::Author(None));
         }
         self.asked.client = None;
         if !is_whole {
@@ -268,7 +268,7 @@ impl<'d> Run<'_, 'd> {
         if self.here.has_trackers {
             let changes = self.state.keyspace.take_changes();
             if !changes.is_empty() {
-                self.serving.effects.push(Effect::Changed(changes));
+                self.serving.effects.push(Notification::Changed(changes));
             }
         }
         if self.events.is_empty() {
@@ -277,7 +277,9 @@ impl<'d> Run<'_, 'd> {
         let notices = self.events.take();
         if self.here.has_listeners {
             let wanted = self.state.settings.events();
-            self.serving.effects.extend(notices.into_iter().map(|notice| Effect::of(notice, wanted)));
+            self.serving
+                .effects
+                .extend(notices.into_iter().map(|notice| Notification::from_notice(notice, wanted)));
         }
     }
 
@@ -287,10 +289,10 @@ impl<'d> Run<'_, 'd> {
         let origin = self.origin;
         if let Some(bytes) = voter_memory::reported(args) {
             self.executed.memory_limit = Some(bytes);
-        } else if !receipts::apply(&mut self.service(), origin, args)
+        } else if !delivery_acks::apply(&mut self.service(), origin, args)
             && !first_password::apply(self.state, args)
         {
-            report::apply(self.state, self.origin, self.here.node, args, &mut self.serving.effects);
+            counts::apply(self.state, self.origin, self.here.node, args, &mut self.serving.effects);
         }
     }
 
@@ -301,15 +303,15 @@ impl<'d> Run<'_, 'd> {
         requests: &[BatchRequest<'_>],
         reply: &mut Reply,
     ) {
-        let (start, began) = (reply.len(), self.asked.last());
+        let (start, began) = (reply.len(), self.asked.last_end());
         let room = self.begins_transaction(requests);
         let version = self.version;
         if let Err(error) = room {
-            transaction.refuse(&error, reply);
+            transaction.write_abort(&error, reply);
         } else {
             let mut requests = requests.iter();
             let unchanged = self.is_unchanged(watched);
-            transaction.answer(unchanged, reply, |queued, args, reply| {
+            transaction.write_reply(unchanged, reply, |queued, args, reply| {
                 if queued.command.is_write() {
                     let (start, request) = (reply.len(), requests.next());
                     let request = request.expect("there are as many requests as writes");
@@ -321,7 +323,7 @@ impl<'d> Run<'_, 'd> {
             });
         }
         assert!(self.version == version, "a transaction has one version");
-        let took = self.asked.last().saturating_duration_since(began);
+        let took = self.asked.last_end().saturating_duration_since(began);
         self.asked.count(transaction.command, took, &reply.as_bytes()[start..]);
         self.serve();
     }
@@ -340,13 +342,13 @@ impl<'d> Run<'_, 'd> {
         if tells || self.here.has_trackers && !self.events.is_empty() {
             self.collect();
         }
-        let evicted = apart_if(evicts_much(self.state, self.before_bytes), || {
+        let evicted = run_blocking_if(evicts_much(self.state, self.before_bytes), || {
             self.state.make_room(self.before_bytes, &mut self.rng, self.version, &mut self.events)
         });
         self.executed.evicted += evicted.keys;
         self.bytes_max = self.state.bytes_max();
         if tells {
-            self.serving.effects.push(Effect::Evicted(self.state.keyspace.take_changes()));
+            self.serving.effects.push(Notification::Evicted(self.state.keyspace.take_changes()));
         }
         let adds = |request: &&BatchRequest<'_>| {
             request.command.is_some_and(|command| command.flags.has(Flag::DenyOom))
@@ -364,9 +366,9 @@ impl<'d> Run<'_, 'd> {
         is_unchanged(self.state, self.state.clock, watched.iter().copied())
     }
 
-    fn reading(&mut self) -> Reading<'_> {
+    fn reading(&mut self) -> ReadContext<'_> {
         let (state, seed, asked) = (&*self.state, &mut self.read_seed, &self.asked);
-        Reading { state, now: state.clock, shown: state.clock, seed, asked }
+        ReadContext { state, now: state.clock, shown: state.clock, seed, asked }
     }
 
     /// Runs a request, which may wait. `deadline` is that of an earlier wait, `seat` its connection's, where that is on
@@ -375,14 +377,14 @@ impl<'d> Run<'_, 'd> {
         &mut self,
         request: &BatchRequest<'_>,
         deadline: Option<Option<Millis>>,
-        seat: Option<(Seat, Style)>,
+        seat: Option<(BlockedClientHandle, Style)>,
         is_answered: bool,
         reply: &mut Reply,
     ) {
         self.version.0 += 1;
         let start = reply.len();
         let Origin { node, incarnation } = self.origin;
-        let wait = MayWait { node: node.0, incarnation, deadline };
+        let wait = BlockContext { node: node.0, incarnation, deadline };
         let ticket = match self.make_room_for(slice::from_ref(request)) {
             Ok(()) => self.write(request, Some(wait), is_answered, reply),
             Err(error) => {
@@ -396,8 +398,8 @@ impl<'d> Run<'_, 'd> {
         );
         if self.is_own {
             match (ticket, self.state.hand_overs.get(Ticket(self.version.0))) {
-                (Some(ticket), _) => self.serving.waits.take(ticket, seat),
-                (None, Some(given)) => self.serving.gave_at_once(given, seat.map(|(seat, _)| seat)),
+                (Some(ticket), _) => self.serving.waits.register(ticket, seat),
+                (None, Some(given)) => self.serving.served_immediately(given, seat.map(|(seat, _)| seat)),
                 (None, None) => {}
             }
         }
@@ -415,25 +417,25 @@ impl<'d> Run<'_, 'd> {
             self.here.front.refresh(self.state);
             audit::change(self.asked.client.as_deref(), command, args, reply);
         }
-        self.asked.ran(command, args, reply);
+        self.asked.record_call(command, args, reply);
     }
 
     /// Serves those who wait for what the last request has changed.
     fn serve(&mut self) {
-        if self.state.keyspace.has_changed() {
+        if self.state.keyspace.has_ready_keys() {
             // What those who wait are told of comes before what they are served with.
             self.collect();
-            apart_if(has_many_waiters(self.state), || self.service().serve());
+            run_blocking_if(has_many_waiters(self.state), || self.service().serve_ready_keys());
         }
     }
 
-    fn service(&mut self) -> Service<'_, Serving<'d>> {
-        Service {
+    fn service(&mut self) -> Unblocker<'_, UnblockContext<'d>> {
+        Unblocker {
             state: self.state,
             version: self.version,
             rng: &mut self.rng,
             events: &mut self.events,
-            delivery: self.serving,
+            sink: self.serving,
         }
     }
 
@@ -453,14 +455,14 @@ impl<'d> Run<'_, 'd> {
         // A command that is usually short is long here because of its offset or its value. Scripts are never held up.
         let may_copy = command.flags.has(Flag::DenyOom)
             && (command.cost.short_if.is_some() || has_large_value && command.cost.work == Work::Values);
-        front.memory.make_room(self.state, may_copy, || front.release_memory());
+        front.memory.reclaim(self.state, may_copy, || front.release_memory());
     }
 
     /// Runs one write; its ticket if it waits.
     fn write(
         &mut self,
         request: &BatchRequest<'_>,
-        wait: Option<MayWait>,
+        wait: Option<BlockContext>,
         is_answered: bool,
         reply: &mut Reply,
     ) -> Option<Ticket> {
@@ -492,13 +494,13 @@ impl<'d> Run<'_, 'd> {
             rng: &mut self.rng,
             bytes_max: self.bytes_max,
             events: &mut self.events,
-            node: is_answered.then_some(&self.asked as &dyn Answering),
+            node: is_answered.then_some(&self.asked as &dyn LocalNode),
             user: user.as_deref(),
         };
-        let ticket = quorate_commands::write_or_wait(self.state, context, wait, command, args, reply);
+        let ticket = quorate_commands::write_or_block(self.state, context, wait, command, args, reply);
         if may_allocate_much {
             let front = self.here.front;
-            front.memory.make_room(self.state, false, || front.release_memory());
+            front.memory.reclaim(self.state, false, || front.release_memory());
         }
         ticket
     }

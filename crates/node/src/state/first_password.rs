@@ -13,8 +13,8 @@ use quorate_commands::State;
 use quorate_commands::settings::SettingId;
 use quorate_resp::Request;
 
+use crate::requests::batcher::Batcher;
 use crate::requests::group::Slot;
-use crate::requests::pipeline::Pipeline;
 use crate::state::shared::SharedState;
 
 /// A password that `Debug` does not show.
@@ -37,31 +37,31 @@ impl fmt::Debug for FirstPassword {
 /// The first word of the request that only nodes make.
 const NAME: &[u8] = b"first-password";
 /// How long to wait before the log is told again.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Whether it has been put in place.
 const PLACED: SettingId = SettingId::of("first-auth-placed");
 
 /// Has the password put in place, if that has never been done. `is_settled` says whether the state is known to be the
 /// cluster's as it is now, and `tell` hears what is waited for.
-pub(crate) async fn put(
+pub(crate) async fn propose(
     password: &FirstPassword,
-    pipeline: &Pipeline,
+    pipeline: &Batcher,
     shared: &SharedState,
     is_settled: impl Fn() -> bool,
-    tell: impl Fn(String),
+    report: impl Fn(String),
 ) {
-    let mut told = false;
-    while !shared.read_patiently(|replicated| replicated.state.settings.switch(PLACED)).await {
-        if !std::mem::replace(&mut told, true) {
-            tell("waiting for a leader to set the initial password from requirepass-file".into());
+    let mut reported = false;
+    while !shared.read_async(|replicated| replicated.state.settings.switch(PLACED)).await {
+        if !std::mem::replace(&mut reported, true) {
+            report("waiting for a leader to set the initial password from requirepass-file".into());
         }
         let request = Request::from_args([NAME, password.0.as_bytes()]);
         // Whatever becomes of it, the state shows whether it has been done.
         if pipeline.write(vec![Slot::Internal(request)].into()).await.is_err() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
-    let difference = shared.read_patiently(|replicated| differs(&replicated.state, password)).await;
+    let difference = shared.read_async(|replicated| differs(&replicated.state, password)).await;
     // Without a leader there may be a newer one.
     if let Some(what) = difference.filter(|_| is_settled()) {
         tracing::warn!(

@@ -18,27 +18,29 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quorate_commands::{EventClass, Events, HandOver, Service, State, StateDecoder, StateEncoder, Waiter};
+use quorate_commands::{
+    EventClass, Events, PendingDelivery, State, StateDecoder, StateEncoder, Unblocker, Waiter,
+};
 use quorate_keyspace::{Millis, Rng, Seed};
 use quorate_mutations::Mutation;
 use quorate_raft::{Capture, Committed, Fault, LogId, Members, NodeId, Payload, StateMachine};
 use quorate_resp::Reply;
 
-use crate::clients::front::Front;
+use crate::clients::blocked::delivery_acks::PUT_BACK_TIMEOUT;
+use crate::clients::blocked::{BlockedClients, UnblockContext};
+use crate::clients::context::ServerContext;
 use crate::clients::node_memory::Counted;
-use crate::clients::notifications::Effect;
-use crate::clients::waiting::receipts::BACK_AFTER;
-use crate::clients::waiting::{Serving, WaitingClients};
-use crate::log::batch::{Data, Stamp};
+use crate::clients::notifications::Notification;
+use crate::log::batch::{EntryData, Timestamp};
 use crate::log::origins::{Order, Origins};
 use crate::membership::level::MEMORY_CEILING;
 use crate::membership::rules;
+use crate::requests::batcher::Batcher;
 use crate::requests::long_commands::{
-    LARGE_BATCH_BYTES, apart_if, evicts_much, expires_much, has_many_waiters, run_each,
+    LARGE_BATCH_BYTES, evicts_much, expires_much, has_many_waiters, run_blocking_if, run_each,
 };
-use crate::requests::pipeline::Pipeline;
 use crate::state::divergence::Divergence;
-use crate::state::execution::{BatchEntry, Executed, Here, last_version, run_batch};
+use crate::state::execution::{BatchEntry, Executed, LocalContext, last_version, run_batch};
 use crate::state::reclaim::Reclaimer;
 pub(crate) use crate::state::shared::{Replicated, SharedState};
 use crate::state::voter_memory::VoterMemory;
@@ -56,9 +58,9 @@ pub(crate) const HEAD_FORMAT: u8 = 1;
 /// The side of the shared state that the apply task drives.
 pub(crate) struct Machine {
     shared: Arc<SharedState>,
-    pipeline: Arc<Pipeline>,
-    front: Arc<Front>,
-    waits: Arc<WaitingClients>,
+    pipeline: Arc<Batcher>,
+    front: Arc<ServerContext>,
+    waits: Arc<BlockedClients>,
     reclaimer: Reclaimer,
     divergence: Arc<Divergence>,
     /// The highest feature level that this node can apply.
@@ -70,9 +72,9 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new(
         shared: Arc<SharedState>,
-        pipeline: Arc<Pipeline>,
-        front: Arc<Front>,
-        waits: Arc<WaitingClients>,
+        pipeline: Arc<Batcher>,
+        front: Arc<ServerContext>,
+        waits: Arc<BlockedClients>,
         reclaimer: Reclaimer,
         divergence: Arc<Divergence>,
         own_level: u32,
@@ -81,11 +83,11 @@ impl Machine {
         Machine { shared, pipeline, front, waits, reclaimer, divergence, own_level, discard }
     }
 
-    fn deliver(&self, effects: Vec<Effect>) {
-        if self.front.followers.is_on() {
-            self.front.followers.note_messages(&effects);
+    fn deliver(&self, effects: Vec<Notification>) {
+        if self.front.replicas.has_subscribers() {
+            self.front.replicas.record_messages(&effects);
         }
-        self.front.notifications.deliver(effects, || self.front.tunables().output_limits);
+        self.front.notifications.enqueue(effects, || self.front.tunables().output_limits);
     }
 
     /// Whether any connection here is told of messages or changed keys.
@@ -107,11 +109,11 @@ impl Machine {
                 let is_member = |node| members.nodes.contains_key(&NodeId(node));
                 replicated.state.subscriptions.retain(is_member);
                 let (waits, pipeline) = (Arc::clone(&self.waits), Arc::clone(&self.pipeline));
-                let mut serving = Serving::new(&waits, pipeline.receipts(), self.has_audience());
+                let mut serving = UnblockContext::new(&waits, pipeline.acks(), self.has_audience());
                 let is_gone = |waiter: &Waiter| !members.nodes.contains_key(&NodeId(waiter.node));
-                let stamp = Stamp { time: replicated.state.clock, seed: 0 };
+                let stamp = Timestamp { time: replicated.state.clock, seed: 0 };
                 let state = &mut replicated.state;
-                self.service(state, entry.id, stamp, &mut serving, |service| service.dismiss(is_gone));
+                self.service(state, entry.id, stamp, &mut serving, |service| service.remove_clients(is_gone));
                 replicated.memory.set_members(&members);
                 self.set_ceiling(&mut replicated);
                 drop(replicated);
@@ -132,40 +134,42 @@ impl Machine {
     }
 
     fn apply_data(&mut self, id: LogId, data: &Bytes) -> Result<(), Fault> {
-        let data = Data::decode(data).map_err(|error| Fault::new(format!("entry {}: {error}", id.index)))?;
-        if let Data::Level(_, level) = data {
+        let data =
+            EntryData::decode(data).map_err(|error| Fault::new(format!("entry {}: {error}", id.index)))?;
+        if let EntryData::Level(_, level) = data {
             self.check_level(level)?;
         }
         let (waits, pipeline) = (Arc::clone(&self.waits), Arc::clone(&self.pipeline));
-        let mut serving = Serving::new(&waits, pipeline.receipts(), self.has_audience());
+        let mut serving = UnblockContext::new(&waits, pipeline.acks(), self.has_audience());
         let mut outbox = Vec::new();
         let mut result = Ok(Executed::default());
         let mut replicated = self.shared.write();
-        let (stamp, is_check) = (data.stamp(), matches!(data, Data::Check(_)));
+        let (stamp, is_check) = (data.timestamp(), matches!(data, EntryData::Check(_)));
         let before_bytes = self.begin(&mut replicated, id, stamp, &mut serving);
         match data {
-            Data::Tick(_) | Data::Check(_) => {}
+            EntryData::Tick(_) | EntryData::Check(_) => {}
             // A raise that was proposed twice, or by a leader that has been replaced since, changes nothing.
-            Data::Level(_, level) => replicated.level = replicated.level.max(level),
-            Data::Silence(_, silent) => {
+            EntryData::Level(_, level) => replicated.level = replicated.level.max(level),
+            EntryData::NodeTimedOut(_, silent) => {
                 let is_silent = |waiter: &Waiter| {
                     waiter.node == silent.node.0 && waiter.incarnation <= silent.incarnation
                 };
-                let is_lost =
-                    |one: &HandOver| one.node == silent.node.0 && one.incarnation <= silent.incarnation;
+                let is_lost = |one: &PendingDelivery| {
+                    one.node == silent.node.0 && one.incarnation <= silent.incarnation
+                };
                 // All at once, so that they keep their order; and none that its node may be writing to a client.
                 let youngest = replicated.state.hand_overs.iter().filter(|one| is_lost(one));
                 let youngest = youngest.map(|one| one.since.0).max().unwrap_or(i64::MAX);
                 let is_over =
-                    replicated.state.clock.0.saturating_sub(youngest) >= BACK_AFTER.as_millis() as i64;
+                    replicated.state.clock.0.saturating_sub(youngest) >= PUT_BACK_TIMEOUT.as_millis() as i64;
                 self.service(&mut replicated.state, id, stamp, &mut serving, |service| {
-                    service.dismiss(is_silent);
+                    service.remove_clients(is_silent);
                     if is_over {
                         service.end_unconfirmed(is_lost);
                     }
                 });
             }
-            Data::Batch { origin, sequence, requests, .. } => {
+            EntryData::Batch { origin, sequence, requests, .. } => {
                 let is_own = origin == self.pipeline.origin();
                 match replicated.origins.admit(origin, sequence) {
                     Order::Next => {
@@ -175,28 +179,28 @@ impl Machine {
                         }
                         if sequence == 1 {
                             // Clients that the node had before its start are gone.
-                            replicated.state.subscriptions.forget(origin.node.0);
+                            replicated.state.subscriptions.remove_node(origin.node.0);
                             // So are those that waited there.
                             let is_gone = |waiter: &Waiter| {
                                 waiter.node == origin.node.0 && waiter.incarnation < origin.incarnation
                             };
-                            let is_lost = |one: &HandOver| {
+                            let is_lost = |one: &PendingDelivery| {
                                 one.node == origin.node.0 && one.incarnation < origin.incarnation
                             };
                             let state = &mut replicated.state;
                             self.service(state, id, stamp, &mut serving, |service| {
-                                service.dismiss(is_gone);
+                                service.remove_clients(is_gone);
                                 service.end_unconfirmed(is_lost);
-                                service.serve();
+                                service.serve_ready_keys();
                             });
                         }
                         let groups = if is_own { self.pipeline.applied(sequence) } else { Vec::new() };
                         let entry = BatchEntry { index: id.index, stamp, origin, is_own, requests, groups };
-                        let here = Here {
+                        let here = LocalContext {
                             node: self.pipeline.origin().node,
                             front: &self.front,
                             has_listeners: self.front.notifications.has_listeners()
-                                || self.front.followers.is_on(),
+                                || self.front.replicas.has_subscribers(),
                             has_trackers: self.front.notifications.tracking.is_on(),
                         };
                         result = run_batch(
@@ -219,7 +223,7 @@ impl Machine {
             }
         }
         let takes_long = evicts_much(&replicated.state, before_bytes) || expires_much(&replicated.state);
-        apart_if(takes_long, || self.finish(&mut replicated, id, stamp, before_bytes, &mut serving));
+        run_blocking_if(takes_long, || self.finish(&mut replicated, id, stamp, before_bytes, &mut serving));
         // An idle cluster may not apply another entry for a minute, and clients must see a raised level at once.
         if replicated.state.feature_level != replicated.level {
             replicated.state.feature_level = replicated.level;
@@ -227,7 +231,7 @@ impl Machine {
         }
         if is_check {
             let capture = self.front.memory.captures.count(1, replicated.state.capture());
-            self.divergence.begin(id.index, capture, self.reclaimer.is_inline());
+            self.divergence.compute(id.index, capture, self.reclaimer.is_inline());
         }
         drop(replicated);
         let executed = result.map_err(|error| Fault::new(format!("entry {}: {error}", id.index)))?;
@@ -263,8 +267,8 @@ impl Machine {
         &self,
         replicated: &mut Replicated,
         id: LogId,
-        stamp: Stamp,
-        serving: &mut Serving<'_>,
+        stamp: Timestamp,
+        serving: &mut UnblockContext<'_>,
     ) -> usize {
         if !replicated.seeded {
             // The first stamp of all seeds the maps, which are still empty.
@@ -279,13 +283,13 @@ impl Machine {
         replicated.state.begin(stamp.time, replicated.level);
         assert!(replicated.state.clock >= before, "cluster time never decreases");
         // With the lock held: a client that has read a key before has been entered before.
-        replicated.state.keyspace.note_changes(self.front.notifications.tracking.is_on());
-        replicated.state.keyspace.follow_changes(self.front.followers.is_on());
+        replicated.state.keyspace.track_changes(self.front.notifications.tracking.is_on());
+        replicated.state.keyspace.feed_changes(self.front.replicas.has_subscribers());
         let before_bytes = replicated.state.used_bytes();
-        self.waits.readers().take_over(&mut replicated.state.keyspace);
+        self.waits.readers().sync_keys(&mut replicated.state.keyspace);
         let now = replicated.state.clock;
         if replicated.state.waiters.next_deadline().is_some_and(|next| next <= now) {
-            self.service(&mut replicated.state, id, stamp, serving, |service| service.time_out(now));
+            self.service(&mut replicated.state, id, stamp, serving, |service| service.handle_timeouts(now));
         }
         before_bytes
     }
@@ -296,47 +300,49 @@ impl Machine {
         &self,
         replicated: &mut Replicated,
         id: LogId,
-        stamp: Stamp,
+        stamp: Timestamp,
         before_bytes: usize,
-        serving: &mut Serving<'_>,
+        serving: &mut UnblockContext<'_>,
     ) {
         let now = replicated.state.clock;
         let wanted = replicated.state.settings.events();
         let mut events = Events::new(wanted);
         let keyspace = &mut replicated.state.keyspace;
         let is_later = Mutation::LocalExpiry.is_on() && !self.pipeline.idle();
-        let expire = || keyspace.expire_slice(now, if is_later { 0 } else { EXPIRED_PER_ENTRY_MAX });
-        let expired = self.front.watched("expire-cycle", expire);
+        let expire = || keyspace.remove_expired_keys(now, if is_later { 0 } else { EXPIRED_PER_ENTRY_MAX });
+        let expired = self.front.monitor_latency("expire-cycle", expire);
         for gone in &expired {
             events.notify(EventClass::Expired, "expired", gone.db, &gone.key);
         }
         self.shared.expired.fetch_add(expired.len() as u64, Ordering::Relaxed);
         let keyspace = &mut replicated.state.keyspace;
-        let expire = || keyspace.expire_fields(now, last_version(id.index), EXPIRED_PER_ENTRY_MAX);
-        for gone in &self.front.watched("expire-cycle", expire) {
+        let expire = || keyspace.remove_expired_fields(now, last_version(id.index), EXPIRED_PER_ENTRY_MAX);
+        for gone in &self.front.monitor_latency("expire-cycle", expire) {
             events.fields_expired(gone);
             self.front.stats.expired_fields.fetch_add(gone.fields as u64, Ordering::Relaxed);
         }
         let rng = &mut Rng::from_u64(stamp.seed ^ EVICTION_SEED);
         let evict = || replicated.state.evict(before_bytes, rng, last_version(id.index), &mut events);
-        let evicted = self.front.watched("eviction-cycle", evict);
+        let evicted = self.front.monitor_latency("eviction-cycle", evict);
         let changes = replicated.state.keyspace.take_changes();
         if !changes.is_empty() {
-            serving.effects.push(Effect::Changed(changes));
+            serving.effects.push(Notification::Changed(changes));
         }
         if !events.is_empty() && self.front.notifications.has_listeners() {
-            serving.effects.extend(events.take().into_iter().map(|notice| Effect::of(notice, wanted)));
+            serving
+                .effects
+                .extend(events.take().into_iter().map(|notice| Notification::from_notice(notice, wanted)));
         }
         self.shared.evicted.fetch_add(evicted.keys, Ordering::Relaxed);
         self.shared.out_of_memory.store(evicted.is_full, Ordering::Relaxed);
         self.shared.note_more_to_evict(evicted.has_more);
         // What is answered from here on, on this node, goes by what this entry has changed.
         self.front.refresh(&replicated.state);
-        if replicated.state.keyspace.has_changed() {
-            self.service(&mut replicated.state, id, stamp, serving, |service| service.serve());
+        if replicated.state.keyspace.has_ready_keys() {
+            self.service(&mut replicated.state, id, stamp, serving, |service| service.serve_ready_keys());
         }
-        if self.front.followers.is_on() {
-            self.front.followers.note(&replicated.state.keyspace.take_followed());
+        if self.front.replicas.has_subscribers() {
+            self.front.replicas.record_changes(&replicated.state.keyspace.take_feed_changes());
         }
         self.reclaimer.free(replicated.state.keyspace.take_garbage(), &self.front.memory.garbage);
         self.set_ceiling(replicated);
@@ -354,19 +360,21 @@ impl Machine {
         &self,
         state: &mut State,
         id: LogId,
-        stamp: Stamp,
-        serving: &mut Serving<'_>,
-        act: impl FnOnce(&mut Service<'_, Serving<'_>>) -> R,
+        stamp: Timestamp,
+        serving: &mut UnblockContext<'_>,
+        act: impl FnOnce(&mut Unblocker<'_, UnblockContext<'_>>) -> R,
     ) -> R {
         let mut events = Events::new(state.settings.events());
         let rng = &mut Rng::from_u64(stamp.seed ^ WAITERS_SEED);
         let version = last_version(id.index);
-        let done = apart_if(has_many_waiters(state), || {
-            act(&mut Service { state, version, rng, events: &mut events, delivery: serving })
+        let done = run_blocking_if(has_many_waiters(state), || {
+            act(&mut Unblocker { state, version, rng, events: &mut events, sink: serving })
         });
         if !events.is_empty() && self.front.notifications.has_listeners() {
             let wanted = state.settings.events();
-            serving.effects.extend(events.take().into_iter().map(|notice| Effect::of(notice, wanted)));
+            serving
+                .effects
+                .extend(events.take().into_iter().map(|notice| Notification::from_notice(notice, wanted)));
         }
         done
     }
@@ -417,12 +425,12 @@ impl StateMachine for Machine {
             // Sessions go by a copy of settings and users.
             self.front.refresh(&shared.state);
             let State { waiters, hand_overs, keyspace, .. } = &mut shared.state;
-            self.waits.overtaken(self.pipeline.origin(), waiters, keyspace);
-            self.pipeline.receipts().overtaken(hand_overs.iter());
-            self.front.followers.note_all(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));
+            self.waits.on_snapshot_installed(self.pipeline.origin(), waiters, keyspace);
+            self.pipeline.acks().on_snapshot_installed(hand_overs.iter());
+            self.front.replicas.mark_all_dirty(old_dbs.into_iter().chain(keyspace.indexes_to_flush()));
         }
-        self.pipeline.overtaken(own);
-        self.deliver(vec![Effect::Gap]);
+        self.pipeline.on_snapshot_installed(own);
+        self.deliver(vec![Notification::Gap]);
         *self.shared.members.lock() = members.nodes.keys().copied().collect();
         self.shared.note_proposer(last.leader, false);
         self.shared.applied.send_replace(last.index);
@@ -481,7 +489,7 @@ impl Capture for Captured {
         self.state.value.next_block(&mut block).then(|| block.into())
     }
 
-    fn agreed_ms(&self) -> u64 {
+    fn cluster_time_ms(&self) -> u64 {
         self.agreed.0.unsigned_abs()
     }
 }
@@ -499,8 +507,8 @@ mod tests {
 
     use super::*;
     use crate::log::batch::{self, Origin};
+    use crate::requests::batcher::Limits;
     use crate::requests::group::{Slot, Style};
-    use crate::requests::pipeline::Limits;
 
     /// A connection, which looks how far the node is in the moment that its reply arrives.
     struct Connection {
@@ -518,8 +526,8 @@ mod tests {
     #[test]
     fn a_client_that_has_its_reply_finds_its_write_applied() {
         let origin = Origin { node: NodeId(1), incarnation: 1 };
-        let (shared, pipeline) = (SharedState::new(), Pipeline::new(origin, Limits::default()));
-        let front = Arc::new(Front::new(Settings::default()));
+        let (shared, pipeline) = (SharedState::new(), Batcher::new(origin, Limits::default()));
+        let front = Arc::new(ServerContext::new(Settings::default()));
         let (waits, divergence) = (Arc::default(), Arc::default());
         let parts = (shared.clone(), pipeline.clone());
         let mut machine = Machine::new(parts.0, parts.1, front, waits, Reclaimer::inline(), divergence, 0);
@@ -539,7 +547,7 @@ mod tests {
         let (carrier, sent) = mpsc::channel();
         pipeline.connect(Some(Box::new(carrier)));
         let mut data = sent.try_recv().expect("a batch");
-        batch::stamp(&mut data, Stamp { time: Millis(1), seed: 1 }).expect("it is one");
+        batch::set_timestamp(&mut data, Timestamp { time: Millis(1), seed: 1 }).expect("it is one");
         let entry = Committed { id: LogId::new(1, 1, 7), payload: Payload::Data(data.freeze()) };
         machine.apply(vec![entry]).expect("it is applied");
         assert_eq!(*connection.seen.lock(), Some(7));

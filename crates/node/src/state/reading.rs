@@ -8,19 +8,19 @@
 //! Called by: connection tasks, the apply task.
 
 use quorate_commands::{
-    Answering, Args, Command, Read, SHORT_WORK_BYTES_MAX, Shown, State, User, work_bytes,
+    Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, work_bytes,
 };
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_mutations::Mutation;
 use quorate_resp::Reply;
 
-use crate::clients::answering::{Asked, error_text};
+use crate::clients::call_stats::{CallContext, error_text};
 use crate::log::batch::RequestArgs;
 use crate::requests::group::Slot;
 use crate::requests::transaction::is_unchanged;
 
 /// A state from which requests are answered that write nothing.
-pub(crate) struct Reading<'a> {
+pub(crate) struct ReadContext<'a> {
     pub(crate) state: &'a State,
     /// Decides what exists.
     pub(crate) now: Millis,
@@ -28,12 +28,12 @@ pub(crate) struct Reading<'a> {
     pub(crate) shown: Millis,
     /// Seeds the reads that answer at random.
     pub(crate) seed: &'a mut u64,
-    pub(crate) asked: &'a Asked<'a>,
+    pub(crate) asked: &'a CallContext<'a>,
 }
 
-impl Reading<'_> {
+impl ReadContext<'_> {
     /// Answers a slot, and counts what it runs.
-    pub(crate) fn answer(&mut self, slot: &mut Slot, reply: &mut Reply) {
+    pub(crate) fn run_slot(&mut self, slot: &mut Slot, reply: &mut Reply) {
         let start = reply.len();
         match slot {
             Slot::Read { db, command, request, style, caller } => {
@@ -46,12 +46,12 @@ impl Reading<'_> {
                 }
             }
             Slot::Transaction(transaction) => {
-                let began = self.asked.last();
+                let began = self.asked.last_end();
                 let unchanged = is_unchanged(self.state, self.now, transaction.watched());
-                transaction.answer(unchanged, reply, |queued, args, reply| {
+                transaction.write_reply(unchanged, reply, |queued, args, reply| {
                     self.read(queued.db, transaction.user_of(queued), queued.command, args, reply);
                 });
-                let took = self.asked.last().saturating_duration_since(began);
+                let took = self.asked.last_end().saturating_duration_since(began);
                 self.asked.count(transaction.command, took, &reply.as_bytes()[start..]);
             }
             Slot::Ready(bytes) => reply.raw(bytes),
@@ -71,12 +71,12 @@ impl Reading<'_> {
         reply: &mut Reply,
     ) {
         let start = reply.len();
-        self.look(db, user, command, args, reply);
-        self.asked.ran(command, args.from(0), &reply.as_bytes()[start..]);
+        self.read_uncounted(db, user, command, args, reply);
+        self.asked.record_call(command, args.from(0), &reply.as_bytes()[start..]);
     }
 
     /// Answers a read that may yet be of no account.
-    pub(crate) fn look(
+    pub(crate) fn read_uncounted(
         &mut self,
         db: DbIndex,
         user: Option<&User>,
@@ -85,18 +85,18 @@ impl Reading<'_> {
         reply: &mut Reply,
     ) {
         *self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let Asked { front, .. } = self.asked;
+        let CallContext { context: front, .. } = self.asked;
         let (state, now, seed, start) = (self.state, self.now, *self.seed, reply.len());
         let now = if Mutation::TimeBackwards.is_on() { self.shown.max(now) } else { now };
-        let (node, lookups) = (Some(self.asked as &dyn Answering), Some(&front.stats.lookups));
-        let shown = Shown::new(self.shown, now);
-        let read = Read { state, db, now, shown, seed, node, lookups, user };
+        let (node, lookups) = (Some(self.asked as &dyn LocalNode), Some(&front.stats.lookups));
+        let shown = ReplyTime::new(self.shown, now);
+        let read = Read { state, db, now, reply_time: shown, seed, node, lookups, user };
         let may_be_large =
             !command.is_bounded() || state.keyspace.db(db).largest_entry_bytes() > SHORT_WORK_BYTES_MAX;
         let may_allocate_much = may_be_large && work_bytes(state, db, command, args) > SHORT_WORK_BYTES_MAX;
         let make_room = || {
             if may_allocate_much {
-                front.memory.make_room(state, false, || front.release_memory());
+                front.memory.reclaim(state, false, || front.release_memory());
             }
         };
         make_room();
@@ -104,7 +104,7 @@ impl Reading<'_> {
         quorate_commands::read_within(bytes_max, &read, command, args, reply);
         make_room();
         if error_text(&reply.as_bytes()[start..]).is_none() {
-            front.uses.note(&read, command, args);
+            front.key_accesses.record(&read, command, args);
         }
     }
 }

@@ -21,9 +21,9 @@ pub(crate) struct Reclaimer {
 impl Reclaimer {
     /// Starts the thread; it ends with the last clone.
     pub(crate) fn threaded() -> std::io::Result<Reclaimer> {
-        let (queue, rubbish) = mpsc::channel::<Counted<Vec<Garbage>>>();
+        let (queue, garbage) = mpsc::channel::<Counted<Vec<Garbage>>>();
         std::thread::Builder::new().name("quorate-reclaim".into()).spawn(move || {
-            rubbish.into_iter().for_each(drop);
+            garbage.into_iter().for_each(drop);
         })?;
         Ok(Reclaimer { queue: Some(queue) })
     }

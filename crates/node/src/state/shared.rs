@@ -22,13 +22,13 @@ use tokio::time::Instant;
 
 use crate::log::batch::Origin;
 use crate::log::origins::Origins;
-use crate::requests::long_commands::apart;
+use crate::requests::long_commands::run_blocking;
 use crate::state::voter_memory::VoterMemory;
 
 /// Readers hold the state for less, but for those of a command that takes long.
-const READERS_MAX: Duration = Duration::from_millis(2);
+const WRITE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 /// How long a task waits for the next entry before it tries to look again.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often a blocked reader checks whether it waits for a whole snapshot.
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -131,18 +131,18 @@ impl SharedState {
     }
 
     /// Looks at the state. Keep it short: apply waits. For connections; they wait for as long as a command takes.
-    pub(crate) fn read<R>(&self, look: impl FnOnce(&Replicated) -> R) -> R {
+    pub(crate) fn read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         let replicated = loop {
             if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
                 break replicated;
             }
             if self.is_loading() || self.is_busy() {
                 // Health checks and heartbeats share this thread.
-                break apart(|| self.replicated.read());
+                break run_blocking(|| self.replicated.read());
             }
         };
         assert!(!self.is_loading(), "nothing is read after a snapshot has failed to load");
-        look(&replicated)
+        reader(&replicated)
     }
 
     /// Replaces the state by the one that `load` returns, and returns with the write lock. The old state is dropped before
@@ -186,23 +186,23 @@ impl SharedState {
     }
 
     /// The same for tasks on the thread of consensus, which goes on with others meanwhile.
-    pub(crate) async fn read_patiently<R>(&self, look: impl FnOnce(&Replicated) -> R) -> R {
+    pub(crate) async fn read_async<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         let mut applied = self.applied.subscribe();
         loop {
             if let Some(replicated) = self.replicated.try_read().filter(|_| !self.is_loading()) {
-                return look(&replicated);
+                return reader(&replicated);
             }
             // Nothing is told of an entry that fails.
-            let _next = tokio::time::timeout(LOOK_AGAIN, applied.changed()).await;
+            let _next = tokio::time::timeout(READ_RETRY_INTERVAL, applied.changed()).await;
         }
     }
 
     /// For the apply task. Behind a long read it leaves its thread to others.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Replicated> {
-        if let Some(replicated) = self.replicated.try_write_for(READERS_MAX) {
+        if let Some(replicated) = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT) {
             return replicated;
         }
-        apart(|| self.replicated.write())
+        run_blocking(|| self.replicated.write())
     }
 
     /// Notes what can be asked without looking at the state. Called before it is let go of.

@@ -15,19 +15,19 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// The operating system's clock, and so many milliseconds.
 #[derive(Clone, Default)]
-struct Ahead(Arc<AtomicI64>);
+struct SkewedClock(Arc<AtomicI64>);
 
-impl WallClock for Ahead {
+impl WallClock for SkewedClock {
     fn now(&self) -> Millis {
         Millis(SystemClock.now().0 + self.0.load(Ordering::Relaxed))
     }
 }
 
 async fn start(site: &Site, number: u32, election: Duration, ahead_ms: i64) -> Node {
-    start_with(site, number, election, Ahead(Arc::new(ahead_ms.into()))).await
+    start_with(site, number, election, SkewedClock(Arc::new(ahead_ms.into()))).await
 }
 
-async fn start_with(site: &Site, number: u32, election: Duration, clock: Ahead) -> Node {
+async fn start_with(site: &Site, number: u32, election: Duration, clock: SkewedClock) -> Node {
     let options = NodeOptions { election, ..site.options(number) };
     let components = Components { clock: Box::new(clock), ..Components::real() };
     Node::start(options, components).await.expect("a node")
@@ -74,7 +74,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
 
 /// What the last leader said is in everybody's log, and says nothing of how long ago that is.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_expired_while_all_nodes_stood_has_expired() {
+async fn keys_expire_during_a_full_outage() {
     let (site, election) = (Site::new("stood"), Duration::from_millis(500));
     let mut nodes = Vec::new();
     for number in 1..=3 {
@@ -104,7 +104,7 @@ async fn what_expired_while_all_nodes_stood_has_expired() {
 }
 
 /// A cluster with these wall clocks.
-async fn cluster(name: &str, clocks: [Ahead; 3]) -> Vec<Node> {
+async fn cluster(name: &str, clocks: [SkewedClock; 3]) -> Vec<Node> {
     let site = Site::new(name);
     let mut nodes = Vec::new();
     for (number, clock) in (1..).zip(clocks) {
@@ -117,7 +117,7 @@ async fn cluster(name: &str, clocks: [Ahead; 3]) -> Vec<Node> {
 }
 
 /// Waits until a key that was set for so long has expired; says how long that took.
-async fn life(nodes: &[Node], time: Duration, meanwhile: impl AsyncFn()) -> Duration {
+async fn time_to_expire(nodes: &[Node], time: Duration, meanwhile: impl AsyncFn()) -> Duration {
     let began = Instant::now();
     nodes[0].client().set_for("lock", "mine", time).await.expect("it is set");
     let expired = async {
@@ -132,14 +132,14 @@ async fn life(nodes: &[Node], time: Duration, meanwhile: impl AsyncFn()) -> Dura
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_lasts_its_time_however_often_the_leadership_moves() {
     let nodes = cluster("transfers", Default::default()).await;
-    let hand_over = async || {
+    let transfer = async || {
         for node in &nodes {
             let to = node.id().map(|id| id.0);
             // Some come too early after the last.
             let _moved = node.admin(Call::Transfer { to }).await;
         }
     };
-    let lived = life(&nodes, Duration::from_secs(3), hand_over).await;
+    let lived = time_to_expire(&nodes, Duration::from_secs(3), transfer).await;
     assert!(lived >= Duration::from_millis(2800), "a lock of 3 s ended after {lived:?}");
     for node in nodes {
         node.kill().await;
@@ -148,14 +148,14 @@ async fn a_lock_lasts_its_time_however_often_the_leadership_moves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn time_goes_on_with_one_node_down_and_the_clock_of_another_a_day_behind() {
-    let behind = Ahead(Arc::new((-DAY_MS).into()));
-    let mut nodes = cluster("behind", [Ahead::default(), behind, Ahead::default()]).await;
+    let behind = SkewedClock(Arc::new((-DAY_MS).into()));
+    let mut nodes = cluster("behind", [SkewedClock::default(), behind, SkewedClock::default()]).await;
     nodes.pop().expect("three nodes").kill().await;
     // A wait ends as well.
     let client = nodes[0].client();
     let wait = client.blpop(&["nothing"], Some(Duration::from_secs(1)));
     assert_eq!(tokio::time::timeout(Duration::from_secs(60), wait).await, Ok(Ok(None)));
-    let lived = life(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
+    let lived = time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
     assert!(lived >= Duration::from_millis(900), "a lock of 1 s ended after {lived:?}");
     for asked in &nodes {
         let status = asked.status().await;
@@ -169,7 +169,7 @@ async fn time_goes_on_with_one_node_down_and_the_clock_of_another_a_day_behind()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_expire_in_time_after_all_clocks_were_ahead() {
-    let clock = Ahead::default();
+    let clock = SkewedClock::default();
     let nodes = cluster("ahead", [0; 3].map(|_| clock.clone())).await;
     for ahead_ms in [DAY_MS, 0] {
         clock.0.store(ahead_ms, Ordering::Relaxed);
@@ -189,7 +189,7 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
         tokio::time::timeout(Duration::from_secs(60), seen).await.expect("clocks are looked at");
     }
     // Were time still a day ahead, it would wait for the clocks.
-    life(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
+    time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
     for node in nodes {
         node.kill().await;
     }
@@ -198,7 +198,7 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
 /// The leader corrects its time by a sixteenth. Whoever leads next has to go on from there.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_keep_up_with_the_time_of_a_leader_that_writes_nothing() {
-    let clock = Ahead::default();
+    let clock = SkewedClock::default();
     let nodes = cluster("keep-up", [0; 3].map(|_| clock.clone())).await;
     clock.0.store(DAY_MS, Ordering::Relaxed);
     // By how much the agreed time has come nearer to the clocks, on the node where that is least.

@@ -20,13 +20,13 @@ const KNOWN: [&str; 7] = [
 ];
 
 /// How long anything may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 type Nodes = BTreeMap<u32, Node>;
 
 async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
-    let done = tokio::time::timeout(PATIENCE, work).await;
-    done.unwrap_or_else(|_| panic!("within {PATIENCE:?} it did not come to pass that {what}"))
+    let done = tokio::time::timeout(STEP_TIMEOUT, work).await;
+    done.unwrap_or_else(|_| panic!("within {STEP_TIMEOUT:?} it did not come to pass that {what}"))
 }
 
 /// Whether ending this task made its node fail. One that was about to return has done so.
@@ -40,9 +40,9 @@ async fn has_failed(node: &Node, task: &str) -> bool {
 /// The node that leads, once all agree who it is.
 async fn leader(nodes: &Nodes) -> u32 {
     loop {
-        let told: BTreeSet<_> = nodes.values().map(|node| node.report().leader).collect();
+        let reported: BTreeSet<_> = nodes.values().map(|node| node.report().leader).collect();
         let leads =
-            |node: &Node| node.id().map(|id| id.0).is_some_and(|id| told == BTreeSet::from([Some(id)]));
+            |node: &Node| node.id().map(|id| id.0).is_some_and(|id| reported == BTreeSet::from([Some(id)]));
         if let Some((number, _)) = nodes.iter().find(|(_, node)| leads(node)) {
             return *number;
         }
@@ -51,7 +51,7 @@ async fn leader(nodes: &Nodes) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whichever_task_of_a_leader_ends_it_says_so_and_the_others_go_on() {
+async fn a_leader_fails_if_any_critical_task_exits_and_the_others_keep_serving() {
     let site = Site::new("essential");
     let start = async |number| Node::start(site.options(number), Components::real()).await.expect("a node");
     let mut nodes = Nodes::new();

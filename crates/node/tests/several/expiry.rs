@@ -24,7 +24,7 @@ async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
 /// Each line is asked once the key `k` has had its time, on another node than it was set on.
 async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
     let nodes = cluster(name, read_mode).await;
-    let asked = [
+    let reads = [
         ("GET k", "Null"),
         ("EXISTS k", "Integer(0)"),
         ("PTTL k", "Integer(-2)"),
@@ -35,7 +35,7 @@ async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
     ];
     let time = Duration::from_millis(3);
     for round in 0..10 {
-        for (i, (line, expected)) in asked.iter().enumerate() {
+        for (i, (line, expected)) in reads.iter().enumerate() {
             let (setting, asking) =
                 (nodes[(i + round) % 3].client(), nodes[(i + round + 1 + round % 2) % 3].client());
             // Behind many that expire one after the other, too.

@@ -9,7 +9,7 @@ use quorate_storage::disk::sim::Operation;
 use crate::site::{Site, in_memory};
 
 /// It stands for election last, so it neither leads nor asks for votes before another one does.
-const PATIENT: u32 = 2;
+const SLOW_NODE: u32 = 2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_disk_has_no_room_for_a_vote_can_be_stopped() {
@@ -18,7 +18,7 @@ async fn a_node_whose_disk_has_no_room_for_a_vote_can_be_stopped() {
     for number in 1..=3 {
         let mut options = site.options(number);
         options.drain_max = Duration::from_millis(100);
-        if number == PATIENT {
+        if number == SLOW_NODE {
             options.election *= 4;
         }
         nodes.insert(u64::from(number), in_memory(options, number).await);
@@ -29,7 +29,7 @@ async fn a_node_whose_disk_has_no_room_for_a_vote_can_be_stopped() {
 
     let leader = nodes[&1].0.status().await.leader.expect("it serves");
     let (leader, _) = nodes.remove(&leader).expect("one of the three");
-    let (full, disk) = nodes.remove(&u64::from(PATIENT)).expect("it does not lead");
+    let (full, disk) = nodes.remove(&u64::from(SLOW_NODE)).expect("it does not lead");
     let (other, _) = nodes.pop_first().expect("one is left").1;
     disk.set_capacity(Some(disk.used_bytes()));
     let value = vec![7; 64 << 10];

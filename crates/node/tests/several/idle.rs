@@ -69,7 +69,7 @@ async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_qu
 }
 
 /// A cluster of one.
-async fn alone(name: &str) -> Node {
+async fn single_node(name: &str) -> Node {
     let mut options = Site::new(name).options(1);
     if let Membership::Static { peers, .. } = &mut options.membership {
         peers.retain(|number, _| *number == 1);
@@ -81,7 +81,7 @@ async fn alone(name: &str) -> Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn eviction_goes_on_though_nothing_is_written() {
-    let node = alone("evicting").await;
+    let node = single_node("evicting").await;
     let keys = (0..5_000).flat_map(|key| [format!("key:{key}"), "value".to_owned()]);
     let fill: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
     node.client().execute(&fill).await.expect("they are set");
@@ -98,7 +98,7 @@ async fn eviction_goes_on_though_nothing_is_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_is_of_the_time_at_which_it_was_asked_for() {
-    let node = alone("saved").await;
+    let node = single_node("saved").await;
     let asked = node.with_state(|state| state.clock.0) + 2_000;
     while node.time().0 < asked {
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -64,7 +64,7 @@ async fn a_new_cluster_has_its_level_before_it_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_oldest_program_holds_the_level_back_until_it_is_replaced() {
+async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     let site = Site::new("levels");
     let (one, two) = (start(&site, 1, level::LEVEL).await, start(&site, 2, level::LEVEL).await);
     let old = start(&site, 3, level::LEVEL - 1).await;

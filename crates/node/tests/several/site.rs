@@ -9,26 +9,26 @@ use quorate::{Components, Membership, Node, NodeOptions};
 use quorate_storage::disk::sim::SimDisk;
 
 pub(crate) struct Site {
-    folder: PathBuf,
+    dir: PathBuf,
     peers: BTreeMap<u32, String>,
 }
 
 impl Site {
     /// With an empty folder of this name, for nodes that are started more than once.
     pub(crate) fn new(name: &str) -> Site {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         // What an earlier run has left, if there was one.
-        let _nothing = std::fs::remove_dir_all(&folder);
+        let _nothing = std::fs::remove_dir_all(&dir);
         let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
         let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());
-        Site { folder, peers: (1..).zip(addresses).collect() }
+        Site { dir, peers: (1..).zip(addresses).collect() }
     }
 
     /// The settings of one of them, small enough for a test.
     pub(crate) fn options(&self, number: u32) -> NodeOptions {
         let membership = Membership::Static { number, peers: self.peers.clone() };
-        let folder = self.folder.join(number.to_string());
-        let mut options = NodeOptions::new(folder, membership, self.peers[&number].clone());
+        let dir = self.dir.join(number.to_string());
+        let mut options = NodeOptions::new(dir, membership, self.peers[&number].clone());
         options.segment_bytes = 1 << 20;
         options
     }

@@ -12,7 +12,7 @@ use crate::site::{Site, in_memory};
 const ELECTION: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_leader_does_not_wait_for_an_heir_that_has_just_stopped() {
+async fn the_last_leader_does_not_wait_for_a_stopped_successor() {
     let site = Site::new("stopping");
     let mut nodes = Vec::new();
     for number in 1..=3 {
@@ -32,7 +32,7 @@ async fn the_last_leader_does_not_wait_for_an_heir_that_has_just_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_demoted_hands_over_first_whichever_node_is_asked() {
+async fn a_demoted_leader_transfers_leadership_first_whichever_node_gets_the_request() {
     let site = Site::new("demoted");
     let mut nodes = Vec::new();
     for number in 1..=3 {

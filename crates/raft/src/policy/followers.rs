@@ -51,7 +51,7 @@ impl Followers {
             let since =
                 before.get(node).filter(|(known, _)| *known == matched).map_or(now, |(_, since)| *since);
             self.behind.insert(*node, (matched, since));
-            let answered = metrics.last_answer.get(node).copied().flatten();
+            let answered = metrics.since_response.get(node).copied().flatten();
             let is_responsive = answered.is_some_and(|ago| ago < silence_max);
             let is_too_slow = waited.is_some_and(|waited| waited.max(now - since) >= FOLLOWER_TIMEOUT);
             if is_responsive && !is_too_slow && !metrics.full_peers.contains(node) {
@@ -76,7 +76,7 @@ mod tests {
         Metrics {
             node: NodeId(1),
             replication: [(NodeId(1), at(5)), (NodeId(2), at(120)), (SLOW, at(matched))].into(),
-            last_answer: [(NodeId(2), Some(Duration::ZERO)), (SLOW, Some(answered))].into(),
+            since_response: [(NodeId(2), Some(Duration::ZERO)), (SLOW, Some(answered))].into(),
             ..Metrics::default()
         }
     }

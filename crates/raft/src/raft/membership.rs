@@ -15,10 +15,10 @@ use tokio::time::timeout;
 
 use super::Raft;
 use crate::{
-    Error, Fault, Metrics, NodeInfo, Refused, Role,
-    glue::{ORaft, Shared},
+    Error, Fault, LeaderRejection, Metrics, NodeInfo, Role,
+    adapters::{ORaft, Shared},
+    observe,
     types::{self, TypeConfig},
-    watching,
 };
 
 type Change = ChangeMembers<u64, types::ONode>;
@@ -65,7 +65,7 @@ impl Raft {
             self.change(ChangeMembers::ReplaceAllVoters(ids(voters)), retain_old_as_learners).await?;
             if !stays {
                 // It goes on leading as a learner otherwise; if nobody can take over now, the policy task tries again.
-                hand_over(&self.raft, &self.shared, 0).await;
+                transfer_to_best_voter(&self.raft, &self.shared, 0).await;
             }
             Ok(())
         })
@@ -107,16 +107,16 @@ impl Raft {
 
     async fn change(&self, change: Change, retain: bool) -> Result<(), Error> {
         // A new leader refuses changes as well until it is confirmed.
-        self.confirmation().await;
+        self.wait_until_confirmed().await;
         let changes_quorum = !matches!(change, ChangeMembers::AddNodes(_) | ChangeMembers::SetNodes(_));
         let change = async {
-            let _none = if changes_quorum { Some(self.shared.readers.none().await) } else { None };
+            let _none = if changes_quorum { Some(self.shared.lease_holders.suspend().await) } else { None };
             self.raft.change_membership(change, retain).await.map_err(|error| self.write_error(error))
         };
-        self.within(change).await.map(|_| ())
+        self.with_timeout(change).await.map(|_| ())
     }
 
-    async fn within<T>(&self, operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    async fn with_timeout<T>(&self, operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let limit = self.shared.options.operation_timeout;
         timeout(limit, operation).await.map_err(|_| Error::Timeout(limit))?
     }
@@ -127,8 +127,8 @@ impl Raft {
             RaftError::APIError(error) => error,
         };
         match error {
-            ClientWriteError::ForwardToLeader(forward) => match types::refusal(&forward) {
-                Refused::NotLeader { leader } => Error::NotLeader { leader },
+            ClientWriteError::ForwardToLeader(forward) => match types::rejection(&forward) {
+                LeaderRejection::NotLeader { leader } => Error::NotLeader { leader },
                 other => Error::Unavailable(other.to_string()),
             },
             ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
@@ -189,7 +189,7 @@ impl Raft {
         if metrics.full_peers.contains(&to) {
             return Err(Error::Unsafe(format!("the disk of node {to} is full")));
         }
-        match metrics.last_answer.get(&to).copied().flatten() {
+        match metrics.since_response.get(&to).copied().flatten() {
             Some(since) if since <= options.election_max => Ok(()),
             Some(since) => Err(Error::Unsafe(format!("node {to} has not responded for {since:?}"))),
             None => Err(Error::Unsafe(format!("node {to} has not responded yet"))),
@@ -199,14 +199,14 @@ impl Raft {
 
 /// Hands leadership to the voter that has most of the log, among those that answer, have room, and have written the entry
 /// at index `written`. Nothing happens if this node does not lead or there is nobody.
-pub(crate) async fn hand_over(raft: &ORaft, shared: &Shared, written: u64) -> Option<NodeId> {
-    let metrics = watching::gather(raft, shared);
+pub(crate) async fn transfer_to_best_voter(raft: &ORaft, shared: &Shared, written: u64) -> Option<NodeId> {
+    let metrics = observe::current_metrics(raft, shared);
     if metrics.role != Role::Leader {
         return None;
     }
     let voters: BTreeSet<u64> = raft.voter_ids().collect();
     let is_able = |node: &NodeId| {
-        let since = metrics.last_answer.get(node).copied().flatten();
+        let since = metrics.since_response.get(node).copied().flatten();
         *node != shared.node
             && voters.contains(&node.0)
             && !metrics.full_peers.contains(node)

@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::Raft;
-use crate::{Channel, Members, Transport, glue::Shared, types, wire::message};
+use crate::{Channel, Members, Transport, adapters::Shared, types, wire::message};
 
 /// How often the other voters are asked where their logs end.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -79,6 +79,7 @@ pub(super) async fn resolve(
 /// The last entry of a voter's log; `None` without a response. Every version reports it when asked about a leader.
 async fn log_end(transport: &Transport, voter: NodeId) -> Option<Option<LogId>> {
     let nobody = message::encode_plain_vote(&types::o_vote(Vote::default()));
-    let response = transport.call(voter, Channel::Control, message::GONE, nobody, RPC_TIMEOUT).await.ok()?;
-    message::decode_gone_answer(response).ok().map(|(_, last)| last)
+    let response =
+        transport.call(voter, Channel::Control, message::LEADER_DOWN, nobody, RPC_TIMEOUT).await.ok()?;
+    message::decode_leader_down_response(response).ok().map(|(_, last)| last)
 }

@@ -22,12 +22,12 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{membership::hand_over, succession::is_majority};
+use super::{fast_election::is_majority, membership::transfer_to_best_voter};
 use crate::{
     Leadership, Members, Metrics, Transport,
-    glue::{ORaft, Shared},
+    adapters::{ORaft, Shared},
+    observe,
     transport::Path,
-    watching,
 };
 
 /// The leader is stalled after this long without progress, or after [`STALL_FACTOR`] election timeouts if that is longer.
@@ -145,7 +145,7 @@ impl Watchdog {
 
     async fn watch_term(&self) {
         let election = self.shared.options.election_max;
-        let mut ticks = self.transport.rounds().every(election);
+        let mut ticks = self.transport.ticker().every(election);
         let (mut detector, mut disk) = (Detector::default(), Unchanged::default());
         let mut probe = pin!(self.probe_after_timeout());
         let (mut logged_stall, mut logged_lossy) = (None, BTreeSet::new());
@@ -191,11 +191,11 @@ impl Watchdog {
             last_log,
             durable,
             replication,
-            last_answer,
+            since_response: last_answer,
             disk_full,
             full_peers,
             ..
-        } = watching::gather(raft, shared);
+        } = observe::current_metrics(raft, shared);
         let (committed, durable) = (committed.map_or(0, |id| id.index), durable.map_or(0, |id| id.index));
         let mut view = View {
             stuck_after: (last_log > Some(committed)).then_some(committed),
@@ -254,7 +254,10 @@ impl Watchdog {
 
     /// The followers commit without this node, but it holds their entries in memory and cannot take a snapshot.
     async fn leave_hung_disk(&self, disk: Unchanged) {
-        if hand_over(&self.raft, &self.shared, disk.value.map_or(0, |durable| durable + 1)).await.is_some() {
+        if transfer_to_best_voter(&self.raft, &self.shared, disk.value.map_or(0, |durable| durable + 1))
+            .await
+            .is_some()
+        {
             tracing::warn!(since = ?disk.time, "the leader's disk does not complete its writes; transferring leadership");
         }
     }

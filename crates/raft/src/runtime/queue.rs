@@ -2,12 +2,12 @@
 //!
 //! openraft's core goes through all its routine each time it wakes up, and half of what it is told changes only its figures:
 //! that an entry is applied, or that one more node has what is committed already. The adapter that knows this says
-//! [`no_hurry`] before it returns to openraft, whose task then sends the message.
+//! [`defer_wakeup`] before it returns to openraft, whose task then sends the message.
 //!
 //! Invariants:
 //! - Such a message is late, never lost or out of order. To the core that is a schedule like any other.
 //! - It is taken when anything else wakes the core, which is the next heartbeat at the latest, or when
-//!   [`UNHURRIED_MAX`] are there.
+//!   [`DEFERRED_MAX`] are there.
 //!
 //! Senders that wait for room get it in any order.
 
@@ -24,24 +24,24 @@ use parking_lot::Mutex;
 use tokio::task::coop;
 
 /// So many messages wake the receiver, whatever they are.
-const UNHURRIED_MAX: usize = 16;
+const DEFERRED_MAX: usize = 16;
 
 tokio::task_local! {
     /// How many of this task's next messages wake nobody.
     static UNHURRIED: Cell<u8>;
 }
 
-/// `work` as a task in which [`no_hurry`] has an effect.
+/// `work` as a task in which [`defer_wakeup`] has an effect.
 pub(super) fn task<F: Future>(work: F) -> impl Future<Output = F::Output> {
     UNHURRIED.scope(Cell::new(0), work)
 }
 
 /// Nobody waits for the next `messages` that this task of openraft sends. It replaces what was said before.
-pub(crate) fn no_hurry(messages: u8) {
+pub(crate) fn defer_wakeup(messages: u8) {
     let _is_no_such_task = UNHURRIED.try_with(|left| left.set(messages));
 }
 
-fn is_next_hurried() -> bool {
+fn should_wake() -> bool {
     UNHURRIED.try_with(|left| left.replace(left.get().saturating_sub(1)) == 0).unwrap_or(true)
 }
 
@@ -103,7 +103,7 @@ impl<T> Sender<T> {
             return Poll::Ready(Err(SendError(message)));
         }
         state.messages.push_back(message);
-        let wakes = is_next_hurried() || state.messages.len() >= UNHURRIED_MAX.min(state.capacity);
+        let wakes = should_wake() || state.messages.len() >= DEFERRED_MAX.min(state.capacity);
         let receiving = state.receiving.take_if(|_| wakes);
         drop(state);
         receiving.into_iter().for_each(Waker::wake);
@@ -236,15 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn messages_without_hurry_wake_nobody_until_they_are_many_or_fill_the_queue() {
+    fn deferred_messages_wake_the_receiver_only_at_the_limit_or_capacity() {
         // The room in the queue, how many are in no hurry, and with which one the receiver is woken.
-        for (capacity, unhurried, expected) in
-            [(100, 0, 1), (100, 2, 3), (100, 99, UNHURRIED_MAX), (4, 99, 4)]
+        for (capacity, unhurried, expected) in [(100, 0, 1), (100, 2, 3), (100, 99, DEFERRED_MAX), (4, 99, 4)]
         {
             let (sender, mut receiver) = Queues::channel(capacity);
             let woken = waiting(pin!(receiver.recv()));
             let sending = async {
-                no_hurry(unhurried);
+                defer_wakeup(unhurried);
                 let mut sent = 0;
                 while woken() == 0 {
                     sent += 1;
@@ -258,11 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn other_tasks_are_always_in_a_hurry() {
+    fn other_tasks_always_wake_the_receiver() {
         let (sender, mut receiver) = Queues::channel(100);
         let woken = waiting(pin!(receiver.recv()));
-        task(async { no_hurry(1) }).now_or_never().unwrap();
-        no_hurry(1);
+        task(async { defer_wakeup(1) }).now_or_never().unwrap();
+        defer_wakeup(1);
         sender.send(()).now_or_never().unwrap().unwrap();
         assert_eq!(woken(), 1);
     }

@@ -65,7 +65,7 @@ impl Changes {
         (state.last_id, state.version)
     }
 
-    fn sender_is_gone(&self) {
+    fn drop_sender(&self) {
         let mut state = self.0.lock();
         state.senders -= 1;
         if state.senders == 0 {
@@ -190,7 +190,7 @@ impl<T> Clone for Sender<T> {
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        self.0.changes.sender_is_gone();
+        self.0.changes.drop_sender();
     }
 }
 

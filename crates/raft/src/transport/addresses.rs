@@ -23,7 +23,7 @@ use crate::NodeInfo;
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     /// By number, as the settings have it.
-    listed: BTreeMap<u32, String>,
+    configured: BTreeMap<u32, String>,
     nodes: BTreeMap<NodeId, NodeAddresses>,
 }
 
@@ -33,7 +33,7 @@ struct NodeAddresses {
     /// 0 as long as the membership does not tell it.
     number: u32,
     reached: String,
-    told: String,
+    advertised: String,
     member: String,
 }
 
@@ -41,8 +41,8 @@ impl Addresses {
     /// Where to look for a node, the best address first.
     pub(super) fn of(&self, node: NodeId) -> Vec<String> {
         let Some(place) = self.nodes.get(&node) else { return Vec::new() };
-        let listed = self.listed.get(&place.number);
-        let all = [Some(&place.reached), Some(&place.told), listed, Some(&place.member)];
+        let listed = self.configured.get(&place.number);
+        let all = [Some(&place.reached), Some(&place.advertised), listed, Some(&place.member)];
         let mut found: Vec<String> = Vec::new();
         for address in all.into_iter().flatten().filter(|address| !address.is_empty()) {
             if !found.contains(address) {
@@ -53,21 +53,21 @@ impl Addresses {
     }
 
     /// Takes something new about a node; whether it is to be looked for elsewhere than before.
-    fn learn(&mut self, node: NodeId, change: impl FnOnce(&mut NodeAddresses)) -> bool {
+    fn update(&mut self, node: NodeId, change: impl FnOnce(&mut NodeAddresses)) -> bool {
         let before = self.of(node).into_iter().next();
         change(self.nodes.entry(node).or_default());
         self.of(node).into_iter().next() != before
     }
 
     fn member(&mut self, node: NodeId, number: u32, address: &str) -> bool {
-        self.learn(node, |place| {
+        self.update(node, |place| {
             place.number = number;
             place.replace(|place| &mut place.member, address);
         })
     }
 
-    fn told(&mut self, node: NodeId, address: &str) -> bool {
-        self.learn(node, |place| place.replace(|place| &mut place.told, address))
+    fn advertised(&mut self, node: NodeId, address: &str) -> bool {
+        self.update(node, |place| place.replace(|place| &mut place.advertised, address))
     }
 
     /// Notes that a node was reached at this address.
@@ -90,20 +90,20 @@ impl NodeAddresses {
 
 impl Transport {
     /// Takes what this node's settings say: the node with this number is at this address, `host:port`.
-    pub fn list(&self, number: u32, address: &str) {
-        self.inner.state.write().addresses.listed.insert(number, address.to_owned());
+    pub fn set_configured_address(&self, number: u32, address: &str) {
+        self.inner.state.write().addresses.configured.insert(number, address.to_owned());
     }
 
     /// Takes what a node says of itself: that it is at this address, `host:port`.
-    pub fn told(&self, node: NodeId, address: &str) {
-        let moved = self.inner.state.write().addresses.told(node, address);
-        self.look_again(node, moved);
+    pub fn set_advertised_address(&self, node: NodeId, address: &str) {
+        let moved = self.inner.state.write().addresses.advertised(node, address);
+        self.reconnect_if_moved(node, moved);
     }
 
     /// Takes what the membership has of a node.
     pub(crate) fn set_member(&self, node: NodeId, info: &NodeInfo) {
         let moved = self.inner.state.write().addresses.member(node, info.number, &info.peer);
-        self.look_again(node, moved);
+        self.reconnect_if_moved(node, moved);
     }
 
     /// The address at which a node is looked for first.
@@ -125,7 +125,7 @@ impl Transport {
     }
 
     /// Has the next calls to a node make new connections, if it has moved.
-    fn look_again(&self, node: NodeId, moved: bool) {
+    fn reconnect_if_moved(&self, node: NodeId, moved: bool) {
         if moved {
             self.inner.links.lock().retain(|(to, _), _| *to != node);
         }
@@ -139,27 +139,30 @@ mod tests {
     const NODE: NodeId = NodeId(1003);
 
     #[test]
-    fn a_node_is_looked_for_where_it_says_then_where_settings_and_membership_have_it() {
+    fn the_order_is_advertised_then_configured_then_membership() {
         let mut addresses = Addresses::default();
         assert_eq!(addresses.of(NODE), Vec::<String>::new());
-        addresses.listed.insert(3, "listed".into());
+        addresses.configured.insert(3, "listed".into());
         assert!(addresses.member(NODE, 3, "member"));
         assert_eq!(addresses.of(NODE), ["listed", "member"], "by its number, whatever its id is");
-        assert!(addresses.told(NODE, "told"));
+        assert!(addresses.advertised(NODE, "told"));
         assert_eq!(addresses.of(NODE), ["told", "listed", "member"]);
-        assert!(!addresses.told(NODE, "told") && !addresses.member(NODE, 3, "member"), "nothing is new");
-        addresses.listed.insert(3, "told".into());
+        assert!(
+            !addresses.advertised(NODE, "told") && !addresses.member(NODE, 3, "member"),
+            "nothing is new"
+        );
+        addresses.configured.insert(3, "told".into());
         assert_eq!(addresses.of(NODE), ["told", "member"], "no address twice");
     }
 
     #[test]
-    fn where_a_node_was_reached_comes_first_until_there_is_news() {
+    fn the_last_reached_address_comes_first_until_a_new_one_is_known() {
         let mut addresses = Addresses::default();
-        addresses.listed.insert(3, "listed".into());
+        addresses.configured.insert(3, "listed".into());
         addresses.member(NODE, 3, "member");
         addresses.reached(NODE, "member");
         assert_eq!(addresses.of(NODE), ["member", "listed"]);
-        assert!(addresses.told(NODE, "told"));
+        assert!(addresses.advertised(NODE, "told"));
         assert_eq!(addresses.of(NODE), ["told", "listed", "member"]);
         addresses.reached(NODE, "listed");
         assert!(!addresses.member(NODE, 3, "listed"), "the membership follows");

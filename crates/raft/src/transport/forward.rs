@@ -17,15 +17,15 @@ pub struct ForwardSender {
 }
 
 /// The answers of a forward stream.
-pub struct ForwardAnswers {
+pub struct ForwardResponses {
     answers: mpsc::Receiver<Received>,
     /// Keeps the connection while somebody waits for answers.
     _link: Link,
 }
 
-pub(super) fn stream(link: Link, answers: mpsc::Receiver<Received>) -> (ForwardSender, ForwardAnswers) {
+pub(super) fn stream(link: Link, answers: mpsc::Receiver<Received>) -> (ForwardSender, ForwardResponses) {
     let sender = ForwardSender { link: link.clone(), next: Arc::new(Mutex::new(1)) };
-    (sender, ForwardAnswers { answers, _link: link })
+    (sender, ForwardResponses { answers, _link: link })
 }
 
 impl ForwardSender {
@@ -66,7 +66,7 @@ impl ForwardSender {
     }
 }
 
-impl ForwardAnswers {
+impl ForwardResponses {
     /// The next answer, as the peer gave them: the number of the message, and the answer's bytes.
     /// `None` once the connection broke. Cancelling loses nothing.
     pub async fn next(&mut self) -> Option<(u64, Bytes)> {

@@ -19,13 +19,13 @@ pub(super) struct Incarnations(Arc<Nodes>);
 
 #[derive(Debug, Default)]
 struct Nodes {
-    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    peers: Mutex<BTreeMap<NodeId, PeerRecord>>,
     /// Told when the last connection of a node has ended.
     departures: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct PeerRecord {
     /// The highest number of starts that it told.
     incarnation: u64,
     connections: usize,
@@ -39,7 +39,7 @@ impl Incarnations {
         if peer.cluster == 0 || peer.node.0 == 0 {
             return None;
         }
-        let mut nodes = self.0.heard.lock();
+        let mut nodes = self.0.peers.lock();
         let heard = nodes.entry(peer.node).or_default();
         heard.incarnation = heard.incarnation.max(peer.incarnation);
         heard.connections += 1;
@@ -52,8 +52,8 @@ impl Incarnations {
         self.of(node).source
     }
 
-    fn of(&self, node: NodeId) -> Heard {
-        self.0.heard.lock().get(&node).copied().unwrap_or_default()
+    fn of(&self, node: NodeId) -> PeerRecord {
+        self.0.peers.lock().get(&node).copied().unwrap_or_default()
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Connected {
 impl Drop for Connected {
     fn drop(&mut self) {
         let nodes = &self.incarnations.0;
-        let mut heard = nodes.heard.lock();
+        let mut heard = nodes.peers.lock();
         let Some(heard) = heard.get_mut(&self.node) else { return };
         heard.connections -= 1;
         if heard.connections == 0 {
@@ -97,7 +97,7 @@ impl Transport {
     /// Whether nobody listens any more where the node did: each of its addresses refuses at once.
     pub(crate) async fn is_refused(&self, node: NodeId, within: Duration) -> bool {
         let Ok(target) = self.target(node, Channel::Control) else { return false };
-        for place in target.places {
+        for place in target.addresses {
             if !self.inner.dialer.is_refused(&place, within).await {
                 return false;
             }

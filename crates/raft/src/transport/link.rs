@@ -1,4 +1,4 @@
-//! The connecting side of one connection: its [`Outlet`], and a task that reads.
+//! The connecting side of one connection: its [`FrameWriter`], and a task that reads.
 //!
 //! A link breaks once, for good: when the connection fails, when the peer is silent for too long, when it sends what it
 //! must not, or when the last handle is dropped. Everything that waits on it fails then.
@@ -24,16 +24,16 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{CallError, Channel, Inner, PeerIdentity, outlet::Outlet, secure};
+use super::{CallError, Channel, Inner, PeerIdentity, frame_writer::FrameWriter, secure};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
-    handshake::{self, Failure},
+    handshake::{self, HandshakeError},
 };
 
-type Answer = Result<Bytes, CallError>;
+type Response = Result<Bytes, CallError>;
 
 /// Who waits for which answer; nothing once the link broke.
-type Pending = Arc<Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>>;
+type Pending = Arc<Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>>;
 
 /// Where the answers of a link go.
 enum Sink {
@@ -46,13 +46,13 @@ enum Sink {
 /// A connection to a peer. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Link {
-    outlet: Outlet,
+    outlet: FrameWriter,
     shared: Arc<Shared>,
 }
 
 struct Shared {
     peer: String,
-    place: String,
+    address: String,
     broken: CancellationToken,
     pending: Pending,
     next_id: AtomicU64,
@@ -65,7 +65,7 @@ struct Shared {
 /// Whom to connect to, and as whom.
 pub(crate) struct Target {
     /// Addresses, tried in order.
-    pub(crate) places: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     pub(crate) node: NodeId,
     pub(crate) channel: Channel,
     pub(crate) from: PeerIdentity,
@@ -77,17 +77,17 @@ impl Target {
     }
 
     /// Whether who answers is who was looked for. The address may have become another node's.
-    fn check(&self, answered: PeerIdentity) -> Result<(), Failure> {
+    fn check(&self, answered: PeerIdentity) -> Result<(), HandshakeError> {
         if self.node.0 == 0 || (answered.cluster, answered.node) == (self.from.cluster, self.node) {
             return Ok(());
         }
         if answered.cluster == 0 {
-            return Err(Failure::Rejected(
+            return Err(HandshakeError::Rejected(
                 "the node at this address is starting, or has lost its data".to_owned(),
             ));
         }
         let other = if answered.cluster == self.from.cluster { "" } else { " of another cluster" };
-        Err(Failure::Rejected(format!("this address belongs to node {}{other}", answered.node)))
+        Err(HandshakeError::Rejected(format!("this address belongs to node {}{other}", answered.node)))
     }
 }
 
@@ -95,7 +95,7 @@ impl Target {
 type Halves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>);
 
 /// Connects to the target at one of its places, and shakes hands.
-async fn shake(port: &Inner, target: &Target, place: &str) -> Result<Halves, CallError> {
+async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, CallError> {
     let options = &port.options;
     let peer = || target.name(place);
     let unreachable = |reason: String| CallError::Unreachable { peer: peer(), reason };
@@ -106,7 +106,7 @@ async fn shake(port: &Inner, target: &Target, place: &str) -> Result<Halves, Cal
         let connection = secure::connect(port, place, &resolved).await?;
         is_connected = true;
         let mut stream = tokio::io::join(connection.reader, connection.writer);
-        let secrets = options.secrets.now();
+        let secrets = options.secrets.current();
         let (answered, _version) =
             handshake::connect(&mut stream, target.from, target.node, target.channel, &secrets).await?;
         target.check(answered)?;
@@ -116,12 +116,12 @@ async fn shake(port: &Inner, target: &Target, place: &str) -> Result<Halves, Cal
     match connected {
         Ok(Ok(halves)) => Ok(halves),
         // What the other end thinks of our certificate is read behind the handshake of TLS.
-        Ok(Err(Failure::Io(error))) if quorate_tls::is_refusal(&error) => {
+        Ok(Err(HandshakeError::Io(error))) if quorate_tls::is_rejection(&error) => {
             let reason = format!("{} {}", secure::TLS, secure::explained(&error));
             Err(CallError::Rejected { peer: peer(), reason })
         }
-        Ok(Err(Failure::Io(error))) => Err(unreachable(error.to_string())),
-        Ok(Err(Failure::Rejected(reason))) => Err(CallError::Rejected { peer: peer(), reason }),
+        Ok(Err(HandshakeError::Io(error))) => Err(unreachable(error.to_string())),
+        Ok(Err(HandshakeError::Rejected(reason))) => Err(CallError::Rejected { peer: peer(), reason }),
         Err(_) if is_connected => Err(unreachable(format!(
             "connected, but the handshake timed out after {:?}; check that this is the node's peer port",
             options.connect_timeout
@@ -150,15 +150,15 @@ impl Link {
 
     async fn open(port: &Inner, target: Target, sink: Sink, pending: Pending) -> Result<Self, CallError> {
         let mut failure = None;
-        for place in &target.places {
-            match shake(port, &target, place).await {
+        for place in &target.addresses {
+            match dial(port, &target, place).await {
                 Ok(halves) => return Ok(Self::run(halves, &target, place, port, sink, pending)),
                 // What went wrong at the best place says most.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
         if let Some(host) = port.incarnations.source(target.node) {
-            target.places.iter().for_each(|place| port.dialer.assume(place, host));
+            target.addresses.iter().for_each(|place| port.dialer.assume(place, host));
         }
         Err(failure.unwrap_or(CallError::NoAddress(target.node)))
     }
@@ -174,13 +174,13 @@ impl Link {
         let options = &port.options;
         let peer = target.name(place);
         let broken = CancellationToken::new();
-        let outlet = Outlet::new(writer, options.queue_frames_max, broken.clone());
-        let reader = FrameReader::new(reader, options.frame_bytes_max, options.dead_after);
+        let outlet = FrameWriter::new(writer, options.queue_frames_max, broken.clone());
+        let reader = FrameReader::new(reader, options.frame_bytes_max, options.idle_timeout);
         tokio::spawn(read(reader, sink, Arc::clone(&pending), broken.clone(), peer.clone()));
-        tokio::spawn(outlet.clone().run(port.rounds, options.dead_after));
+        tokio::spawn(outlet.clone().run(port.ticker, options.idle_timeout));
         let shared = Shared {
             peer,
-            place: place.to_owned(),
+            address: place.to_owned(),
             pending,
             next_id: AtomicU64::new(1),
             inflight_max: options.inflight_max,
@@ -192,8 +192,8 @@ impl Link {
     }
 
     /// The address at which the peer was reached.
-    pub(crate) fn place(&self) -> &str {
-        &self.shared.place
+    pub(crate) fn address(&self) -> &str {
+        &self.shared.address
     }
 
     /// A token that closes the connection when it is cancelled, and does not keep it open.
@@ -236,7 +236,7 @@ impl Link {
     }
 
     /// Sends a request and waits for its answer.
-    pub(crate) async fn call(&self, kind: u8, body: Vec<Bytes>, limit: Duration) -> Answer {
+    pub(crate) async fn call(&self, kind: u8, body: Vec<Bytes>, limit: Duration) -> Response {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         {
@@ -248,7 +248,7 @@ impl Link {
             pending.insert(id, sender);
         }
         // Whatever way this call ends, also by being dropped, nobody waits for it any more.
-        let _forget = Forget { link: self, id };
+        let _forget = PendingCall { link: self, id };
         let exchange = async {
             self.send(Frame { class: Class::Request, kind, id, body }).await?;
             answer.await.unwrap_or_else(|_| Err(self.error()))
@@ -258,12 +258,12 @@ impl Link {
     }
 }
 
-struct Forget<'a> {
+struct PendingCall<'a> {
     link: &'a Link,
     id: u64,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         if let Some(pending) = self.link.shared.pending.lock().as_mut() {
             pending.remove(&self.id);
@@ -306,7 +306,7 @@ async fn read<R: AsyncRead + Unpin>(
                 let waiting = pending.lock().as_mut().and_then(|pending| pending.remove(&received.id));
                 if let Some(waiting) = waiting {
                     // The caller may have given up meanwhile.
-                    let _ = waiting.send(answer_of(received));
+                    let _ = waiting.send(response_of(received));
                 }
             }
             Sink::Stream(sink) => {
@@ -322,9 +322,9 @@ async fn read<R: AsyncRead + Unpin>(
     pending.lock().take();
 }
 
-fn answer_of(received: Received) -> Answer {
+fn response_of(received: Received) -> Response {
     match received.class {
-        Class::Answer => Ok(received.body.freeze()),
+        Class::Response => Ok(received.body.freeze()),
         _ => Err(CallError::Remote(String::from_utf8_lossy(&received.body).into_owned())),
     }
 }

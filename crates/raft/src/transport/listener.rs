@@ -26,14 +26,16 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, outlet::Outlet, secure, visits};
+use super::{
+    Channel, Connection, Inner, Listener, Peer, USER_KIND_MIN, frame_writer::FrameWriter, secure, visits,
+};
 use crate::wire::{
     frame::{Class, Frame, FrameReader, Received},
-    handshake::{self, Failure, Hello},
+    handshake::{self, HandshakeError, Hello},
 };
 
 /// Pause after the operating system refused to take a connection, so that the loop does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Append messages of one stream that wait for Raft.
 const APPEND_QUEUE_MAX: usize = 64;
 
@@ -46,7 +48,7 @@ pub(crate) trait RaftService: Send + Sync + 'static {
     fn append(
         &self,
         messages: BoxStream<'static, (u64, Bytes)>,
-        answers: AppendAnswers,
+        answers: AppendResponder,
     ) -> BoxFuture<'static, bool>;
     /// A step of a snapshot transfer; one at a time per connection.
     fn snapshot(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
@@ -54,18 +56,18 @@ pub(crate) trait RaftService: Send + Sync + 'static {
 
 /// How a forwarded batch is answered. Dropped without an answer, the connection is closed, so that the origin resends.
 #[derive(Debug)]
-pub struct ForwardAnswer {
+pub struct ForwardResponder {
     id: u64,
-    answers: Option<Outlet>,
+    answers: Option<FrameWriter>,
     broken: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
 
-impl ForwardAnswer {
+impl ForwardResponder {
     /// Answers. Does not block.
     pub fn send(mut self, body: Bytes) {
         if let Some(answers) = self.answers.take() {
-            answers.answer(Frame::new(Class::Answer, 0, self.id, body));
+            answers.respond(Frame::new(Class::Response, 0, self.id, body));
         }
     }
 
@@ -75,7 +77,7 @@ impl ForwardAnswer {
     }
 }
 
-impl Drop for ForwardAnswer {
+impl Drop for ForwardResponder {
     fn drop(&mut self) {
         if self.answers.is_some() {
             self.broken.cancel();
@@ -94,7 +96,7 @@ pub(super) async fn listen(inner: Arc<Inner>, mut listener: Box<dyn Listener>) {
             Ok(connection) => connection,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a peer connection");
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
@@ -125,16 +127,16 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         let mut stream = tokio::io::join(connection.reader, connection.writer);
         let judge = |hello: &Hello| {
             secure::check(inner, certificate.as_ref(), hello.from.node)?;
-            judge(&me, hello)
+            check_hello(&me, hello)
         };
-        let accepted = handshake::accept(&mut stream, me, &options.secrets.now(), judge).await?;
+        let accepted = handshake::accept(&mut stream, me, &options.secrets.current(), judge).await?;
         Ok((stream, accepted))
     };
     let (stream, (hello, channel, version)) = match timeout(options.connect_timeout, shaking).await {
         Ok(Ok(accepted)) => accepted,
-        Ok(Err(Failure::Io(error))) => return Err(error),
-        Ok(Err(Failure::Rejected(reason))) => {
-            if inner.refusals.is_news(&reason, Instant::now()) {
+        Ok(Err(HandshakeError::Io(error))) => return Err(error),
+        Ok(Err(HandshakeError::Rejected(reason))) => {
+            if inner.inbound_rejections.should_log(&reason, Instant::now()) {
                 tracing::info!(peer = %addr, %reason, "rejected a peer connection");
             }
             return Ok(());
@@ -149,8 +151,8 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let _connected = inner.incarnations.connected(hello.from, addr.ip());
     let (reader, writer) = stream.into_inner();
     // Room for an answer to each request in progress, so that giving one never waits.
-    let answers = Outlet::new(writer, 2 * options.inflight_max, broken.clone());
-    tokio::spawn(answers.clone().run(inner.rounds, options.dead_after));
+    let answers = FrameWriter::new(writer, 2 * options.inflight_max, broken.clone());
+    tokio::spawn(answers.clone().run(inner.ticker, options.idle_timeout));
     let requests = Requests {
         inner: Arc::clone(inner),
         peer,
@@ -159,7 +161,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
         broken: broken.clone(),
         append: None,
     };
-    let reader = FrameReader::new(reader, options.frame_bytes_max, options.dead_after);
+    let reader = FrameReader::new(reader, options.frame_bytes_max, options.idle_timeout);
     let ended = tokio::select! {
         () = broken.cancelled() => Ok(()),
         ended = requests.run(reader, channel) => ended,
@@ -172,7 +174,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
 }
 
 /// Whether a peer may open this channel.
-fn judge(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
+fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
     let channel =
         Channel::from_byte(hello.channel).ok_or_else(|| format!("unknown channel {}", hello.channel))?;
     if visits::is_visit(me, hello) {
@@ -199,7 +201,7 @@ fn judge(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
 struct Requests {
     inner: Arc<Inner>,
     peer: Peer,
-    answers: Outlet,
+    answers: FrameWriter,
     permits: Arc<Semaphore>,
     broken: CancellationToken,
     /// The current append stream and where its messages go.
@@ -245,14 +247,14 @@ impl Requests {
         };
         // Most answers are there at once and are not worth a task.
         if let Some(answer) = (&mut answering).now_or_never() {
-            self.answers.answer(answer_frame(id, answer));
+            self.answers.respond(response_frame(id, answer));
             return;
         }
         let (answers, broken) = (self.answers.clone(), self.broken.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = broken.cancelled() => {}
-                answer = answering => answers.answer(answer_frame(id, answer)),
+                answer = answering => answers.respond(response_frame(id, answer)),
             }
             drop(permit);
         });
@@ -264,12 +266,12 @@ impl Requests {
             Some(raft) => raft.snapshot(self.peer.identity.node, kind, body.freeze()).await,
             None => Err(STARTING.to_owned()),
         };
-        self.answers.send(answer_frame(id, answer)).await;
+        self.answers.send(response_frame(id, answer)).await;
     }
 
     async fn forward(&self, received: Received) {
         let permit = self.permit().await;
-        let answer = ForwardAnswer {
+        let answer = ForwardResponder {
             id: received.id,
             answers: Some(self.answers.clone()),
             broken: self.broken.clone(),
@@ -292,7 +294,7 @@ impl Requests {
                 return;
             };
             let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
-            let answering = answer_appends(raft, receiver, self.answers.clone(), self.broken.clone());
+            let answering = serve_appends(raft, receiver, self.answers.clone(), self.broken.clone());
             // Should it panic, the sender must not wait for answers.
             let guard = self.broken.clone().drop_guard();
             tokio::spawn(async move {
@@ -310,30 +312,30 @@ impl Requests {
 
 const STARTING: &str = "this node is starting";
 
-fn answer_frame(id: u64, answer: Result<Bytes, String>) -> Frame {
+fn response_frame(id: u64, answer: Result<Bytes, String>) -> Frame {
     match answer {
-        Ok(body) => Frame::new(Class::Answer, 0, id, body),
+        Ok(body) => Frame::new(Class::Response, 0, id, body),
         Err(reason) => Frame::new(Class::Error, 0, id, reason.into()),
     }
 }
 
 /// Where a stream of append messages is answered, from any thread.
-pub(crate) struct AppendAnswers(Outlet);
+pub(crate) struct AppendResponder(FrameWriter);
 
-impl AppendAnswers {
+impl AppendResponder {
     #[cfg(test)]
     pub(crate) fn to(writer: Box<dyn tokio::io::AsyncWrite + Send + Unpin>) -> Self {
-        Self(Outlet::new(writer, 100, CancellationToken::new()))
+        Self(FrameWriter::new(writer, 100, CancellationToken::new()))
     }
 
     /// Answers the message with this id. Does not block.
     pub(crate) fn send(&self, id: u64, body: Bytes) {
-        self.0.answer(Frame::new(Class::Answer, 0, id, body));
+        self.0.respond(Frame::new(Class::Response, 0, id, body));
     }
 
     /// The same, but the answer may wait for the next one, or for [`Self::flush`].
     pub(crate) fn send_later(&self, id: u64, body: Bytes) {
-        self.0.answer_later(Frame::new(Class::Answer, 0, id, body));
+        self.0.respond_later(Frame::new(Class::Response, 0, id, body));
     }
 
     /// Sends what waits.
@@ -344,10 +346,10 @@ impl AppendAnswers {
 
 /// Gives Raft the messages of one stream. If Raft stops answering although nothing was refused, it has failed, and the
 /// sender must not wait for it.
-async fn answer_appends(
+async fn serve_appends(
     raft: Arc<dyn RaftService>,
     messages: mpsc::Receiver<(u64, Bytes)>,
-    answers: Outlet,
+    answers: FrameWriter,
     broken: CancellationToken,
 ) {
     let replaced = Arc::new(AtomicBool::new(false));
@@ -359,7 +361,7 @@ async fn answer_appends(
         }
         message.map(|message| (message, (messages, ended)))
     });
-    let answering = raft.append(messages.boxed(), AppendAnswers(answers));
+    let answering = raft.append(messages.boxed(), AppendResponder(answers));
     let refused = broken.run_until_cancelled(answering).await;
     if refused == Some(false) && !replaced.load(Ordering::Acquire) {
         broken.cancel();

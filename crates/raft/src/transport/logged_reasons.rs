@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The same reason is told again after this long.
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Reasons that are remembered.
 const REASONS_MAX: usize = 32;
 
@@ -20,9 +20,9 @@ pub(super) struct LoggedReasons(Mutex<BTreeMap<String, Instant>>);
 
 impl LoggedReasons {
     /// Whether a reason is to be told now.
-    pub(super) fn is_news(&self, reason: &str, now: Instant) -> bool {
+    pub(super) fn should_log(&self, reason: &str, now: Instant) -> bool {
         let mut logged = self.0.lock();
-        if logged.get(reason).is_some_and(|at| now - *at < AGAIN_AFTER) {
+        if logged.get(reason).is_some_and(|at| now - *at < LOG_INTERVAL) {
             return false;
         }
         if logged.len() >= REASONS_MAX {
@@ -38,15 +38,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_told_once_a_minute() {
+    fn a_reason_is_logged_once_a_minute() {
         let (logged, start) = (LoggedReasons::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert!(logged.is_news("another cluster", at(0)));
-        assert!(logged.is_news("another node", at(0)));
-        assert!(!logged.is_news("another cluster", at(59)));
-        assert!(logged.is_news("another cluster", at(60)));
+        assert!(logged.should_log("another cluster", at(0)));
+        assert!(logged.should_log("another node", at(0)));
+        assert!(!logged.should_log("another cluster", at(59)));
+        assert!(logged.should_log("another cluster", at(60)));
         for i in 0..REASONS_MAX * 2 {
-            assert!(logged.is_news(&i.to_string(), at(61)));
+            assert!(logged.should_log(&i.to_string(), at(61)));
         }
         assert!(logged.0.lock().len() <= REASONS_MAX);
     }

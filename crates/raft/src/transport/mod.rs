@@ -8,7 +8,7 @@
 //! - channels do not delay each other: heartbeats have their own connection;
 //! - on one channel requests are sent, and for [`Channel::Forward`] delivered, in order;
 //! - queues are bounded by count; a full one makes its caller wait or fail, never grow;
-//! - a connection over which nothing is heard for [`TransportOptions::dead_after`] is closed, and everything that waited
+//! - a connection over which nothing is heard for [`TransportOptions::idle_timeout`] is closed, and everything that waited
 //!   on it fails.
 //!
 //! A transport works before Raft is started, so that fresh nodes find each other. Any task may call it.
@@ -30,32 +30,32 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::link::Target;
-use crate::{Essential, Rounds, wire::frame::Received};
+use crate::{AlignedTicker, CriticalTasks, wire::frame::Received};
 
 mod addresses;
 mod dialer;
 mod forward;
+mod frame_writer;
 mod incarnations;
 mod link;
 mod listener;
 mod logged_reasons;
 mod net;
-mod outlet;
 mod probe;
 mod secrets;
 mod secure;
 mod visits;
 
 pub use self::{
-    forward::{ForwardAnswers, ForwardSender},
-    listener::ForwardAnswer,
+    forward::{ForwardResponses, ForwardSender},
+    listener::ForwardResponder,
     net::{Connection, Listener, Net, TcpNet},
     secrets::Secrets,
     visits::Visit,
 };
 pub(crate) use self::{
     link::Link,
-    listener::{AppendAnswers, RaftService},
+    listener::{AppendResponder, RaftService},
     probe::Path,
 };
 
@@ -92,7 +92,7 @@ pub struct TransportOptions {
     /// Longest pause between two attempts to connect.
     pub backoff_max: Duration,
     /// A connection over which nothing was heard for this long is closed. Idle ones are pinged at a third of it.
-    pub dead_after: Duration,
+    pub idle_timeout: Duration,
     /// Requests that wait to be sent on one connection.
     pub queue_frames_max: usize,
     /// Requests that wait for their answer on one connection.
@@ -102,7 +102,7 @@ pub struct TransportOptions {
     /// Incoming connections, all channels together.
     pub connections_max: usize,
     /// Where the task belongs that takes connections, and those of consensus over this port.
-    pub essential: Essential,
+    pub critical_tasks: CriticalTasks,
 }
 
 impl Default for TransportOptions {
@@ -113,12 +113,12 @@ impl Default for TransportOptions {
             connect_from: None,
             connect_timeout: Duration::from_secs(2),
             backoff_max: Duration::from_millis(500),
-            dead_after: Duration::from_secs(3),
+            idle_timeout: Duration::from_secs(3),
             queue_frames_max: 256,
             inflight_max: 4096,
             frame_bytes_max: 64 << 20,
             connections_max: 4096,
-            essential: Essential::default(),
+            critical_tasks: CriticalTasks::default(),
         }
     }
 }
@@ -159,7 +159,7 @@ pub trait PeerService: Send + Sync + 'static {
 
     /// A batch from a peer. Called in order of arrival on the connection's task, so it must be quick; the answer may be
     /// given later, from anywhere, in any order.
-    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardAnswer);
+    fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder);
 }
 
 /// Why a call to a peer has no answer.
@@ -222,10 +222,10 @@ struct Inner {
     dialer: dialer::Dialer,
     options: TransportOptions,
     local_addr: SocketAddr,
-    rounds: Rounds,
+    ticker: AlignedTicker,
     state: RwLock<State>,
     /// Ordered, so that a simulation closes connections in the same order each time.
-    links: Mutex<BTreeMap<(NodeId, Channel), Arc<Slot>>>,
+    links: Mutex<BTreeMap<(NodeId, Channel), Arc<LinkSlot>>>,
     incarnations: incarnations::Incarnations,
     visits: visits::Visits,
     /// Notified when an incoming [`Channel::Forward`] connection times out.
@@ -234,10 +234,10 @@ struct Inner {
     connections: Arc<Semaphore>,
     closed: CancellationToken,
     /// Nobody listens any more, and the port is free.
-    deaf: CancellationToken,
+    listeners_closed: CancellationToken,
     /// Refusals by the answering and by the connecting side.
-    refusals: logged_reasons::LoggedReasons,
-    troubles: logged_reasons::LoggedReasons,
+    inbound_rejections: logged_reasons::LoggedReasons,
+    outbound_rejections: logged_reasons::LoggedReasons,
 }
 
 #[derive(Default)]
@@ -247,7 +247,7 @@ struct State {
     epoch: CancellationToken,
     addresses: addresses::Addresses,
     /// Why the last attempt to connect failed; nothing of a node that was reached.
-    troubles: BTreeMap<NodeId, String>,
+    connect_errors: BTreeMap<NodeId, String>,
     service: Option<Arc<dyn PeerService>>,
     raft: Option<Arc<dyn RaftService>>,
 }
@@ -271,28 +271,28 @@ impl Inner {
 
     /// Remembers what became of an attempt to connect. A peer that refuses, or is refused, is told in the log; one that
     /// is away is others' to notice.
-    fn note(&self, to: NodeId, made: Result<&Link, &CallError>) {
+    fn record_attempt(&self, to: NodeId, made: Result<&Link, &CallError>) {
         let error = match made {
             Ok(link) => {
                 let mut state = self.state.write();
-                state.troubles.remove(&to);
-                state.addresses.reached(to, link.place());
+                state.connect_errors.remove(&to);
+                state.addresses.reached(to, link.address());
                 return;
             }
             Err(error) => error,
         };
         let reason = error.to_string();
         let is_refusal = matches!(error, CallError::Rejected { .. });
-        if is_refusal && self.troubles.is_news(&reason, Instant::now()) {
+        if is_refusal && self.outbound_rejections.should_log(&reason, Instant::now()) {
             tracing::warn!("peer connection failed: {reason}");
         }
-        self.state.write().troubles.insert(to, reason);
+        self.state.write().connect_errors.insert(to, reason);
     }
 }
 
 /// A connection for calls that is made when it is first used, and made again when it broke.
 #[derive(Default)]
-struct Slot {
+struct LinkSlot {
     state: Mutex<SlotState>,
 }
 
@@ -340,7 +340,7 @@ impl Transport {
         let state = State { epoch: closed.child_token(), ..State::default() };
         let inner = Arc::new(Inner {
             dialer: dialer::Dialer::new(net, options.connect_from),
-            rounds: Rounds::begin(),
+            ticker: AlignedTicker::start(),
             connections: Arc::new(Semaphore::new(options.connections_max)),
             options,
             local_addr,
@@ -350,12 +350,12 @@ impl Transport {
             visits: visits::Visits::default(),
             forward_timeouts: watch::Sender::default(),
             closed,
-            deaf: CancellationToken::new(),
-            refusals: logged_reasons::LoggedReasons::default(),
-            troubles: logged_reasons::LoggedReasons::default(),
+            listeners_closed: CancellationToken::new(),
+            inbound_rejections: logged_reasons::LoggedReasons::default(),
+            outbound_rejections: logged_reasons::LoggedReasons::default(),
         });
-        let deaf = Arc::new(inner.deaf.clone().drop_guard());
-        let essential = inner.options.essential.until(&inner.closed, &TaskTracker::new());
+        let deaf = Arc::new(inner.listeners_closed.clone().drop_guard());
+        let essential = inner.options.critical_tasks.until(&inner.closed, &TaskTracker::new());
         for listener in listeners {
             let (listening, deaf) = (listener::listen(Arc::clone(&inner), listener), Arc::clone(&deaf));
             essential.spawn("peer port", async move {
@@ -368,13 +368,13 @@ impl Transport {
 
     /// What the timers of this node go by.
     #[must_use]
-    pub fn rounds(&self) -> Rounds {
-        self.inner.rounds
+    pub fn ticker(&self) -> AlignedTicker {
+        self.inner.ticker
     }
 
     /// Where tasks belong without which this node is of no use to its peers.
-    pub(crate) fn essential(&self) -> &Essential {
-        &self.inner.options.essential
+    pub(crate) fn critical_tasks(&self) -> &CriticalTasks {
+        &self.inner.options.critical_tasks
     }
 
     /// The first address that is listened on, with the real port.
@@ -446,7 +446,7 @@ impl Transport {
         let addr = addr.to_owned();
         Box::pin(async move {
             let target = Target {
-                places: vec![addr.clone()],
+                addresses: vec![addr.clone()],
                 node: NodeId(0),
                 channel: Channel::Admin,
                 from: self.inner.identity(),
@@ -464,7 +464,7 @@ impl Transport {
     ///
     /// # Errors
     /// If no connection comes about.
-    pub fn forward(&self, to: NodeId) -> BoxFuture<'_, Result<(ForwardSender, ForwardAnswers), CallError>> {
+    pub fn forward(&self, to: NodeId) -> BoxFuture<'_, Result<(ForwardSender, ForwardResponses), CallError>> {
         Box::pin(async move {
             let (link, answers) = self.stream(to, Channel::Forward).await?;
             Ok(forward::stream(link, answers))
@@ -481,7 +481,7 @@ impl Transport {
                 state.service = None;
                 state.raft = None;
             }
-            self.inner.deaf.cancelled().await;
+            self.inner.listeners_closed.cancelled().await;
         })
     }
 
@@ -494,7 +494,7 @@ impl Transport {
         if places.is_empty() {
             return Err(CallError::NoAddress(to));
         }
-        Ok(Target { places, node: to, channel, from: state.identity })
+        Ok(Target { addresses: places, node: to, channel, from: state.identity })
     }
 
     /// A connection of the caller's own, with its answers in order.
@@ -505,14 +505,14 @@ impl Transport {
     ) -> Result<(Link, mpsc::Receiver<Received>), CallError> {
         let target = self.target(to, channel)?;
         let made = Link::stream(&self.inner, target).await;
-        self.inner.note(to, made.as_ref().map(|(link, _)| link));
+        self.inner.record_attempt(to, made.as_ref().map(|(link, _)| link));
         made
     }
 
     /// Why there is no connection to a node, if the last attempt to make one failed.
     #[must_use]
-    pub fn trouble_with(&self, node: NodeId) -> Option<String> {
-        self.inner.state.read().troubles.get(&node).cloned()
+    pub fn connect_error(&self, node: NodeId) -> Option<String> {
+        self.inner.state.read().connect_errors.get(&node).cloned()
     }
 
     /// The shared connection for calls. Waits for it to be made; an attempt goes on if the caller gives up, so that
@@ -527,7 +527,7 @@ impl Transport {
             match &state.connecting {
                 Some(connecting) => connecting.clone(),
                 None => {
-                    if let Some(error) = state.too_early() {
+                    if let Some(error) = state.error_during_backoff() {
                         return Err(error);
                     }
                     let target = self.target(to, channel)?;
@@ -541,12 +541,12 @@ impl Transport {
         connecting.await
     }
 
-    fn connect(&self, target: Target, slot: Arc<Slot>) -> Connecting {
+    fn connect(&self, target: Target, slot: Arc<LinkSlot>) -> Connecting {
         let (inner, to) = (Arc::clone(&self.inner), target.node);
         async move {
             let options = &inner.options;
             let result = Link::calls(&inner, target).await;
-            inner.note(to, result.as_ref());
+            inner.record_attempt(to, result.as_ref());
             let mut state = slot.state.lock();
             state.connecting = None;
             match &result {
@@ -570,7 +570,7 @@ impl Transport {
 }
 
 impl SlotState {
-    fn too_early(&self) -> Option<CallError> {
+    fn error_during_backoff(&self) -> Option<CallError> {
         let not_before = self.not_before?;
         (Instant::now() < not_before).then(|| self.last_error.clone()).flatten()
     }

@@ -48,6 +48,6 @@ impl Transport {
 
     /// How long a connection may carry no bytes before it is closed.
     pub(crate) fn idle_timeout(&self) -> Duration {
-        self.inner.options.dead_after
+        self.inner.options.idle_timeout
     }
 }

@@ -27,7 +27,7 @@ impl Secrets {
         known.insert(0, secret);
     }
 
-    pub(crate) fn now(&self) -> Vec<Bytes> {
+    pub(crate) fn current(&self) -> Vec<Bytes> {
         self.0.read().clone()
     }
 }
@@ -48,6 +48,6 @@ mod tests {
         for secret in ["old", "new", "old"] {
             secrets.clone().add(secret.into());
         }
-        assert_eq!(secrets.now(), ["old", "new"]);
+        assert_eq!(secrets.current(), ["old", "new"]);
     }
 }

@@ -15,7 +15,7 @@ use quorate_tls::{FIRST_BYTE, PeerCertificate, PeerFailure, Peers};
 use tokio::io::{AsyncReadExt, Join};
 
 use super::{Connection, Inner, net::Peeked};
-use crate::wire::handshake::Failure;
+use crate::wire::handshake::HandshakeError;
 
 /// How reasons begin that have to do with TLS.
 pub(super) const TLS: &str = "TLS:";
@@ -24,18 +24,22 @@ pub(super) const TLS: &str = "TLS:";
 pub(super) type Duplex = Join<Peeked, Box<dyn tokio::io::AsyncWrite + Send + Unpin>>;
 
 /// Connects to a peer, with TLS or plainly as the options have it.
-pub(super) async fn connect(inner: &Inner, addr: &str, resolved: &[String]) -> Result<Connection, Failure> {
+pub(super) async fn connect(
+    inner: &Inner,
+    addr: &str,
+    resolved: &[String],
+) -> Result<Connection, HandshakeError> {
     let connection = inner.dialer.connect(addr, resolved).await?;
     let Some(tls) = &inner.options.tls else { return Ok(connection) };
     let peer = connection.peer;
     match tls.connect(addr, duplex(connection, None)).await {
-        Ok(stream) => Ok(whole(stream, peer)),
+        Ok(stream) => Ok(tls_connection(stream, peer)),
         Err(PeerFailure::Plain(_)) if tls.takes_plain() => Ok(inner.dialer.connect(addr, resolved).await?),
-        Err(PeerFailure::Plain(error)) => Err(Failure::Rejected(format!(
+        Err(PeerFailure::Plain(error)) => Err(HandshakeError::Rejected(format!(
             "TLS: the peer closed the connection during the handshake; check that it has peer-tls enabled \
              ({error})"
         ))),
-        Err(PeerFailure::Refused(reason)) => Err(Failure::Rejected(format!("TLS: {reason}"))),
+        Err(PeerFailure::Refused(reason)) => Err(HandshakeError::Rejected(format!("TLS: {reason}"))),
     }
 }
 
@@ -43,23 +47,23 @@ pub(super) async fn connect(inner: &Inner, addr: &str, resolved: &[String]) -> R
 pub(super) async fn accept(
     tls: Option<&Peers>,
     connection: Connection,
-) -> Result<(Connection, Option<PeerCertificate>), Failure> {
-    let answered = answer(tls, connection).await;
-    if let (Err(Failure::Rejected(_)), Some(tls)) = (&answered, tls) {
+) -> Result<(Connection, Option<PeerCertificate>), HandshakeError> {
+    let answered = negotiate(tls, connection).await;
+    if let (Err(HandshakeError::Rejected(_)), Some(tls)) = (&answered, tls) {
         tls.note_refused();
     }
     answered
 }
 
-async fn answer(
+async fn negotiate(
     tls: Option<&Peers>,
     mut connection: Connection,
-) -> Result<(Connection, Option<PeerCertificate>), Failure> {
+) -> Result<(Connection, Option<PeerCertificate>), HandshakeError> {
     let peer = connection.peer;
     let first = connection.reader.read_u8().await?;
     let Some(tls) = tls else {
         if first == FIRST_BYTE {
-            return Err(Failure::Rejected(
+            return Err(HandshakeError::Rejected(
                 "the peer uses TLS, but this node does not; set peer-tls consistently on all nodes"
                     .to_owned(),
             ));
@@ -69,7 +73,7 @@ async fn answer(
     };
     if first != FIRST_BYTE {
         if !tls.takes_plain() {
-            return Err(Failure::Rejected(
+            return Err(HandshakeError::Rejected(
                 "TLS: the peer connected in plaintext, but this node requires TLS; set peer-tls \
                  consistently on all nodes"
                     .to_owned(),
@@ -79,9 +83,9 @@ async fn answer(
         return Ok((connection, None));
     }
     match tls.accept(duplex(connection, Some(first))).await {
-        Ok((stream, certificate)) => Ok((whole(stream, peer), Some(certificate))),
-        Err(PeerFailure::Plain(error)) => Err(Failure::Io(error)),
-        Err(PeerFailure::Refused(reason)) => Err(Failure::Rejected(format!("TLS: {reason}"))),
+        Ok((stream, certificate)) => Ok((tls_connection(stream, peer), Some(certificate))),
+        Err(PeerFailure::Plain(error)) => Err(HandshakeError::Io(error)),
+        Err(PeerFailure::Refused(reason)) => Err(HandshakeError::Rejected(format!("TLS: {reason}"))),
     }
 }
 
@@ -113,7 +117,7 @@ fn duplex(connection: Connection, first: Option<u8>) -> Duplex {
     tokio::io::join(Peeked::new(first, connection.reader), connection.writer)
 }
 
-fn whole(stream: quorate_tls::Stream<Duplex>, peer: std::net::SocketAddr) -> Connection {
+fn tls_connection(stream: quorate_tls::Stream<Duplex>, peer: std::net::SocketAddr) -> Connection {
     let (reader, writer) = tokio::io::split(stream);
     Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
 }

@@ -13,7 +13,7 @@ use crate::NodeInfo;
 #[derive(Default)]
 struct Echo {
     forwarded: Mutex<Vec<Bytes>>,
-    held: Mutex<Vec<ForwardAnswer>>,
+    held: Mutex<Vec<ForwardResponder>>,
     calls: AtomicUsize,
     stuck: Notify,
 }
@@ -41,7 +41,7 @@ impl PeerService for Arc<Echo> {
         })
     }
 
-    fn forward(&self, _from: Peer, body: BytesMut, answer: ForwardAnswer) {
+    fn forward(&self, _from: Peer, body: BytesMut, answer: ForwardResponder) {
         let body = body.freeze();
         self.forwarded.lock().push(body.clone());
         if body.starts_with(b"hold") {
@@ -71,17 +71,18 @@ async fn node(identity: PeerIdentity, options: TransportOptions) -> (Transport, 
 async fn pair() -> (Transport, Transport, Arc<Echo>) {
     let (one, _) = node(identity(1), TransportOptions::default()).await;
     let (two, echo) = node(identity(2), TransportOptions::default()).await;
-    one.told(NodeId(2), &two.local_addr().to_string());
+    one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
     (one, two, echo)
 }
 
 /// For answers that are certain to come, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn calls_are_answered_concurrently_and_errors_keep_their_text() {
     let (one, _two, echo) = pair().await;
-    let call = |kind, body: &'static str| one.call(NodeId(2), Channel::Control, kind, body.into(), PATIENCE);
+    let call =
+        |kind, body: &'static str| one.call(NodeId(2), Channel::Control, kind, body.into(), TEST_TIMEOUT);
     let stuck = call(STUCK, "slow");
     let quick = async {
         let answer = call(70, "hello").await.expect("an answer");
@@ -98,13 +99,13 @@ async fn calls_are_answered_concurrently_and_errors_keep_their_text() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_is_a_timeout() {
+async fn a_missing_response_is_a_timeout() {
     let (one, _two, _echo) = pair().await;
     let limit = Duration::from_millis(50);
     let result = one.call(NodeId(2), Channel::Admin, STUCK, "x".into(), limit).await;
     assert!(matches!(result, Err(CallError::Timeout { .. })), "{result:?}");
-    assert!(one.call(NodeId(2), Channel::Admin, 70, "x".into(), PATIENCE).await.is_ok());
-    let result = one.call(NodeId(9), Channel::Admin, 70, "x".into(), PATIENCE).await;
+    assert!(one.call(NodeId(2), Channel::Admin, 70, "x".into(), TEST_TIMEOUT).await.is_ok());
+    let result = one.call(NodeId(9), Channel::Admin, 70, "x".into(), TEST_TIMEOUT).await;
     assert_eq!(result, Err(CallError::NoAddress(NodeId(9))));
 }
 
@@ -160,10 +161,10 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
     ];
     for (who, admin, control) in cases {
         let (other, _) = node(who, TransportOptions::default()).await;
-        let answer = other.call_addr(&addr, 70, "hi".into(), PATIENCE).await;
+        let answer = other.call_addr(&addr, 70, "hi".into(), TEST_TIMEOUT).await;
         assert_eq!(answer.is_ok(), admin, "{who:?}: {answer:?}");
-        other.told(NodeId(1), &addr);
-        let answer = other.call(NodeId(1), Channel::Control, 70, "hi".into(), PATIENCE).await;
+        other.set_advertised_address(NodeId(1), &addr);
+        let answer = other.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
         match (control, answer) {
             (None, answer) => assert!(answer.is_ok(), "{who:?}: {answer:?}"),
             (Some(part), Err(CallError::Rejected { reason, .. })) => {
@@ -173,8 +174,8 @@ async fn only_members_of_the_cluster_get_beyond_the_admin_channel() {
         }
     }
     let (other, _) = node(identity(2), TransportOptions::default()).await;
-    other.told(NodeId(5), &addr);
-    let answer = other.call(NodeId(5), Channel::Control, 70, "hi".into(), PATIENCE).await;
+    other.set_advertised_address(NodeId(5), &addr);
+    let answer = other.call(NodeId(5), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
     assert!(matches!(answer, Err(CallError::Rejected { .. })), "the wrong node answered: {answer:?}");
 }
 
@@ -188,8 +189,8 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
     let (blank, _) = node(PeerIdentity::default(), with("the secret")).await;
     for (id, secret) in [(2, "another secret"), (3, "the secret")] {
         let (member, _) = node(identity(id), with(secret)).await;
-        member.told(NodeId(1), &blank.local_addr().to_string());
-        let answer = member.call(NodeId(1), Channel::Control, 70, "hi".into(), PATIENCE).await;
+        member.set_advertised_address(NodeId(1), &blank.local_addr().to_string());
+        let answer = member.call(NodeId(1), Channel::Control, 70, "hi".into(), TEST_TIMEOUT).await;
         assert!(matches!(answer, Err(CallError::Rejected { .. })), "{answer:?}");
     }
     let recorded = async {
@@ -197,7 +198,7 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, recorded).await.expect("the visit is recorded");
+    tokio::time::timeout(TEST_TIMEOUT, recorded).await.expect("the visit is recorded");
     let visits: Vec<_> = blank.visits().iter().map(|visit| (visit.from, visit.wanted)).collect();
     assert_eq!(visits, [(NodeId(3), NodeId(1))]);
     assert!(!blank.is_connected(NodeId(3)));
@@ -206,16 +207,16 @@ async fn a_node_without_identity_remembers_members_that_know_the_secret() {
 #[tokio::test]
 async fn connections_come_back_after_a_restart_at_another_address() {
     let (one, two, _) = pair().await;
-    let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), PATIENCE);
+    let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), TEST_TIMEOUT);
     assert!(call().await.is_ok());
     two.shutdown().await;
     let (again, _) = node(identity(2), TransportOptions::default()).await;
-    one.told(NodeId(2), &again.local_addr().to_string());
+    one.set_advertised_address(NodeId(2), &again.local_addr().to_string());
     assert!(call().await.is_ok());
 }
 
 /// Takes any connection, and says that it is this node.
-async fn anybody(who: PeerIdentity) -> String {
+async fn impostor(who: PeerIdentity) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("bound").to_string();
     tokio::spawn(async move {
@@ -232,10 +233,10 @@ async fn anybody(who: PeerIdentity) -> String {
 async fn a_node_is_found_behind_addresses_that_lead_to_others() {
     let (one, two, _) = pair().await;
     let here = two.local_addr().to_string();
-    let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), PATIENCE);
+    let call = || one.call(NodeId(2), Channel::Control, 70, "x".into(), TEST_TIMEOUT);
     for stranger in [identity(3), PeerIdentity { cluster: 78, ..identity(2) }] {
-        let place = anybody(stranger).await;
-        one.told(NodeId(2), &place);
+        let place = impostor(stranger).await;
+        one.set_advertised_address(NodeId(2), &place);
         let answer = call().await;
         assert!(matches!(answer, Err(CallError::Rejected { .. })), "{stranger:?}: {answer:?}");
         let member = NodeInfo { number: 2, peer: here.clone(), ..NodeInfo::default() };
@@ -251,10 +252,10 @@ async fn a_node_is_found_behind_addresses_that_lead_to_others() {
 }
 
 #[tokio::test]
-async fn a_silent_peer_is_given_up() {
+async fn an_unresponsive_peer_is_disconnected() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("bound");
-    let options = TransportOptions { dead_after: Duration::from_millis(60), ..TransportOptions::default() };
+    let options = TransportOptions { idle_timeout: Duration::from_millis(60), ..TransportOptions::default() };
     // Shakes hands, then says nothing, not even that it lives.
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("a connection");
@@ -265,18 +266,18 @@ async fn a_silent_peer_is_given_up() {
         drop(stream);
     });
     let (one, _) = node(identity(1), options).await;
-    one.told(NodeId(2), &addr.to_string());
+    one.set_advertised_address(NodeId(2), &addr.to_string());
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
     assert_eq!(answers.next().await, None);
     sender.broken().await;
 }
 
 #[tokio::test]
-async fn an_idle_connection_lives_on_through_signs_of_life() {
-    let options = TransportOptions { dead_after: Duration::from_millis(90), ..TransportOptions::default() };
+async fn keepalives_keep_an_idle_connection_open() {
+    let options = TransportOptions { idle_timeout: Duration::from_millis(90), ..TransportOptions::default() };
     let (one, _) = node(identity(1), options.clone()).await;
     let (two, _) = node(identity(2), options).await;
-    one.told(NodeId(2), &two.local_addr().to_string());
+    one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects");
     let idle = tokio::time::timeout(Duration::from_millis(400), sender.broken()).await;
     assert!(idle.is_err(), "the connection was closed although both sides live");
@@ -285,19 +286,18 @@ async fn an_idle_connection_lives_on_through_signs_of_life() {
 }
 
 /// Certificates of the nodes 1 and 2 for loopback, by CAs of their own or the same; the mode of each.
-fn tls(folder: &std::path::Path, ca: &Authority, name: &str, host: &str, both: bool) -> TransportOptions {
-    let (cert, key) = ca.issue(folder, name, &[host], Valid::Now);
-    let files = Files { cert, key, ca: Some(ca.write(folder, &format!("{name}-ca"))) };
+fn tls(dir: &std::path::Path, ca: &Authority, name: &str, host: &str, both: bool) -> TransportOptions {
+    let (cert, key) = ca.issue(dir, name, &[host], Valid::Now);
+    let files = Files { cert, key, ca: Some(ca.write(dir, &format!("{name}-ca"))) };
     let peers = Peers::load(PeersOptions { files, both }).expect("good files");
     TransportOptions { tls: Some(peers), ..TransportOptions::default() }
 }
 
 #[tokio::test]
 async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let (ours, foreign) = (Authority::new("ours"), Authority::new("foreign"));
-    let secure =
-        |name: &str, ca: &Authority, host: &str, both| Some(tls(folder.path(), ca, name, host, both));
+    let secure = |name: &str, ca: &Authority, host: &str, both| Some(tls(dir.path(), ca, name, host, both));
     let good = |name: &str, both| secure(name, &ours, "127.0.0.1", both);
     let plain = || Some(TransportOptions::default());
     let cases = [
@@ -338,15 +338,15 @@ async fn nodes_speak_tls_by_the_rules_and_say_why_if_not() {
     for (case, one, two, refusal) in cases {
         let (one, _) = node(identity(1), one.expect("options")).await;
         let (two, _) = node(identity(2), two.expect("options")).await;
-        one.told(NodeId(2), &two.local_addr().to_string());
-        two.told(NodeId(1), &one.local_addr().to_string());
-        let answer = one.call(NodeId(2), Channel::Control, 70, "hello".into(), PATIENCE).await;
+        one.set_advertised_address(NodeId(2), &two.local_addr().to_string());
+        two.set_advertised_address(NodeId(1), &one.local_addr().to_string());
+        let answer = one.call(NodeId(2), Channel::Control, 70, "hello".into(), TEST_TIMEOUT).await;
         match refusal {
             None => assert_eq!(answer.expect(case), "1 Control 70 hello", "{case}"),
             Some(reason) => {
                 let error = answer.expect_err(case).to_string();
                 assert!(error.contains(reason), "{case}: {error}");
-                assert_eq!(one.trouble_with(NodeId(2)), Some(error), "{case}");
+                assert_eq!(one.connect_error(NodeId(2)), Some(error), "{case}");
             }
         }
     }

@@ -27,13 +27,13 @@ pub(crate) const HEADER_BYTES: usize = 20;
 const READ_BYTES: usize = 64 << 10;
 /// With less room than this a receive buffer grows: bodies that are still in use keep it from starting over, so a
 /// reserve of [`READ_BYTES`] for each read would be an allocation for each message.
-const ROOM_BYTES_MIN: usize = 4 << 10;
+const SPARE_BYTES_MIN: usize = 4 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Class {
     Request = 0,
-    Answer = 1,
+    Response = 1,
     Error = 2,
     Keepalive = 3,
 }
@@ -42,7 +42,7 @@ impl Class {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             0 => Self::Request,
-            1 => Self::Answer,
+            1 => Self::Response,
             2 => Self::Error,
             3 => Self::Keepalive,
             _ => return None,
@@ -141,17 +141,17 @@ pub(crate) struct FrameReader<R> {
     reader: R,
     buffer: BytesMut,
     body_bytes_max: usize,
-    silence_max: Duration,
+    idle_timeout: Duration,
     /// When something last arrived.
-    heard: Option<Instant>,
+    last_read: Option<Instant>,
     /// Goes off now and then, and then finds out whether it was silent since: to set it for each read costs more than the
     /// read's own bookkeeping.
-    alarm: Option<Pin<Box<Sleep>>>,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub(crate) fn new(reader: R, body_bytes_max: usize, silence_max: Duration) -> Self {
-        Self { reader, buffer: BytesMut::new(), body_bytes_max, silence_max, heard: None, alarm: None }
+    pub(crate) fn new(reader: R, body_bytes_max: usize, idle_timeout: Duration) -> Self {
+        Self { reader, buffer: BytesMut::new(), body_bytes_max, idle_timeout, last_read: None, timer: None }
     }
 
     /// The next frame; `None` where the peer closed the connection between two. Cancelling loses nothing.
@@ -163,7 +163,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             match decode(&mut self.buffer, self.body_bytes_max)? {
                 Ok(received) => return Ok(Some(received)),
                 Err(missing) => {
-                    if self.buffer.capacity() - self.buffer.len() < missing.max(ROOM_BYTES_MIN) {
+                    if self.buffer.capacity() - self.buffer.len() < missing.max(SPARE_BYTES_MIN) {
                         self.buffer.reserve(missing.max(READ_BYTES));
                     }
                 }
@@ -179,17 +179,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads what there is, or fails after too long a silence.
     async fn read(&mut self) -> io::Result<usize> {
-        let heard = *self.heard.get_or_insert_with(Instant::now);
-        let alarm = self.alarm.get_or_insert_with(|| Box::pin(sleep_until(heard + self.silence_max)));
+        let heard = *self.last_read.get_or_insert_with(Instant::now);
+        let alarm = self.timer.get_or_insert_with(|| Box::pin(sleep_until(heard + self.idle_timeout)));
         loop {
             tokio::select! {
                 biased;
                 read = self.reader.read_buf(&mut self.buffer) => {
-                    self.heard = Some(Instant::now());
+                    self.last_read = Some(Instant::now());
                     return read;
                 }
                 () = alarm.as_mut() => {
-                    let until = heard + self.silence_max;
+                    let until = heard + self.idle_timeout;
                     if Instant::now() >= until {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
     use crate::wire::kept;
 
-    const SILENCE_MAX: Duration = Duration::from_secs(3);
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
     fn sent(frame: &Frame) -> BytesMut {
         let mut bytes = BytesMut::from(&frame.header()[..]);
@@ -279,7 +279,7 @@ mod tests {
                 parts.push_frame(frame);
             }
             let writing = tokio::spawn(async move { near.write_all_buf(&mut parts).await });
-            let mut reader = FrameReader::new(far, 1 << 20, SILENCE_MAX);
+            let mut reader = FrameReader::new(far, 1 << 20, IDLE_TIMEOUT);
             let first = reader.next().await.expect("a whole frame").expect("not the end");
             assert_eq!(
                 (first.class, first.kind, first.id, first.body.len()),
@@ -293,18 +293,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_that_takes_longer_than_silence_may_arrives() {
+    async fn a_slow_frame_may_take_longer_than_the_idle_timeout() {
         let (mut near, far) = tokio::io::duplex(64);
         let frame = Frame::new(Class::Request, 1, 7, Bytes::from(vec![7; 100]));
         let bytes = sent(&frame);
         let writing = tokio::spawn(async move {
             for byte in bytes {
-                tokio::time::sleep(SILENCE_MAX / 2).await;
+                tokio::time::sleep(IDLE_TIMEOUT / 2).await;
                 near.write_all(&[byte]).await.expect("the other end reads");
             }
             near
         });
-        let mut reader = FrameReader::new(far, 1 << 20, SILENCE_MAX);
+        let mut reader = FrameReader::new(far, 1 << 20, IDLE_TIMEOUT);
         let received = reader.next().await.expect("it was never silent").expect("not the end");
         assert_eq!((received.id, received.body.len()), (7, 100));
 
@@ -319,7 +319,7 @@ mod tests {
         let body = vec![Bytes::from_static(b"the "), Bytes::from_static(b"body")];
         let frames = [
             ("request", Frame { class: Class::Request, kind: 9, id: 0x0102_0304_0506_0708, body }),
-            ("answer", Frame::new(Class::Answer, 0, 7, Bytes::from_static(b"the body"))),
+            ("answer", Frame::new(Class::Response, 0, 7, Bytes::from_static(b"the body"))),
             ("error", Frame::new(Class::Error, 0, 8, Bytes::from_static(b"it failed"))),
             ("keepalive", Frame::keepalive()),
         ];
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_noticed() {
-        let bytes = sent(&Frame::new(Class::Answer, 0, 7, Bytes::from_static(b"the body")));
+        let bytes = sent(&Frame::new(Class::Response, 0, 7, Bytes::from_static(b"the body")));
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);

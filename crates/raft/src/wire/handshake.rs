@@ -40,7 +40,7 @@ pub(crate) const VERSION_MIN: u16 = 1;
 pub const VERSION_MAX: u16 = 1;
 
 const HELLO_BYTES: usize = 76;
-const ANSWER_BYTES: usize = 100;
+const RESPONSE_BYTES: usize = 100;
 const REASON_BYTES_MAX: usize = 512;
 const PROOF_BYTES: usize = 32;
 
@@ -62,20 +62,20 @@ pub(crate) struct Hello {
 
 /// Why there is no connection.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum HandshakeError {
     Io(io::Error),
     /// The peer, or we, do not want it.
     Rejected(String),
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-fn invalid(reason: &str) -> Failure {
-    Failure::Rejected(reason.to_owned())
+fn invalid(reason: &str) -> HandshakeError {
+    HandshakeError::Rejected(reason.to_owned())
 }
 
 fn nonce() -> io::Result<[u8; 16]> {
@@ -92,7 +92,7 @@ fn proof(
     secret: &[u8],
     side: &[u8],
     hello: &[u8; HELLO_BYTES],
-    answer: &[u8; ANSWER_BYTES],
+    answer: &[u8; RESPONSE_BYTES],
 ) -> Hmac<sha2::Sha256> {
     let mut mac = Hmac::<sha2::Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(side);
@@ -140,7 +140,7 @@ fn encode_hello(hello: &Hello) -> [u8; HELLO_BYTES] {
     bytes
 }
 
-fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, Failure> {
+fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HandshakeError> {
     if &bytes[..8] != MAGIC {
         return Err(invalid("the client does not use the Quorate peer protocol"));
     }
@@ -164,15 +164,15 @@ fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, Failure> {
 }
 
 /// The answer to a hello, without the reason for a refusal that follows it. With a secret it proves to know that.
-fn encode_answer(
+fn encode_response(
     me: PeerIdentity,
     version: u16,
     refusal: Option<&[u8]>,
     secret: Option<&[u8]>,
     hello: &[u8; HELLO_BYTES],
     nonce: [u8; 16],
-) -> [u8; ANSWER_BYTES] {
-    let mut answer = [0; ANSWER_BYTES];
+) -> [u8; RESPONSE_BYTES] {
+    let mut answer = [0; RESPONSE_BYTES];
     answer[0..8].copy_from_slice(MAGIC);
     answer[8] = match (refusal, secret) {
         (Some(_), _) => REFUSED,
@@ -201,7 +201,7 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     to: NodeId,
     channel: Channel,
     secrets: &[Bytes],
-) -> Result<(PeerIdentity, u16), Failure> {
+) -> Result<(PeerIdentity, u16), HandshakeError> {
     let nonce = nonce()?;
     let hello = Hello {
         versions: (VERSION_MIN, VERSION_MAX),
@@ -216,7 +216,7 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     stream.write_all(&hello).await?;
     stream.flush().await?;
 
-    let mut answer = [0; ANSWER_BYTES];
+    let mut answer = [0; RESPONSE_BYTES];
     stream.read_exact(&mut answer).await?;
     if &answer[..8] != MAGIC {
         return Err(invalid(
@@ -230,7 +230,7 @@ pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     let mut reason = vec![0; reason_bytes];
     stream.read_exact(&mut reason).await?;
     match (answer[8], secrets) {
-        (REFUSED, _) => return Err(Failure::Rejected(String::from_utf8_lossy(&reason).into_owned())),
+        (REFUSED, _) => return Err(HandshakeError::Rejected(String::from_utf8_lossy(&reason).into_owned())),
         (ACCEPTED, []) => {}
         (ACCEPTED, _) => {
             return Err(invalid(
@@ -256,8 +256,8 @@ async fn prove<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     secrets: &[Bytes],
     hello: &[u8; HELLO_BYTES],
-    answer: &[u8; ANSWER_BYTES],
-) -> Result<(), Failure> {
+    answer: &[u8; RESPONSE_BYTES],
+) -> Result<(), HandshakeError> {
     let is_theirs =
         |secret: &&Bytes| proof(secret, b"server", hello, answer).verify_slice(&answer[64..96]).is_ok();
     let secret = secrets.iter().find(is_theirs);
@@ -277,8 +277,8 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     me: PeerIdentity,
     secrets: &[Bytes],
-    judge: impl FnOnce(&Hello) -> Result<Channel, String>,
-) -> Result<(Hello, Channel, u16), Failure> {
+    check: impl FnOnce(&Hello) -> Result<Channel, String>,
+) -> Result<(Hello, Channel, u16), HandshakeError> {
     let mut hello_bytes = [0; HELLO_BYTES];
     stream.read_exact(&mut hello_bytes).await?;
     let hello = decode_hello(&hello_bytes)?;
@@ -294,16 +294,16 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     } else if secret.is_some() && !hello.has_secret {
         Err("this cluster requires a shared secret; set secret-file".to_owned())
     } else {
-        judge(&hello)
+        check(&hello)
     };
 
     let reason =
         verdict.as_ref().err().map(|reason| &reason.as_bytes()[..reason.len().min(REASON_BYTES_MAX)]);
-    let answer = encode_answer(me, version, reason, secret, &hello_bytes, nonce()?);
+    let answer = encode_response(me, version, reason, secret, &hello_bytes, nonce()?);
     stream.write_all(&answer).await?;
     stream.write_all(reason.unwrap_or_default()).await?;
     stream.flush().await?;
-    let channel = verdict.map_err(Failure::Rejected)?;
+    let channel = verdict.map_err(HandshakeError::Rejected)?;
 
     if let Some(secret) = secret {
         let mut theirs = [0; PROOF_BYTES];
@@ -328,7 +328,7 @@ mod tests {
     const ME: PeerIdentity = PeerIdentity { cluster: 5, node: NodeId(1), incarnation: 3 };
     const YOU: PeerIdentity = PeerIdentity { cluster: 5, node: NodeId(2), incarnation: 9 };
 
-    async fn meet(client: &[&'static str], server: &[&'static str], welcome: bool) -> (bool, String) {
+    async fn handshake(client: &[&'static str], server: &[&'static str], welcome: bool) -> (bool, String) {
         let secrets =
             |known: &[&'static str]| known.iter().map(|secret| Bytes::from(*secret)).collect::<Vec<_>>();
         let (client, server) = (secrets(client), secrets(server));
@@ -360,25 +360,25 @@ mod tests {
     #[tokio::test]
     async fn only_those_who_know_the_secret_get_in() {
         let secret = &["secret"][..];
-        assert_eq!(meet(&[], &[], true).await, (true, String::new()));
-        assert_eq!(meet(secret, secret, true).await, (true, String::new()));
-        let (accepted, reason) = meet(&[], secret, true).await;
+        assert_eq!(handshake(&[], &[], true).await, (true, String::new()));
+        assert_eq!(handshake(secret, secret, true).await, (true, String::new()));
+        let (accepted, reason) = handshake(&[], secret, true).await;
         assert!(!accepted && reason.contains("requires a shared secret"), "{reason}");
-        let (_, reason) = meet(secret, &[], true).await;
+        let (_, reason) = handshake(secret, &[], true).await;
         assert!(reason.contains("does not have the cluster's secret"), "{reason}");
-        let (accepted, reason) = meet(&["other"], secret, true).await;
+        let (accepted, reason) = handshake(&["other"], secret, true).await;
         assert!(!accepted && reason.contains("does not have the cluster's secret"), "{reason}");
     }
 
     #[tokio::test]
-    async fn while_a_secret_is_replaced_all_nodes_get_along() {
+    async fn nodes_with_a_common_secret_connect_during_a_rotation() {
         // The file of each node has one secret, both in any order, and the other one.
         let steps: [&[&str]; 4] = [&["old"], &["old", "new"], &["new", "old"], &["new"]];
         for (client, server) in
             steps.iter().flat_map(|client| steps.iter().map(move |server| (client, server)))
         {
             let shares = client.iter().any(|secret| server.contains(secret));
-            assert_eq!(meet(client, server, true).await.0, shares, "{client:?} {server:?}");
+            assert_eq!(handshake(client, server, true).await.0, shares, "{client:?} {server:?}");
         }
     }
 
@@ -395,7 +395,7 @@ mod tests {
             nonce: [0xa5; 16],
         };
         let hello_bytes = encode_hello(&hello);
-        let answer = |refusal, secret| encode_answer(YOU, 1, refusal, secret, &hello_bytes, [0x5a; 16]);
+        let answer = |refusal, secret| encode_response(YOU, 1, refusal, secret, &hello_bytes, [0x5a; 16]);
         let prove = answer(None, Some(secret));
         let kept = kept::check(
             "fixtures/v1/handshake.txt",
@@ -419,12 +419,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_gives_its_reason() {
-        let (accepted, reason) = meet(&[], &[], false).await;
+        let (accepted, reason) = handshake(&[], &[], false).await;
         assert!(!accepted && reason.contains("not welcome"), "{reason}");
     }
 
     #[tokio::test]
-    async fn strangers_and_damage_are_turned_away() {
+    async fn foreign_and_corrupt_hellos_are_rejected() {
         for bytes in [
             &b"GET / HTTP/1.1\r\nHost: example.org\r\nAccept: text/html, application/json, */*\r\n\r\n"[..],
             &[0; 76],

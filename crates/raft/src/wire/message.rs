@@ -59,9 +59,9 @@ pub(crate) const TRANSFER: u8 = 4;
 pub(crate) const SNAPSHOT_BEGIN: u8 = 5;
 pub(crate) const SNAPSHOT_CHUNK: u8 = 6;
 pub(crate) const SNAPSHOT_END: u8 = 7;
-pub(crate) const SUPPORT: u8 = 8;
-pub(crate) const GONE: u8 = 9;
-/// [`SUPPORT`], and no vote for another for some time.
+pub(crate) const CONFIRM_LEADER: u8 = 8;
+pub(crate) const LEADER_DOWN: u8 = 9;
+/// [`CONFIRM_LEADER`], and no vote for another for some time.
 pub(crate) const PROMISE: u8 = 10;
 /// Returns its body; see `transport/probe.rs`.
 pub(crate) const ECHO: u8 = 11;
@@ -74,24 +74,24 @@ const ENTRY_HEADER_BYTES: usize = 32;
 
 type Result<T> = std::result::Result<T, Error>;
 
-fn short() -> Error {
+fn truncated() -> Error {
     Error::Format { what: "a peer's message", reason: "the message is truncated".into() }
 }
 
-fn bad(reason: impl Into<String>) -> Error {
+fn malformed(reason: impl Into<String>) -> Error {
     Error::Format { what: "a peer's message", reason: reason.into() }
 }
 
 fn u64_of(body: &mut Bytes) -> Result<u64> {
-    body.try_get_u64_le().map_err(|_| short())
+    body.try_get_u64_le().map_err(|_| truncated())
 }
 
 fn u8_of(body: &mut Bytes) -> Result<u8> {
-    body.try_get_u8().map_err(|_| short())
+    body.try_get_u8().map_err(|_| truncated())
 }
 
 fn u32_of(body: &mut Bytes) -> Result<u32> {
-    body.try_get_u32_le().map_err(|_| short())
+    body.try_get_u32_le().map_err(|_| truncated())
 }
 
 fn put_vote(body: &mut BytesMut, vote: &OVote) {
@@ -158,25 +158,25 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<Type
     let prev_log_id = log_id_of(&mut body)?;
     let leader_commit = log_id_of(&mut body)?;
     u8_of(&mut body)?;
-    let count = usize::try_from(u32_of(&mut body)?).map_err(|_| short())?;
+    let count = usize::try_from(u32_of(&mut body)?).map_err(|_| truncated())?;
     if count > body.len() / ENTRY_HEADER_BYTES {
-        return Err(short());
+        return Err(truncated());
     }
     let first = prev_log_id.map_or(0, |id: OLogId| id.index.saturating_add(1));
     let mut entries = Vec::with_capacity(count);
     for next in (first..).take(count) {
         let id = LogId::new(u64_of(&mut body)?, u64_of(&mut body)?, u64_of(&mut body)?);
         if id.index != next {
-            return Err(bad(format!("found entry {id} where index {next} was expected")));
+            return Err(malformed(format!("found entry {id} where index {next} was expected")));
         }
         let kind = u8_of(&mut body)?;
         if body.len() < 7 {
-            return Err(short());
+            return Err(truncated());
         }
         body.advance(3);
-        let bytes = usize::try_from(u32_of(&mut body)?).map_err(|_| short())?;
+        let bytes = usize::try_from(u32_of(&mut body)?).map_err(|_| truncated())?;
         if bytes > body.len() {
-            return Err(short());
+            return Err(truncated());
         }
         let payload = body.split_to(bytes);
         entries.push(types::o_entry(Entry { id, kind, payload })?);
@@ -185,7 +185,7 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<Type
 }
 
 /// What a follower answers to an append, and whether its disk is full.
-pub(crate) fn encode_append_answer(result: &StreamAppendResult<TypeConfig>, disk_full: bool) -> Bytes {
+pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>, disk_full: bool) -> Bytes {
     let mut body = BytesMut::with_capacity(44);
     let (tag, id, vote) = match result {
         Ok(matching) => (0, matching.as_ref(), None),
@@ -199,7 +199,7 @@ pub(crate) fn encode_append_answer(result: &StreamAppendResult<TypeConfig>, disk
     body.freeze()
 }
 
-pub(crate) fn decode_append_answer(mut body: Bytes) -> Result<(StreamAppendResult<TypeConfig>, bool)> {
+pub(crate) fn decode_append_response(mut body: Bytes) -> Result<(StreamAppendResult<TypeConfig>, bool)> {
     let tag = u8_of(&mut body)?;
     let disk_full = u8_of(&mut body)? != 0;
     let id = log_id_of(&mut body)?;
@@ -208,7 +208,7 @@ pub(crate) fn decode_append_answer(mut body: Bytes) -> Result<(StreamAppendResul
         (0, id) => Ok(id),
         (1, Some(id)) => Err(StreamAppendError::Conflict(id)),
         (2, _) => Err(StreamAppendError::HigherVote(vote)),
-        _ => return Err(bad(format!("invalid AppendEntries response with tag {tag}"))),
+        _ => return Err(malformed(format!("invalid AppendEntries response with tag {tag}"))),
     };
     Ok((result, disk_full))
 }
@@ -227,7 +227,7 @@ pub(crate) fn decode_vote(mut body: Bytes) -> Result<VoteRequest<TypeConfig>> {
     Ok(VoteRequest { vote, last_log_id, leadership_transfer: u8_of(&mut body)? != 0 })
 }
 
-pub(crate) fn encode_vote_answer(answer: &VoteResponse<TypeConfig>) -> Bytes {
+pub(crate) fn encode_vote_response(answer: &VoteResponse<TypeConfig>) -> Bytes {
     let mut body = BytesMut::with_capacity(43);
     put_vote(&mut body, &answer.vote);
     body.put_u8(u8::from(answer.vote_granted));
@@ -235,7 +235,7 @@ pub(crate) fn encode_vote_answer(answer: &VoteResponse<TypeConfig>) -> Bytes {
     body.freeze()
 }
 
-pub(crate) fn decode_vote_answer(mut body: Bytes) -> Result<VoteResponse<TypeConfig>> {
+pub(crate) fn decode_vote_response(mut body: Bytes) -> Result<VoteResponse<TypeConfig>> {
     let vote = vote_of(&mut body)?;
     let vote_granted = u8_of(&mut body)? != 0;
     Ok(VoteResponse { vote, vote_granted, last_log_id: log_id_of(&mut body)? })
@@ -277,18 +277,19 @@ pub(crate) fn decode_begin(mut body: Bytes) -> Result<SnapshotBegin> {
     let vote = vote_of(&mut body)?;
     let last = log_id_of(&mut body)?;
     let total_bytes = u64_of(&mut body)?;
-    let name = String::from_utf8(body.to_vec()).map_err(|_| bad("the snapshot name is not valid UTF-8"))?;
+    let name =
+        String::from_utf8(body.to_vec()).map_err(|_| malformed("the snapshot name is not valid UTF-8"))?;
     Ok(SnapshotBegin { vote, last, total_bytes, name })
 }
 
 /// The answer to [`SnapshotBegin`]: where to go on, or that the snapshot is not needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BeginAnswer {
+pub(crate) struct BeginResponse {
     pub(crate) vote: OVote,
     pub(crate) offset: Option<u64>,
 }
 
-pub(crate) fn encode_begin_answer(answer: &BeginAnswer) -> Bytes {
+pub(crate) fn encode_begin_response(answer: &BeginResponse) -> Bytes {
     let mut body = BytesMut::with_capacity(26);
     body.put_u8(u8::from(answer.offset.is_none()));
     put_vote(&mut body, &answer.vote);
@@ -296,11 +297,11 @@ pub(crate) fn encode_begin_answer(answer: &BeginAnswer) -> Bytes {
     body.freeze()
 }
 
-pub(crate) fn decode_begin_answer(mut body: Bytes) -> Result<BeginAnswer> {
+pub(crate) fn decode_begin_response(mut body: Bytes) -> Result<BeginResponse> {
     let not_needed = u8_of(&mut body)? != 0;
     let vote = vote_of(&mut body)?;
     let offset = u64_of(&mut body)?;
-    Ok(BeginAnswer { vote, offset: (!not_needed).then_some(offset) })
+    Ok(BeginResponse { vote, offset: (!not_needed).then_some(offset) })
 }
 
 pub(crate) fn encode_offset(offset: u64) -> Bytes {
@@ -323,14 +324,14 @@ pub(crate) fn decode_plain_vote(mut body: Bytes) -> Result<OVote> {
 }
 
 /// Whether the answering node finds the leader gone, and the last entry of its log.
-pub(crate) fn encode_gone_answer(is_gone: bool, last: Option<LogId>) -> Bytes {
+pub(crate) fn encode_leader_down_response(is_gone: bool, last: Option<LogId>) -> Bytes {
     let mut body = BytesMut::with_capacity(26);
     body.put_u8(u8::from(is_gone));
     put_log_id(&mut body, last.map(types::o_log_id).as_ref());
     body.freeze()
 }
 
-pub(crate) fn decode_gone_answer(mut body: Bytes) -> Result<(bool, Option<LogId>)> {
+pub(crate) fn decode_leader_down_response(mut body: Bytes) -> Result<(bool, Option<LogId>)> {
     let is_gone = u8_of(&mut body)? != 0;
     Ok((is_gone, log_id_of(&mut body)?.as_ref().map(types::log_id)))
 }
@@ -382,16 +383,16 @@ mod tests {
         let vote_request = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
         let granted = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
         let begin = SnapshotBegin { vote: vote(), last: Some(id(8)), total_bytes: 77, name: "s-1".into() };
-        let answer = |result| encode_append_answer(&result, true);
-        let go_on = |offset| encode_begin_answer(&BeginAnswer { vote: vote(), offset });
+        let answer = |result| encode_append_response(&result, true);
+        let go_on = |offset| encode_begin_response(&BeginResponse { vote: vote(), offset });
         let messages = [
             ("append", encode_append(request()).concat().into()),
             ("append-matching", answer(Ok(Some(id(9))))),
-            ("append-nothing", encode_append_answer(&Ok(None), false)),
+            ("append-nothing", encode_append_response(&Ok(None), false)),
             ("append-conflict", answer(Err(StreamAppendError::Conflict(id(1))))),
             ("append-higher-vote", answer(Err(StreamAppendError::HigherVote(vote())))),
             ("vote", encode_vote(&vote_request)),
-            ("vote-answer", encode_vote_answer(&granted)),
+            ("vote-answer", encode_vote_response(&granted)),
             ("transfer", encode_transfer(&TransferLeaderRequest::new(vote(), 3, Some(id(8))))),
             ("begin", encode_begin(&begin)),
             ("begin-answer", go_on(Some(12))),
@@ -409,8 +410,8 @@ mod tests {
             SNAPSHOT_BEGIN,
             SNAPSHOT_CHUNK,
             SNAPSHOT_END,
-            SUPPORT,
-            GONE,
+            CONFIRM_LEADER,
+            LEADER_DOWN,
             PROMISE,
             ECHO,
         ];
@@ -418,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_messages_are_errors() {
+    fn corrupt_messages_are_errors() {
         let body = Bytes::from(encode_append(request()).concat());
         for cut in (0..body.len()).step_by(7) {
             assert!(decode_append(body.slice(..cut)).is_err(), "cut at {cut}");
@@ -435,32 +436,33 @@ mod tests {
     }
 
     #[test]
-    fn answers_survive() {
+    fn messages_survive_the_round_trip() {
         for result in [Ok(None), Ok(Some(id(9))), Err(StreamAppendError::Conflict(id(1)))] {
             let (decoded, full) =
-                decode_append_answer(encode_append_answer(&result, true)).expect("just encoded");
+                decode_append_response(encode_append_response(&result, true)).expect("just encoded");
             assert_eq!((decoded, full), (result, true));
         }
         let higher = Err(StreamAppendError::HigherVote(vote()));
         assert_eq!(
-            decode_append_answer(encode_append_answer(&higher, false)).expect("just encoded").0,
+            decode_append_response(encode_append_response(&higher, false)).expect("just encoded").0,
             higher
         );
         let ask = VoteRequest { vote: vote(), last_log_id: Some(id(3)), leadership_transfer: true };
         assert_eq!(decode_vote(encode_vote(&ask)).expect("just encoded"), ask);
         let answer = VoteResponse { vote: vote(), vote_granted: true, last_log_id: None };
-        assert_eq!(decode_vote_answer(encode_vote_answer(&answer)).expect("just encoded"), answer);
+        assert_eq!(decode_vote_response(encode_vote_response(&answer)).expect("just encoded"), answer);
         let transfer = TransferLeaderRequest::new(vote(), 3, Some(id(8)));
         assert_eq!(decode_transfer(encode_transfer(&transfer)).expect("just encoded"), transfer);
         let begin = SnapshotBegin { vote: vote(), last: Some(id(8)), total_bytes: 77, name: "s-1".into() };
         assert_eq!(decode_begin(encode_begin(&begin)).expect("just encoded"), begin);
         for answer in [(true, Some(LogId::new(3, 2, 8))), (false, None)] {
-            let decoded = decode_gone_answer(encode_gone_answer(answer.0, answer.1)).expect("just encoded");
+            let decoded = decode_leader_down_response(encode_leader_down_response(answer.0, answer.1))
+                .expect("just encoded");
             assert_eq!(decoded, answer);
         }
         for offset in [None, Some(12)] {
-            let answer = BeginAnswer { vote: vote(), offset };
-            assert_eq!(decode_begin_answer(encode_begin_answer(&answer)).expect("just encoded"), answer);
+            let answer = BeginResponse { vote: vote(), offset };
+            assert_eq!(decode_begin_response(encode_begin_response(&answer)).expect("just encoded"), answer);
         }
     }
 }

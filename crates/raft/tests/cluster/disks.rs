@@ -5,11 +5,11 @@ use std::{io, time::Duration};
 use quorate_raft::{Metrics, NodeId, RaftOptions, Role};
 use quorate_storage::disk::sim::Operation;
 
-use crate::harness::{Cluster, Node, PATIENCE, propose_surely, quick};
+use crate::harness::{Cluster, Node, TEST_TIMEOUT, propose_until_applied, test_options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_go_on() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     let broken = (1..=3).find(|id| *id != leader).expect("three nodes run");
     cluster.disks[broken as usize - 1].fail(Operation::Append, 0, io::ErrorKind::Other);
@@ -29,15 +29,15 @@ async fn a_failed_sync_stops_the_node_with_its_reason_and_the_others_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     for number in 0..10 {
-        propose_surely(&cluster, number).await;
+        propose_until_applied(&cluster, number).await;
     }
     cluster.agree(10).await;
     let image = cluster.disks[1].image();
     cluster.stop(3).await;
     for number in 10..20 {
-        propose_surely(&cluster, number).await;
+        propose_until_applied(&cluster, number).await;
     }
     cluster.agree(20).await;
     let committed = cluster.node(1).raft.committed();
@@ -45,10 +45,10 @@ async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
     cluster.stop(2).await;
 
     // Together they are a majority, and neither has what the first one has.
-    cluster.disks[1].put_back(&image);
-    cluster.remembered = committed;
+    cluster.disks[1].restore_image(&image);
+    cluster.peer_committed = committed;
     cluster.boot(2).await;
-    cluster.remembered = None;
+    cluster.peer_committed = None;
     cluster.boot(3).await;
     for node in [2, 3] {
         cluster.node(node).raft.elect().await.expect("Raft runs");
@@ -60,19 +60,19 @@ async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_has_lost_what_it_confirmed_is_sent_it_again() {
-    let mut cluster = Cluster::formed(3, quick()).await;
-    propose_surely(&cluster, 0).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
+    propose_until_applied(&cluster, 0).await;
     cluster.agree(1).await;
     let follower = cluster.leader().await.id.0 % 3 + 1;
     let image = cluster.disks[follower as usize - 1].image();
     for number in 1..10 {
-        propose_surely(&cluster, number).await;
+        propose_until_applied(&cluster, number).await;
     }
     cluster.agree(10).await;
     cluster.stop(follower).await;
-    cluster.disks[follower as usize - 1].put_back(&image);
+    cluster.disks[follower as usize - 1].restore_image(&image);
     cluster.boot(follower).await;
-    propose_surely(&cluster, 10).await;
+    propose_until_applied(&cluster, 10).await;
     cluster.agree(11).await;
     cluster.shutdown().await;
 }
@@ -91,15 +91,15 @@ async fn fill(cluster: &Cluster, leader: &Node, full: &[u64]) {
 
 /// Reads for longer than any election timeout.
 async fn stays_readable(leader: &Node) {
-    let end = tokio::time::Instant::now() + quick().election_max * 4;
+    let end = tokio::time::Instant::now() + test_options().election_max * 4;
     while tokio::time::Instant::now() < end {
         leader.raft.read_index().await.expect("a full disk takes no reads away");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_full_disks_readers_keep_their_leader_and_room_heals_everything() {
-    let cluster = Cluster::formed(3, quick()).await;
+async fn full_disks_keep_the_leader_serving_reads_until_space_returns() {
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let (id, term) = (leader.id, leader.raft.metrics().term);
     leader.propose(0, 100).await;
@@ -127,8 +127,8 @@ async fn with_full_disks_readers_keep_their_leader_and_room_heals_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_follower_without_room_applies_is_not_said_to_be_on_its_disk() {
-    let cluster = Cluster::formed(3, quick()).await;
+async fn entries_applied_on_a_full_disk_are_not_reported_as_durable() {
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let full = leader.id.0 % 3 + 1;
     fill(&cluster, leader, &[full]).await;
@@ -141,7 +141,7 @@ async fn what_a_follower_without_room_applies_is_not_said_to_be_on_its_disk() {
     assert!(futures_util::poll!(&mut written).is_pending());
 
     cluster.disks[full as usize - 1].set_capacity(None);
-    tokio::time::timeout(PATIENCE, written).await.expect("there is room now");
+    tokio::time::timeout(TEST_TIMEOUT, written).await.expect("there is room now");
     assert!(follower.raft.durable() >= applied && follower.raft.metrics().durable >= metrics.applied);
     cluster.shutdown().await;
 }
@@ -149,7 +149,7 @@ async fn what_a_follower_without_room_applies_is_not_said_to_be_on_its_disk() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_does_not_hand_over_to_nodes_that_are_full_as_well() {
     // It looks at its disk more often than its followers tell it of theirs.
-    let options = RaftOptions { policy_interval: Duration::from_millis(1), ..quick() };
+    let options = RaftOptions { policy_interval: Duration::from_millis(1), ..test_options() };
     let cluster = Cluster::formed(3, options).await;
     let leader = cluster.leader().await;
     let term = leader.raft.metrics().term;
@@ -170,7 +170,7 @@ async fn a_leader_with_a_full_disk_does_not_hand_over_to_nodes_that_are_full_as_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_hands_over_while_proposals_go_on() {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     leader.propose(0, 100).await;
     cluster.agree(100).await;

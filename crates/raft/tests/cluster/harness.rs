@@ -13,14 +13,14 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_raft::{
-    Capture, Committed, Components, Error, Executor, Fault, Leadership, Log, LogId, Members, Metrics, NodeId,
-    NodeInfo, Payload, PeerIdentity, Raft, RaftOptions, Refused, Role, SnapshotStore, StateMachine, TcpNet,
-    Transport, TransportOptions,
+    Capture, Committed, Components, Error, Executor, Fault, LeaderRejection, Leadership, Log, LogId, Members,
+    Metrics, NodeId, NodeInfo, Payload, PeerIdentity, Raft, RaftOptions, Role, SnapshotStore, StateMachine,
+    TcpNet, Transport, TransportOptions,
 };
 use quorate_storage::{LogEngineKind, LogOptions, WhenFull, disk::sim::SimDisk};
 
 /// Longest wait for a condition before a test fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the machine has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl Node {
     /// Waits until the metrics fulfil the condition.
     pub(crate) async fn until(&self, what: &str, mut condition: impl FnMut(&Metrics) -> bool) -> Metrics {
         let mut watch = self.raft.metrics_watch();
-        let met = tokio::time::timeout(PATIENCE, watch.wait_for(|now| condition(now))).await;
+        let met = tokio::time::timeout(TEST_TIMEOUT, watch.wait_for(|now| condition(now))).await;
         match met {
             Ok(Ok(metrics)) => return metrics.clone(),
             Ok(Err(_)) => {}
@@ -144,18 +144,18 @@ impl Node {
 }
 
 /// Proposes to the leader of the moment until it is applied there; what is refused for certain is proposed again.
-pub(crate) async fn propose_surely(cluster: &Cluster, number: u64) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+pub(crate) async fn propose_until_applied(cluster: &Cluster, number: u64) {
+    let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
         let leader = cluster.leader().await;
         let before = leader.seen().count;
-        let (told, refused) = refusals();
+        let (told, refused) = rejections();
         leader.raft.propose(data(number), refused()).await.expect("Raft runs");
         leader.until("an outcome", |_| leader.seen().count > before || !told.lock().is_empty()).await;
         if told.lock().is_empty() {
             return;
         }
-        assert!(told.lock().iter().all(Refused::is_certain), "{:?}", told.lock());
+        assert!(told.lock().iter().all(LeaderRejection::is_certain), "{:?}", told.lock());
         assert!(tokio::time::Instant::now() < deadline, "{:?}", told.lock());
     }
 }
@@ -172,12 +172,12 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Option<Node>>,
     pub(crate) ballast_bytes: u64,
     /// What nodes that start are told of committed entries.
-    pub(crate) remembered: Option<LogId>,
+    pub(crate) peer_committed: Option<LogId>,
     /// Who writes the logs of nodes that start.
     pub(crate) log_executor: Executor,
 }
 
-pub(crate) fn quick() -> RaftOptions {
+pub(crate) fn test_options() -> RaftOptions {
     RaftOptions {
         // Slower than in production: the tests share two cores with others.
         heartbeat: Duration::from_millis(150),
@@ -198,7 +198,7 @@ impl Cluster {
             addrs,
             nodes,
             ballast_bytes: 0,
-            remembered: None,
+            peer_committed: None,
             log_executor: Executor::Thread,
         };
         for _ in 0..count {
@@ -270,7 +270,7 @@ impl Cluster {
             machine: counter.clone(),
             transport: transport.clone(),
             executor: Executor::Thread,
-            remembered: self.remembered,
+            peer_committed: self.peer_committed,
             missing: None,
         };
         let raft = Raft::start(NodeId(id), self.options.clone(), components).await.expect("Raft starts");
@@ -305,7 +305,7 @@ impl Cluster {
     }
 
     pub(crate) async fn leader_but(&self, not: Option<u64>) -> &Node {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
         loop {
             for node in self.running().filter(|node| Some(node.id.0) != not) {
                 let Leadership { term, leader_is_me, .. } = *node.raft.leadership().borrow();
@@ -351,7 +351,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Error>>>(
     what: &str,
     mut operation: impl FnMut() -> F,
 ) -> T {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
         match operation().await {
             Ok(value) => return value,
@@ -362,10 +362,10 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Error>>>(
 }
 
 /// What a proposal is given.
-pub(crate) type Callback = Box<dyn FnOnce(Refused) + Send>;
+pub(crate) type Callback = Box<dyn FnOnce(LeaderRejection) + Send>;
 
 /// A callback that keeps what it is told.
-pub(crate) fn refusals() -> (Arc<Mutex<Vec<Refused>>>, impl Fn() -> Callback) {
+pub(crate) fn rejections() -> (Arc<Mutex<Vec<LeaderRejection>>>, impl Fn() -> Callback) {
     let told = Arc::new(Mutex::new(Vec::new()));
     let keeper = Arc::clone(&told);
     let callback = move || {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_raft::{Error, LeaderId, NodeId, NodeInfo};
 
-use crate::harness::{Cluster, PATIENCE, quick, retry};
+use crate::harness::{Cluster, TEST_TIMEOUT, retry, test_options};
 
 fn set(ids: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
     ids.into_iter().map(NodeId).collect()
@@ -12,7 +12,7 @@ fn set(ids: impl IntoIterator<Item = u64>) -> BTreeSet<NodeId> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     cluster.leader().await.propose(0, 200).await;
     cluster.agree(200).await;
 
@@ -41,7 +41,7 @@ async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
     retry("removal of the former leader", || next.raft.remove_nodes(set([old]))).await;
     // What this node shows of the members follows the change.
     let mut shown = next.raft.members_watch();
-    let gone = tokio::time::timeout(PATIENCE, shown.wait_for(|members| members.nodes.keys().eq(&voters)));
+    let gone = tokio::time::timeout(TEST_TIMEOUT, shown.wait_for(|members| members.nodes.keys().eq(&voters)));
     gone.await.expect("it is shown soon").expect("the node runs");
     let voter = next.raft.remove_nodes(set([next.id.0])).await;
     assert!(matches!(voter, Err(Error::Unsafe(_))), "{voter:?}");
@@ -50,7 +50,7 @@ async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_formed_only_once() {
-    let cluster = Cluster::start(3, quick()).await;
+    let cluster = Cluster::start(3, test_options()).await;
     let infos = cluster.infos();
     assert!(!cluster.node(1).raft.is_initialized().await);
     let outsider = BTreeMap::from([(NodeId(2), cluster.info(2))]);
@@ -72,7 +72,7 @@ async fn a_cluster_is_formed_only_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     cluster.leader().await.propose(0, 100).await;
     cluster.agree(100).await;
     for to in [2, 3, 1] {
@@ -89,9 +89,9 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
 
     cluster.stop(follower).await;
     let node = cluster.node(leader);
-    let limit = quick().election_max;
+    let limit = test_options().election_max;
     node.until("silence", |now| {
-        now.last_answer.get(&NodeId(follower)).copied().flatten().is_some_and(|since| since > limit)
+        now.since_response.get(&NodeId(follower)).copied().flatten().is_some_and(|since| since > limit)
     })
     .await;
     let answer = node.raft.transfer_leader(NodeId(follower)).await;
@@ -103,7 +103,7 @@ async fn leadership_moves_to_the_chosen_node_and_not_to_a_silent_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_address_reaches_every_node() {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let info = NodeInfo { resp: "elsewhere:6379".into(), ..cluster.info(2) };
     // The first membership may not be committed yet.
@@ -118,8 +118,8 @@ async fn a_new_address_reaches_every_node() {
 
 /// A node that has lost its vote learns it from those who know of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn votes_are_remembered_by_the_one_who_got_them_and_by_those_who_were_asked() {
-    let cluster = Cluster::formed(3, quick()).await;
+async fn candidate_and_voters_remember_each_others_votes() {
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let vote = LeaderId { term: leader.raft.metrics().term, node: leader.id.0 };
     let has_voted = |id: &u64| leader.raft.last_vote_of(NodeId(*id)) == Some(vote);

@@ -8,21 +8,21 @@ use std::{
     time::Duration,
 };
 
-use quorate_raft::{Error, NodeId, RaftOptions, Refused, Role, Support};
+use quorate_raft::{Error, LeaderRejection, LeadershipAck, NodeId, RaftOptions, Role};
 
-use crate::harness::{Cluster, data, propose_surely, quick, refusals, retry};
+use crate::harness::{Cluster, data, propose_until_applied, rejections, retry, test_options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
-    let (told, refused) = refusals();
+    let (told, refused) = rejections();
     for number in 0..10_000 {
         leader.raft.propose(data(number), refused()).await.expect("Raft runs");
     }
     leader.until("outcomes", |_| leader.seen().count + told.lock().len() as u64 == 10_000).await;
     // A leader that keeps its quorum refuses nothing; one on a busy machine may lose it for a moment.
-    assert!(told.lock().iter().all(Refused::is_certain));
+    assert!(told.lock().iter().all(LeaderRejection::is_certain));
     cluster.agree(leader.seen().count).await;
     let metrics = leader.until("replication of everything", |now| {
         now.replication.values().all(|matched| matched.map(|id| id.index) == now.last_log)
@@ -33,13 +33,13 @@ async fn ten_thousand_proposals_reach_all_nodes_in_one_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_refuses_and_names_the_leader() {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id;
     let follower = cluster.running().find(|node| node.id != leader).expect("three nodes run");
     follower.until("news of the leader", |now| now.leader == Some(leader)).await;
-    let (told, refused) = refusals();
+    let (told, refused) = rejections();
     follower.raft.propose(data(0), refused()).await.expect("Raft runs");
-    let expected = Refused::NotLeader { leader: Some(leader) };
+    let expected = LeaderRejection::NotLeader { leader: Some(leader) };
     retry("the refusal", || async { if told.lock().is_empty() { Err(Error::InProgress) } else { Ok(()) } })
         .await;
     assert_eq!(told.lock().first(), Some(&expected));
@@ -50,7 +50,7 @@ async fn a_follower_refuses_and_names_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     leader.propose(0, 2000).await;
     // Applied anywhere means committed: on the disks of a majority.
@@ -79,9 +79,9 @@ async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
 
 /// Silence alone would take an hour to count as death here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_silence() {
+async fn a_killed_leader_is_replaced_without_waiting_for_a_timeout() {
     let hour = Duration::from_secs(3600);
-    let options = RaftOptions { election_min: hour, election_max: 2 * hour, ..quick() };
+    let options = RaftOptions { election_min: hour, election_max: 2 * hour, ..test_options() };
     let mut cluster = Cluster::formed(5, options).await;
     for killed in 0..2 {
         let leader = cluster.leader().await;
@@ -98,7 +98,7 @@ async fn a_leader_whose_process_is_gone_is_replaced_without_waiting_for_its_sile
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_lose_power_at_once_and_come_back_in_another_order() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3_u64 {
         let leader = cluster.leader().await;
         leader.propose(round * 500, 500).await;
@@ -117,8 +117,8 @@ async fn all_nodes_lose_power_at_once_and_come_back_in_another_order() {
 /// A leader that took its leadership up again after a restart, in its old term, answered reads with the commit index
 /// that it remembered: older than what it had acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_barrier_after_a_restart_is_below_what_was_acknowledged() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
+    let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3_u64 {
         let leader = cluster.leader().await;
         leader.propose(round * 200, 200).await;
@@ -148,11 +148,11 @@ async fn no_barrier_after_a_restart_is_below_what_was_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_proposal_to_a_new_leader_is_not_refused() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     for round in 0..3 {
         let old = cluster.leader().await.id.0;
         cluster.kill(old).await;
-        let (told, refused) = refusals();
+        let (told, refused) = rejections();
         // Not `leader()`, which waits until others follow: the very first moment counts.
         let mut watches: Vec<_> = cluster.running().map(|node| (node, node.raft.leadership())).collect();
         let (a, b) = watches.split_at_mut(1);
@@ -171,39 +171,42 @@ async fn the_first_proposal_to_a_new_leader_is_not_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.stop(id).await;
     }
     let alone = cluster.node(leader);
-    let (told, refused) = refusals();
+    let (told, refused) = rejections();
     alone.raft.propose(data(0), refused()).await.expect("Raft runs");
     let barrier = alone.raft.read_index().await;
-    assert!(matches!(barrier, Err(Refused::Retry(_) | Refused::NotLeader { .. })), "{barrier:?}");
+    assert!(
+        matches!(barrier, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
+        "{barrier:?}"
+    );
     assert_eq!(alone.seen().count, 0);
 
     // Its entry may commit once it has a quorum again; it must not be lost without a word.
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.boot(id).await;
     }
-    propose_surely(&cluster, 1).await;
+    propose_until_applied(&cluster, 1).await;
     let node = cluster.node(leader);
     node.until("an outcome of both proposals", |_| node.seen().count + told.lock().len() as u64 >= 2).await;
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_gives_its_support_is_the_quorum_of_its_own_read() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+async fn a_followers_ack_completes_the_quorum_for_its_own_read() {
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id;
     cluster.node(leader.0).propose(0, 10).await;
     cluster.agree(10).await;
     let [one, other] = [1, 2, 3].into_iter().filter(|id| *id != leader.0).collect::<Vec<_>>()[..] else {
         panic!("two followers");
     };
-    let support = cluster.node(one).raft.support().expect("it follows the leader");
-    assert_eq!(Support::decode(support.encode()), Some(support));
+    let support = cluster.node(one).raft.leadership_ack().expect("it follows the leader");
+    assert_eq!(LeadershipAck::decode(support.encode()), Some(support));
     let acknowledged = cluster.node(leader.0).seen().last.expect("proposals were applied").index;
     // With nobody left to be asked, only what was said unasked can confirm it.
     cluster.stop(one).await;
@@ -214,24 +217,27 @@ async fn a_follower_that_gives_its_support_is_the_quorum_of_its_own_read() {
     // Nodes that are no voters, and the leader's own word, do not add to a quorum.
     for stranger in [NodeId(9), leader] {
         let alone = raft.read_index_with(Some((stranger, support))).await;
-        assert!(matches!(alone, Err(Refused::Retry(_) | Refused::NotLeader { .. })), "{stranger}: {alone:?}");
+        assert!(
+            matches!(alone, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })),
+            "{stranger}: {alone:?}"
+        );
     }
     cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn support_for_another_leader_confirms_nothing() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+async fn an_ack_for_another_leader_confirms_nothing() {
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let old = cluster.leader().await.id.0;
-    let before = cluster.node(old).raft.support().expect("a leader's vote is its own");
+    let before = cluster.node(old).raft.leadership_ack().expect("a leader's vote is its own");
     cluster.stop(old).await;
     let next = cluster.leader().await.id.0;
     let follower = (1..=3).find(|id| *id != old && *id != next).expect("three nodes");
     cluster.node(follower).until("the new leader", |now| now.leader == Some(NodeId(next))).await;
-    assert_ne!(cluster.node(follower).raft.support(), Some(before), "its vote is with the new leader");
+    assert_ne!(cluster.node(follower).raft.leadership_ack(), Some(before), "its vote is with the new leader");
     cluster.stop(follower).await;
     let stale = cluster.node(next).raft.read_index_with(Some((NodeId(follower), before))).await;
-    assert!(matches!(stale, Err(Refused::Retry(_) | Refused::NotLeader { .. })), "{stale:?}");
+    assert!(matches!(stale, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })), "{stale:?}");
     cluster.boot(old).await;
     cluster.boot(follower).await;
     // A node that led before it was started again leads no more, though its durable vote is its own.
@@ -244,7 +250,7 @@ async fn support_for_another_leader_confirms_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_go_on_without_the_follower_that_was_asked_first() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     cluster.node(leader).propose(0, 10).await;
     cluster.agree(10).await;
@@ -261,13 +267,13 @@ async fn reads_go_on_without_the_follower_that_was_asked_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn barriers_are_shared_and_quick_beside_bulk_replication() {
-    let cluster = Cluster::formed(3, quick()).await;
+async fn read_indexes_succeed_during_bulk_replication() {
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let (term, raft) = (leader.raft.metrics().term, leader.raft.clone());
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
-    let (told, refused) = refusals();
+    let (told, refused) = rejections();
     let load = tokio::spawn(async move {
         let large = bytes::Bytes::from(vec![7; 32 << 10]);
         let mut sent = 0_u64;
@@ -297,29 +303,29 @@ async fn barriers_are_shared_and_quick_beside_bulk_replication() {
 }
 
 /// A cluster of three with a follower that has a lease: who leads, who reads, when it asked, and for how long it may.
-async fn with_a_reader() -> (Cluster, u64, u64, tokio::time::Instant, Duration) {
-    let cluster = Cluster::formed(3, quick()).await;
+async fn with_a_lease_holder() -> (Cluster, u64, u64, tokio::time::Instant, Duration) {
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     cluster.node(leader).propose(0, 10).await;
     cluster.agree(10).await;
     let reader = (1..=3).find(|id| *id != leader).expect("three nodes");
     let raft = &cluster.node(reader).raft;
-    assert_eq!(raft.alone(), None, "it has not asked yet");
+    assert_eq!(raft.lease_read(), None, "it has not asked yet");
     let asked = tokio::time::Instant::now();
     let promise = raft.promise().expect("it follows the leader");
     let answer = cluster.node(leader).raft.lease(Some((NodeId(reader), promise))).await;
     let (index, lease) = answer.expect("its promise makes the quorum");
     let lease = lease.expect("nothing speaks against it");
-    raft.hold(lease, asked);
-    if let Some(alone) = raft.alone() {
+    raft.hold_lease(lease, asked);
+    if let Some(alone) = raft.lease_read() {
         assert!(alone.index >= index && !alone.is_committed, "{alone:?} with {index}");
     }
-    (cluster, leader, reader, asked, lease.lasts)
+    (cluster, leader, reader, asked, lease.duration)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_acknowledged_that_a_node_with_a_lease_has_not_received() {
-    let (mut cluster, leader, reader, asked, lasts) = with_a_reader().await;
+    let (mut cluster, leader, reader, asked, lasts) = with_a_lease_holder().await;
     cluster.stop(reader).await;
     let before = cluster.node(leader).seen().count;
     cluster.node(leader).propose(10, 1).await;
@@ -331,7 +337,7 @@ async fn nothing_is_acknowledged_that_a_node_with_a_lease_has_not_received() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_else_is_elected_while_a_lease_lasts() {
     for restarts in [false, true] {
-        let (mut cluster, leader, reader, asked, lasts) = with_a_reader().await;
+        let (mut cluster, leader, reader, asked, lasts) = with_a_lease_holder().await;
         cluster.stop(leader).await;
         if restarts {
             // It has forgotten what it promised.
@@ -346,15 +352,15 @@ async fn nobody_else_is_elected_while_a_lease_lasts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_reads_alone_once_a_quorum_has_promised() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
     cluster.node(leader).propose(0, 10).await;
     cluster.agree(10).await;
     let raft = cluster.node(leader).raft.clone();
     let asked = tokio::time::Instant::now();
     let (index, lease) = raft.lease(None).await.expect("it leads");
-    raft.hold(lease.expect("a quorum promised"), asked);
-    if let Some(alone) = raft.alone() {
+    raft.hold_lease(lease.expect("a quorum promised"), asked);
+    if let Some(alone) = raft.lease_read() {
         assert!(alone.index >= index && alone.is_committed, "{alone:?} with {index}");
     }
     for other in (1..=3).filter(|id| *id != leader) {
@@ -369,8 +375,12 @@ async fn a_leader_reads_alone_once_a_quorum_has_promised() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_commit_waits_for_a_heartbeat() {
     let heartbeat = Duration::from_secs(3600);
-    let options =
-        RaftOptions { heartbeat, election_min: heartbeat * 5, election_max: heartbeat * 10, ..quick() };
+    let options = RaftOptions {
+        heartbeat,
+        election_min: heartbeat * 5,
+        election_max: heartbeat * 10,
+        ..test_options()
+    };
     let cluster = Cluster::formed(3, options).await;
     // A new leader probes its followers in steps of eight entries: three more each time, so that the log ends at each place.
     for round in 0..8 {

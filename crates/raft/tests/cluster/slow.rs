@@ -10,7 +10,7 @@ use quorate_raft::{Executor, NodeId, RaftOptions};
 use quorate_storage::Later;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::harness::{Cluster, propose_surely, quick, retry};
+use crate::harness::{Cluster, propose_until_applied, retry, test_options};
 
 /// Delays each write of a log by this many milliseconds.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ async fn a_leader_is_elected_although_an_fsync_takes_longer_than_the_election_ti
         cluster.add().await;
     }
     cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
-    propose_surely(&cluster, 0).await;
+    propose_until_applied(&cluster, 0).await;
     cluster.agree(1).await;
 
     let leader = cluster.leader().await.id.0;
@@ -65,24 +65,24 @@ fn a_leader_whose_consensus_thread_is_busy_keeps_its_leadership_but_not_for_ever
         || -> Runtime { Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap() };
     let (own, others) = (runtime(), runtime());
     let election = Duration::from_secs(1);
-    let options = RaftOptions { election_min: election / 2, election_max: election, ..quick() };
+    let options = RaftOptions { election_min: election / 2, election_max: election, ..test_options() };
     let mut cluster = own.block_on(Cluster::start(1, options));
     let term = others.block_on(async {
         cluster.add().await;
         cluster.add().await;
         cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
-        propose_surely(&cluster, 0).await;
+        propose_until_applied(&cluster, 0).await;
         retry("node 1 leads", || async { cluster.leader().await.raft.transfer_leader(NodeId(1)).await })
             .await;
-        propose_surely(&cluster, 1).await;
+        propose_until_applied(&cluster, 1).await;
         cluster.agree(2).await;
-        let has_heartbeats = |now: &quorate_raft::Metrics| now.last_answer.values().flatten().count() >= 2;
+        let has_heartbeats = |now: &quorate_raft::Metrics| now.since_response.values().flatten().count() >= 2;
         cluster.node(1).until("both followers reply", has_heartbeats).await.term
     });
 
     // The followers would wait for two election timeouts at most.
     own.block_on(own.spawn(async move { thread::sleep(election * 5 / 2) })).unwrap();
-    others.block_on(propose_surely(&cluster, 2));
+    others.block_on(propose_until_applied(&cluster, 2));
     assert_eq!(cluster.metrics().iter().map(|node| node.term).collect::<Vec<_>>(), [term; 3]);
 
     let (release, hung) = std::sync::mpsc::channel::<()>();

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use quorate_raft::RaftOptions;
 
-use crate::harness::{Cluster, quick};
+use crate::harness::{Cluster, test_options};
 
 fn small_logs() -> RaftOptions {
     RaftOptions {
         snapshot_log_bytes: 256 << 10,
         keep_log_bytes: 128 << 10,
         snapshot_log_percent: 0,
-        ..quick()
+        ..test_options()
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_it() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     leader.propose(0, 300).await;
     cluster.agree(300).await;
@@ -41,7 +41,7 @@ async fn a_snapshot_is_durable_before_it_is_reported_and_a_restart_starts_from_i
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_from_a_snapshot_knows_that_it_is_committed() {
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     cluster.leader().await.propose(0, 10).await;
     cluster.agree(10).await;
     let covered = cluster.node(1).raft.snapshot().await.expect("there is room");
@@ -56,7 +56,7 @@ async fn a_node_that_starts_from_a_snapshot_knows_that_it_is_committed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_requested_snapshot_is_written_once() {
-    let cluster = Cluster::formed(1, quick()).await;
+    let cluster = Cluster::formed(1, test_options()).await;
     let node = cluster.node(1);
     let mut covered = None;
     for round in 1..=3 {
@@ -79,7 +79,7 @@ async fn a_short_log_that_takes_long_to_apply_gets_a_snapshot() {
         snapshot_replay_max: Duration::ZERO,
         snapshot_log_bytes: 1 << 40,
         policy_interval: Duration::from_millis(20),
-        ..quick()
+        ..test_options()
     };
     let mut cluster = Cluster::formed(1, options).await;
     let node = cluster.node(1);
@@ -133,7 +133,7 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_goes
         snapshot_bytes_per_second: 16 << 20,
         keep_log_bytes: 0,
         snapshot_log_bytes: 1 << 40,
-        ..quick()
+        ..test_options()
     };
     let mut cluster = Cluster::formed(3, options).await;
     let leader = cluster.leader().await.id.0;
@@ -176,7 +176,7 @@ async fn heartbeats_flow_while_a_big_snapshot_streams_and_a_broken_transfer_goes
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(slowest < quick().election_max, "the quorum answered only after {slowest:?}");
+    assert!(slowest < test_options().election_max, "the quorum answered only after {slowest:?}");
     cluster.agree(500).await;
     cluster.shutdown().await;
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_raft::{Metrics, NodeId};
 
-use crate::harness::{Cluster, Node, quick};
+use crate::harness::{Cluster, Node, test_options};
 
 const VOLUME_BYTES: u64 = 6 << 20;
 const ENTRY_BYTES: u64 = 64 << 10;
@@ -32,7 +32,7 @@ async fn overrun(leader: &Node) {
 }
 
 async fn small_cluster() -> Cluster {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     for disk in &cluster.disks {
         disk.set_capacity(Some(VOLUME_BYTES));
     }
@@ -66,7 +66,7 @@ async fn a_follower_with_a_full_disk_does_not_fill_the_leaders() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_of_them() {
     const ENTRIES: u64 = 48;
-    let mut cluster = Cluster::formed(3, quick()).await;
+    let mut cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let old = leader.id.0;
     let others: Vec<u64> = (1..=3).filter(|node| *node != old).collect();
@@ -88,7 +88,7 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
         |now: &Metrics| now.durable_vote.is_some_and(|vote| vote.committed && vote.leader.term >= term);
     follower.until("a durable vote for the new leader", is_following).await;
     // For an election timeout, in which the new leader probes its follower.
-    let end = tokio::time::Instant::now() + quick().election_max;
+    let end = tokio::time::Instant::now() + test_options().election_max;
     let is_over = |now: &Metrics| {
         let matched = now.replication.get(&NodeId(follower.id.0)).copied().flatten();
         assert!(matched <= follower.log.state().durable, "{matched:?} is not on the follower's disk");
@@ -107,7 +107,7 @@ async fn nodes_whose_appends_wait_for_space_elect_a_leader_and_acknowledge_none_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_commit_because_most_disks_are_full_keeps_serving_reads() {
-    let cluster = Cluster::formed(3, quick()).await;
+    let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await;
     let (term, count) = (leader.raft.metrics().term, leader_count(&cluster).await + 48);
     // The third node could take over, but could not commit its first entry.
@@ -116,8 +116,8 @@ async fn a_leader_that_cannot_commit_because_most_disks_are_full_keeps_serving_r
     }
     propose_large(leader, 48).await;
     // Longer than the leader's watchdog and an election after it take.
-    let end = tokio::time::Instant::now() + quick().election_max * 8;
-    let mut reads = tokio::time::interval(quick().heartbeat);
+    let end = tokio::time::Instant::now() + test_options().election_max * 8;
+    let mut reads = tokio::time::interval(test_options().heartbeat);
     while reads.tick().await < end {
         leader.raft.read_index().await.expect("full disks take no reads away");
     }

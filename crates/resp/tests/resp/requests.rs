@@ -237,7 +237,7 @@ fn many_announced_arguments_are_not_allocated() {
 }
 
 #[test]
-fn requests_made_here() {
+fn requests_built_from_arguments() {
     let request = Request::from_args(["SET", "key", ""]);
     assert_eq!(request.args().collect::<Vec<_>>(), [&b"SET"[..], b"key", b""]);
     assert_eq!(request.frame_bytes(), 6);

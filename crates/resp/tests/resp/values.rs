@@ -77,7 +77,7 @@ fn attributes_belong_to_the_reply_behind_them() {
 }
 
 #[test]
-fn refused() {
+fn malformed_replies_are_rejected() {
     use ProtocolError::{ReplyMalformed, ReplyTooBig, ReplyTypeUnknown};
     let cases: &[(&[u8], ProtocolError)] = &[
         (b"x\r\n", ReplyTypeUnknown { got: b'x' }),
@@ -159,7 +159,7 @@ fn views() {
 }
 
 #[test]
-fn written_again() {
+fn values_are_re_encoded() {
     let value = Value::Map(vec![(bulk("k"), Value::Set(vec![Value::Boolean(true), Value::Null]))]);
     for (protocol, expected) in [
         (Protocol::Resp2, &b"*2\r\n$1\r\nk\r\n*2\r\n:1\r\n$-1\r\n"[..]),

@@ -2,14 +2,14 @@
 
 /// The switches of the library.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Switches {
+pub(crate) struct JsonOptions {
     pub(crate) sparse_convert: bool,
     pub(crate) sparse_ratio: i64,
     pub(crate) sparse_safe: i64,
     pub(crate) encode_depth_max: i64,
     pub(crate) decode_depth_max: i64,
     pub(crate) number_digits: i64,
-    pub(crate) encode_invalid: Invalid,
+    pub(crate) encode_invalid: NonFinite,
     pub(crate) decode_invalid: bool,
     pub(crate) keep_buffer: bool,
     /// Whether decoded arrays get a metatable that marks them. V2 only.
@@ -17,22 +17,22 @@ pub(crate) struct Switches {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Invalid {
-    Refused,
+pub(crate) enum NonFinite {
+    Rejected,
     Written,
     Null,
 }
 
-impl Default for Switches {
-    fn default() -> Switches {
-        Switches {
+impl Default for JsonOptions {
+    fn default() -> JsonOptions {
+        JsonOptions {
             sparse_convert: false,
             sparse_ratio: 2,
             sparse_safe: 10,
             encode_depth_max: 1000,
             decode_depth_max: 1000,
             number_digits: 14,
-            encode_invalid: Invalid::Refused,
+            encode_invalid: NonFinite::Rejected,
             decode_invalid: true,
             keep_buffer: true,
             marks_arrays: false,

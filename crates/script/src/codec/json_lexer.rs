@@ -15,7 +15,7 @@ pub(crate) enum Token<'a> {
     Colon,
     Comma,
     End,
-    Wrong(&'static str),
+    Invalid(&'static str),
 }
 
 impl Token<'_> {
@@ -32,7 +32,7 @@ impl Token<'_> {
             Token::Colon => "T_COLON",
             Token::Comma => "T_COMMA",
             Token::End => "T_END",
-            Token::Wrong(why) => why,
+            Token::Invalid(why) => why,
         }
     }
 }
@@ -79,8 +79,8 @@ impl<'a> Lexer<'a> {
             _ if rest.starts_with(b"true") => (Token::Boolean(true), 4),
             _ if rest.starts_with(b"false") => (Token::Boolean(false), 5),
             _ if rest.starts_with(b"null") => (Token::Null, 4),
-            _ if self.accepts_invalid && invalid_word(rest) => return self.number(),
-            _ => (Token::Wrong("invalid token"), 0),
+            _ if self.accepts_invalid && starts_non_finite(rest) => return self.number(),
+            _ => (Token::Invalid("invalid token"), 0),
         };
         self.at += len;
         token
@@ -95,12 +95,12 @@ impl<'a> Lexer<'a> {
             digits => (1.0, digits),
         };
         let prefix = rest.len() - digits.len();
-        let odd = match digits {
+        let is_nonstandard = match digits {
             [b'0', b'x' | b'X', ..] | [b'0', b'0'..=b'9', ..] => true,
-            digits => invalid_word(digits),
+            digits => starts_non_finite(digits),
         };
-        if odd && !self.accepts_invalid {
-            return Token::Wrong("invalid number");
+        if is_nonstandard && !self.accepts_invalid {
+            return Token::Invalid("invalid number");
         }
         let (number, len) = match digits {
             [b'0', b'x' | b'X', hexadecimal @ ..] => {
@@ -115,7 +115,7 @@ impl<'a> Lexer<'a> {
                 let len = decimal_len(digits);
                 match std::str::from_utf8(&digits[..len]).ok().and_then(|text| text.parse::<f64>().ok()) {
                     Some(number) => (number, len),
-                    None => return Token::Wrong("invalid number"),
+                    None => return Token::Invalid("invalid number"),
                 }
             }
         };
@@ -134,13 +134,13 @@ impl<'a> Lexer<'a> {
         let mut text = rest[..plain].to_vec();
         loop {
             match self.bytes[at..] {
-                [] => return Token::Wrong("unexpected end of string"),
+                [] => return Token::Invalid("unexpected end of string"),
                 [b'"', ..] => break,
                 [b'\\', b'u', ..] => match unescape_unicode(&self.bytes[at..], &mut text) {
                     Some(len) => at += len,
                     None => {
                         self.token_at = at;
-                        return Token::Wrong("invalid unicode escape code");
+                        return Token::Invalid("invalid unicode escape code");
                     }
                 },
                 [b'\\', escaped, ..] => {
@@ -153,7 +153,7 @@ impl<'a> Lexer<'a> {
                         b'r' => b'\r',
                         _ => {
                             self.token_at = at;
-                            return Token::Wrong("invalid escape code");
+                            return Token::Invalid("invalid escape code");
                         }
                     });
                     at += 2;
@@ -174,7 +174,7 @@ fn starts_with_word(bytes: &[u8], word: &[u8]) -> bool {
 }
 
 /// Whether infinity or not-a-number begins here, with a sign or without.
-fn invalid_word(bytes: &[u8]) -> bool {
+fn starts_non_finite(bytes: &[u8]) -> bool {
     let bytes = match bytes {
         [b'-' | b'+', rest @ ..] => rest,
         bytes => bytes,

@@ -33,7 +33,7 @@ impl<'a, E: Errors> Format<'a, E> {
         Err(self.errors.message(text.as_ref()))
     }
 
-    pub(crate) fn bad<T>(&self, number: usize, text: &str) -> Result<T, E::Error> {
+    pub(crate) fn bad_argument<T>(&self, number: usize, text: &str) -> Result<T, E::Error> {
         Err(self.errors.argument(number, text))
     }
 
@@ -95,7 +95,7 @@ impl<'a, E: Errors> Format<'a, E> {
                 }
                 self.align = align;
             }
-            other => return self.bad(1, &format!("invalid format option '{}'", char::from(other))),
+            other => return self.bad_argument(1, &format!("invalid format option '{}'", char::from(other))),
         }
         Ok(())
     }

@@ -36,13 +36,13 @@ impl Arguments {
     }
 
     /// `bad argument #1 to 'name' (…)`
-    pub(crate) fn bad(lua: &Lua, name: &str, number: usize, what: &str) -> Error {
+    pub(crate) fn bad_argument(lua: &Lua, name: &str, number: usize, what: &str) -> Error {
         raise::text(lua, format!("bad argument #{number} to '{name}' ({what})"))
     }
 
     fn wrong_type(&self, lua: &Lua, name: &str, number: usize, expected: &str) -> Error {
         let got = self.get(number).map_or("no value", type_name);
-        Arguments::bad(lua, name, number, &format!("{expected} expected, got {got}"))
+        Arguments::bad_argument(lua, name, number, &format!("{expected} expected, got {got}"))
     }
 
     /// A string, or a number as its text.

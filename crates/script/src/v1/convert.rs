@@ -23,7 +23,7 @@ const VALUE_STEPS: usize = 20;
 const TABLE_STEPS: usize = 200;
 
 /// What a script sees of a reply.
-pub(crate) fn to_lua(lua: &Lua, meter: &Meter, answer: &Answer, resp3: bool) -> mlua::Result<mlua::Value> {
+pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> mlua::Result<mlua::Value> {
     raise::charge(meter, VALUE_STEPS)?;
     let single = |name: &str, value: mlua::Value| {
         let table = lua.create_table()?;
@@ -34,7 +34,7 @@ pub(crate) fn to_lua(lua: &Lua, meter: &Meter, answer: &Answer, resp3: bool) -> 
         raise::charge(meter, bytes.len() / 8)?;
         Ok::<_, mlua::Error>(mlua::Value::String(lua.create_string(bytes)?))
     };
-    Ok(match answer {
+    Ok(match reply {
         Answer::Simple(text) => single("ok", string(text)?)?,
         Answer::Error(text) => {
             let table = raise::error_table(lua, text)?;

@@ -59,9 +59,9 @@ impl Heap {
             History::Fresh => by_ceiling.min(self.limits.memory_bytes_max),
             History::Used => {
                 // A fresh machine has to allocate the strings that this one has already.
-                let clear =
+                let with_margin =
                     (by_ceiling.min(self.limits.free_bytes / 8) / 4 * 3).saturating_sub(self.base_bytes);
-                clear.min(self.limits.clear().memory_bytes_max)
+                with_margin.min(self.limits.with_margin().memory_bytes_max)
             }
         }
     }
@@ -83,7 +83,7 @@ impl Heap {
     }
 
     /// Which limit a run has reached whose heap is full.
-    pub(crate) fn why_full(&self, retained_bytes: usize) -> Abort {
+    pub(crate) fn abort_reason(&self, retained_bytes: usize) -> Abort {
         let is_ceiling = self.free_bytes(retained_bytes) / 2 < self.limits.memory_bytes_max;
         if is_ceiling { Abort::Ceiling } else { Abort::Memory }
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use mlua::{Lua, LuaString, Result, Table, Value};
 
-use crate::codec::json::{self, Invalid, Switches};
+use crate::codec::json::{self, JsonOptions, NonFinite};
 use crate::codec::number::format_g;
 use crate::v1::arguments::{Arguments, number_of, type_name};
 use crate::v1::meter::{Meter, SharedMeter};
@@ -20,10 +20,10 @@ mod decode;
 /// Steps for a library with switches of its own.
 const NEW_STEPS: usize = 2000;
 
-pub(crate) type SharedSwitches = Rc<Cell<Switches>>;
+pub(crate) type SharedJsonOptions = Rc<Cell<JsonOptions>>;
 
 /// Makes the library.
-pub(crate) fn library(lua: &Lua, meter: &SharedMeter, switches: &SharedSwitches) -> Result<Table> {
+pub(crate) fn library(lua: &Lua, meter: &SharedMeter, switches: &SharedJsonOptions) -> Result<Table> {
     let library = lua.create_table()?;
     library.raw_set("_NAME", "cjson")?;
     library.raw_set("_VERSION", "2.1.0")?;
@@ -37,15 +37,15 @@ pub(crate) fn library(lua: &Lua, meter: &SharedMeter, switches: &SharedSwitches)
     let shared = meter.clone();
     let new = move |lua: &Lua, ()| {
         raise::charge(&shared, NEW_STEPS)?;
-        self::library(lua, &shared, &SharedSwitches::default())
+        self::library(lua, &shared, &SharedJsonOptions::default())
     };
     library.raw_set("new", lua.create_function(new)?)?;
-    install_switches(lua, &library, switches)?;
+    install_options(lua, &library, switches)?;
     Ok(library)
 }
 
-fn install_switches(lua: &Lua, library: &Table, switches: &SharedSwitches) -> Result<()> {
-    type Field = fn(&mut Switches) -> &mut i64;
+fn install_options(lua: &Lua, library: &Table, switches: &SharedJsonOptions) -> Result<()> {
+    type Field = fn(&mut JsonOptions) -> &mut i64;
     let numbers: [(&'static str, i64, Field); 3] = [
         ("encode_max_depth", i64::from(i32::MAX), |switches| &mut switches.encode_depth_max),
         ("decode_max_depth", 1000, |switches| &mut switches.decode_depth_max),
@@ -64,7 +64,7 @@ fn install_switches(lua: &Lua, library: &Table, switches: &SharedSwitches) -> Re
     let cell = switches.clone();
     let sparse = move |lua: &Lua, args: Arguments| {
         let mut switches = cell.get();
-        if let Some(convert) = truth(lua, &args, "encode_sparse_array")? {
+        if let Some(convert) = boolean_option(lua, &args, "encode_sparse_array")? {
             switches.sparse_convert = convert;
         }
         let range = 0..=i64::from(i32::MAX);
@@ -77,7 +77,7 @@ fn install_switches(lua: &Lua, library: &Table, switches: &SharedSwitches) -> Re
     let cell = switches.clone();
     let keep = move |lua: &Lua, args: Arguments| {
         let mut switches = cell.get();
-        if let Some(keep) = truth(lua, &args, "encode_keep_buffer")? {
+        if let Some(keep) = boolean_option(lua, &args, "encode_keep_buffer")? {
             switches.keep_buffer = keep;
         }
         cell.set(switches);
@@ -90,23 +90,23 @@ fn install_switches(lua: &Lua, library: &Table, switches: &SharedSwitches) -> Re
         if let Some(Value::String(word)) = args.get(1) {
             if word.as_bytes() != b"null" {
                 let what = format!("invalid option '{}'", word.to_string_lossy());
-                return Err(Arguments::bad(lua, "encode_invalid_numbers", 1, &what));
+                return Err(Arguments::bad_argument(lua, "encode_invalid_numbers", 1, &what));
             }
-            switches.encode_invalid = Invalid::Null;
-        } else if let Some(written) = truth(lua, &args, "encode_invalid_numbers")? {
-            switches.encode_invalid = if written { Invalid::Written } else { Invalid::Refused };
+            switches.encode_invalid = NonFinite::Null;
+        } else if let Some(written) = boolean_option(lua, &args, "encode_invalid_numbers")? {
+            switches.encode_invalid = if written { NonFinite::Written } else { NonFinite::Rejected };
         }
         cell.set(switches);
         Ok(match switches.encode_invalid {
-            Invalid::Null => Value::String(lua.create_string("null")?),
-            other => Value::Boolean(other == Invalid::Written),
+            NonFinite::Null => Value::String(lua.create_string("null")?),
+            other => Value::Boolean(other == NonFinite::Written),
         })
     };
     library.raw_set("encode_invalid_numbers", lua.create_function(encode_invalid)?)?;
     let cell = switches.clone();
     let decode_invalid = move |lua: &Lua, args: Arguments| {
         let mut switches = cell.get();
-        if let Some(read) = truth(lua, &args, "decode_invalid_numbers")? {
+        if let Some(read) = boolean_option(lua, &args, "decode_invalid_numbers")? {
             switches.decode_invalid = read;
         }
         cell.set(switches);
@@ -127,14 +127,14 @@ fn set_number(
         let value = args.integer(lua, name, number)?;
         if !range.contains(&value) {
             let what = format!("expected integer between {} and {}", range.start(), range.end());
-            return Err(Arguments::bad(lua, name, number, &what));
+            return Err(Arguments::bad_argument(lua, name, number, &what));
         }
         *field = value;
     }
     Ok(())
 }
 
-fn truth(lua: &Lua, args: &Arguments, name: &str) -> Result<Option<bool>> {
+fn boolean_option(lua: &Lua, args: &Arguments, name: &str) -> Result<Option<bool>> {
     match args.get(1) {
         None | Some(Value::Nil) => Ok(None),
         Some(Value::Boolean(truth)) => Ok(Some(*truth)),
@@ -142,14 +142,14 @@ fn truth(lua: &Lua, args: &Arguments, name: &str) -> Result<Option<bool>> {
         Some(Value::String(word)) if word.as_bytes() == b"off" => Ok(Some(false)),
         Some(other) => {
             let what = format!("invalid option '{}'", type_name(other));
-            Err(Arguments::bad(lua, name, 1, &what))
+            Err(Arguments::bad_argument(lua, name, 1, &what))
         }
     }
 }
 
-fn encode(lua: &Lua, meter: &Meter, switches: Switches, args: &Arguments) -> Result<LuaString> {
+fn encode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arguments) -> Result<LuaString> {
     if args.len() != 1 {
-        return Err(Arguments::bad(lua, "encode", 1, "expected 1 argument"));
+        return Err(Arguments::bad_argument(lua, "encode", 1, "expected 1 argument"));
     }
     meter.begin_copies();
     let mut writer = Writer { lua, meter, switches, out: Vec::new() };
@@ -170,12 +170,12 @@ fn table_end(open: Option<&Open>) -> u8 {
 struct Writer<'a> {
     lua: &'a Lua,
     meter: &'a Meter,
-    switches: Switches,
+    switches: JsonOptions,
     out: Vec<u8>,
 }
 
 impl Writer<'_> {
-    fn refuse<T>(&self, value: &Value, why: &str) -> Result<T> {
+    fn cannot_serialise<T>(&self, value: &Value, why: &str) -> Result<T> {
         let name = type_name(value);
         Err(raise::text(self.lua, format!("Cannot serialise {name}: {why}")))
     }
@@ -248,7 +248,7 @@ impl Writer<'_> {
             }
             other => match number_of(other) {
                 Some(number) => self.number(number, other)?,
-                None => return self.refuse(other, "type not supported"),
+                None => return self.cannot_serialise(other, "type not supported"),
             },
         }
         Ok(())
@@ -262,7 +262,7 @@ impl Writer<'_> {
                 self.number(number, key)?;
                 self.out.push(b'"');
             }
-            _ => return self.refuse(key, "table key must be a number or string"),
+            _ => return self.cannot_serialise(key, "table key must be a number or string"),
         }
         self.out.push(b':');
         Ok(())
@@ -286,23 +286,23 @@ impl Writer<'_> {
         match sparse {
             false => Ok(Some(most as usize)),
             true if self.switches.sparse_convert => Ok(None),
-            true => self.refuse(&Value::Table(table.clone()), "excessively sparse array"),
+            true => self.cannot_serialise(&Value::Table(table.clone()), "excessively sparse array"),
         }
     }
 
     fn number(&mut self, number: f64, value: &Value) -> Result<()> {
         if !number.is_finite() {
             match self.switches.encode_invalid {
-                Invalid::Refused => return self.refuse(value, "must not be NaN or Inf"),
-                Invalid::Null => {
+                NonFinite::Rejected => return self.cannot_serialise(value, "must not be NaN or Inf"),
+                NonFinite::Null => {
                     self.out.extend_from_slice(b"null");
                     return Ok(());
                 }
-                Invalid::Written if number.is_nan() => {
+                NonFinite::Written if number.is_nan() => {
                     self.out.extend_from_slice(b"nan");
                     return Ok(());
                 }
-                Invalid::Written => {}
+                NonFinite::Written => {}
             }
         }
         let text = format_g(number, self.switches.number_digits as usize);

@@ -30,34 +30,34 @@ pub(crate) fn register_function(
         };
         let (function, callback) = match args.values() {
             [Value::Table(named)] => named_arguments(lua, &meter, named)?,
-            [_] => return refuse(
+            [_] => return reject(
                 "calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).",
             ),
             [name, callback] => positional_arguments(name, callback)?,
-            _ => return refuse("wrong number of arguments to redis.register_function"),
+            _ => return reject("wrong number of arguments to redis.register_function"),
         };
         if registered.iter().any(|(known, _)| known.name == function.name) {
-            return refuse("Function already exists in the library");
+            return reject("Function already exists in the library");
         }
         registered.push((function, callback));
         Ok(())
     })
 }
 
-fn refuse<T>(text: &str) -> Result<T> {
+fn reject<T>(text: &str) -> Result<T> {
     Err(raise::reply(format!("ERR {text}")))
 }
 
 fn function_name(name: &[u8]) -> Result<String> {
-    valid_name(name).map_or_else(|| refuse(BAD_NAME), Ok)
+    valid_name(name).map_or_else(|| reject(BAD_NAME), Ok)
 }
 
 fn positional_arguments(name: &Value, callback: &Value) -> Result<(Function, mlua::Function)> {
     let Some(name) = coerced_bytes(name) else {
-        return refuse("first argument to redis.register_function must be a string");
+        return reject("first argument to redis.register_function must be a string");
     };
     let Value::Function(callback) = callback else {
-        return refuse("second argument to redis.register_function must be a function");
+        return reject("second argument to redis.register_function must be a function");
     };
     let name = function_name(&name)?;
     Ok((Function { name, description: None, flags: Flags::default() }, callback.clone()))
@@ -69,13 +69,13 @@ fn named_arguments(lua: &Lua, meter: &Meter, named: &Table) -> Result<(Function,
         let key = key.to_lua(lua)?;
         let value: Value = named.raw_get(&key)?;
         let Some(key) = coerced_bytes(&key) else {
-            return refuse("named argument key given to redis.register_function is not a string");
+            return reject("named argument key given to redis.register_function is not a string");
         };
         match key.to_ascii_lowercase().as_slice() {
             b"function_name" => match coerced_bytes(&value) {
                 Some(bytes) => name = Some(bytes),
                 None => {
-                    return refuse(
+                    return reject(
                         "function_name argument given to redis.register_function must be a string",
                     );
                 }
@@ -83,29 +83,29 @@ fn named_arguments(lua: &Lua, meter: &Meter, named: &Table) -> Result<(Function,
             b"description" => match coerced_bytes(&value) {
                 Some(bytes) => description = Some(bytes),
                 None => {
-                    return refuse("description argument given to redis.register_function must be a string");
+                    return reject("description argument given to redis.register_function must be a string");
                 }
             },
             b"callback" => match value {
                 Value::Function(function) => callback = Some(function),
-                _ => return refuse("callback argument given to redis.register_function must be a function"),
+                _ => return reject("callback argument given to redis.register_function must be a function"),
             },
             b"flags" => match value {
                 Value::Table(list) => flags = read_flags(&list)?,
                 _ => {
-                    return refuse(
+                    return reject(
                         "flags argument to redis.register_function must be a table representing function flags",
                     );
                 }
             },
-            _ => return refuse("unknown argument given to redis.register_function"),
+            _ => return reject("unknown argument given to redis.register_function"),
         }
     }
     let Some(name) = name else {
-        return refuse("redis.register_function must get a function name argument");
+        return reject("redis.register_function must get a function name argument");
     };
     let Some(callback) = callback else {
-        return refuse("redis.register_function must get a callback argument");
+        return reject("redis.register_function must get a callback argument");
     };
     Ok((Function { name: function_name(&name)?, description, flags }, callback))
 }
@@ -119,7 +119,7 @@ fn read_flags(list: &Table) -> Result<Flags> {
         }
         match coerced_bytes(&value).and_then(|name| Flag::named(&name.to_ascii_lowercase())) {
             Some(flag) => flags = flags.with(flag),
-            None => return refuse("unknown flag given"),
+            None => return reject("unknown flag given"),
         }
     }
     Ok(flags)

@@ -11,18 +11,18 @@ use std::rc::Rc;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, VmState};
 
-use crate::random::Chance;
+use crate::random::Rand48;
 use crate::shebang;
 use crate::v1::api::SharedProtocol;
-use crate::v1::json::SharedSwitches;
+use crate::v1::json::SharedJsonOptions;
 use crate::v1::library::SharedRegistered;
 use crate::v1::meter::{Meter, SharedMeter};
 use crate::v1::raise;
-use crate::v1::raise::Answers;
-use crate::v1::sandbox::{self, World, compile_error};
+use crate::v1::raise::CommandErrors;
+use crate::v1::sandbox::{self, Sandbox, compile_error};
 
 /// The instructions between two looks at the budget.
-const STEPS_PER_LOOK: u32 = 1000;
+const STEPS_PER_CHECK: u32 = 1000;
 /// Compiled functions that a machine keeps, and the bytes of their code.
 const FUNCTIONS_MAX: usize = 2000;
 const CODE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -32,21 +32,21 @@ const GARBAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// What the libraries share with the run under way.
 pub(crate) struct Shared {
     pub(crate) meter: SharedMeter,
-    pub(crate) chance: Rc<Chance>,
-    pub(crate) switches: SharedSwitches,
+    pub(crate) rng: Rc<Rand48>,
+    pub(crate) json_options: SharedJsonOptions,
     pub(crate) resp3: SharedProtocol,
     pub(crate) registered: SharedRegistered,
     /// The errors that commands have answered in this run.
-    pub(crate) answers: Answers,
+    pub(crate) command_errors: CommandErrors,
     /// Whether its result is one of them.
-    pub(crate) passes_on: Cell<bool>,
+    pub(crate) error_propagated: Cell<bool>,
 }
 
 /// A Lua state made ready for scripts.
 pub(crate) struct Machine {
     pub(crate) lua: Lua,
     pub(crate) shared: Rc<Shared>,
-    pub(crate) world: World,
+    pub(crate) sandbox: Sandbox,
     functions: HashMap<String, Function>,
     code_bytes: usize,
     /// Bytes in use after the last collection.
@@ -65,19 +65,19 @@ impl Machine {
     pub(crate) fn new() -> Machine {
         let shared = Rc::new(Shared {
             meter: Rc::new(Meter::default()),
-            chance: Rc::new(Chance::default()),
-            switches: Rc::new(Cell::default()),
+            rng: Rc::new(Rand48::default()),
+            json_options: Rc::new(Cell::default()),
             resp3: Rc::new(Cell::new(false)),
             registered: Rc::new(RefCell::new(None)),
-            answers: Answers::default(),
-            passes_on: Cell::new(false),
+            command_errors: CommandErrors::default(),
+            error_propagated: Cell::new(false),
         });
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new()).expect("these libraries are safe");
         let world =
             sandbox::build(&lua, &shared).expect("the prelude is tested, and memory is not limited yet");
         let mut machine =
-            Machine { lua, shared, world, functions: HashMap::new(), code_bytes: 0, clean_bytes: 0 };
+            Machine { lua, shared, sandbox: world, functions: HashMap::new(), code_bytes: 0, clean_bytes: 0 };
         machine.collect();
         machine
     }
@@ -86,12 +86,12 @@ impl Machine {
     /// on what ran before, which is not the same on every node, and `os.clock` shows it.
     pub(crate) fn count_instructions(&self) {
         let meter = self.shared.meter.clone();
-        let look = move |_: &Lua, _: &mlua::debug::Debug| {
-            raise::charge(&meter, STEPS_PER_LOOK as usize).map(|()| VmState::Continue)
+        let hook = move |_: &Lua, _: &mlua::debug::Debug| {
+            raise::charge(&meter, STEPS_PER_CHECK as usize).map(|()| VmState::Continue)
         };
         // Threads of a script inherit the hook.
         self.lua
-            .set_global_hook(HookTriggers::new().every_nth_instruction(STEPS_PER_LOOK), look)
+            .set_global_hook(HookTriggers::new().every_nth_instruction(STEPS_PER_CHECK), hook)
             .expect("a hook that counts can be set");
     }
 
@@ -105,8 +105,8 @@ impl Machine {
             Kind::Library => format!("l{sha}"),
         };
         let (chunk_name, environment) = match kind {
-            Kind::Script => ("@user_script", &self.world.globals),
-            Kind::Library => ("@user_function", &self.world.library_globals),
+            Kind::Script => ("@user_script", &self.sandbox.globals),
+            Kind::Library => ("@user_function", &self.sandbox.library_globals),
         };
         if let Some(function) = self.functions.get(&name) {
             // A run may have given it others.
@@ -129,7 +129,7 @@ impl Machine {
     }
 
     /// After a run: frees its garbage once there is enough of it.
-    pub(crate) fn tidy(&mut self) {
+    pub(crate) fn collect_if_needed(&mut self) {
         if self.lua.used_memory() > self.clean_bytes + GARBAGE_BYTES_MAX {
             self.collect();
         }

@@ -8,7 +8,7 @@ use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::v1::arguments::Arguments;
 use crate::v1::meter::{Meter, SharedMeter};
-use crate::v1::pattern::{Capture, Matcher, Trouble};
+use crate::v1::pattern::{Capture, MatchError, Matcher};
 use crate::v1::raise;
 
 /// Puts the functions into the `string` library and the prelude's `native`.
@@ -24,10 +24,10 @@ pub(crate) fn install(lua: &Lua, string: &Table, native: &Table, meter: &SharedM
     Ok(())
 }
 
-fn trouble(lua: &Lua, trouble: Trouble) -> mlua::Error {
-    match trouble {
-        Trouble::Pattern(text) => raise::text(lua, text),
-        Trouble::Steps => raise::ended(),
+fn to_lua_error(lua: &Lua, error: MatchError) -> mlua::Error {
+    match error {
+        MatchError::Pattern(text) => raise::text(lua, text),
+        MatchError::Steps => raise::aborted(),
     }
 }
 
@@ -49,7 +49,8 @@ fn find(lua: &Lua, meter: &Meter, args: &Arguments, is_find: bool) -> Result<Mul
             || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)));
     if plain {
         raise::charge(meter, (subject.len() - start) / 8 + 1)?;
-        let found = find_plain(&subject[start..], pattern, meter).map_err(|error| trouble(lua, error))?;
+        let found =
+            find_plain(&subject[start..], pattern, meter).map_err(|error| to_lua_error(lua, error))?;
         let found = found.map(|at| start + at);
         return Ok(match found {
             Some(at) => [number(at + 1), number(at + pattern.len())].into_iter().collect(),
@@ -83,7 +84,11 @@ fn number(value: usize) -> Value {
     Value::Number(value as f64)
 }
 
-fn find_plain(subject: &[u8], needle: &[u8], meter: &Meter) -> std::result::Result<Option<usize>, Trouble> {
+fn find_plain(
+    subject: &[u8],
+    needle: &[u8],
+    meter: &Meter,
+) -> std::result::Result<Option<usize>, MatchError> {
     let Some((first, rest)) = needle.split_first() else { return Ok(Some(0)) };
     let mut at = 0;
     while let Some(next) = subject[at..].iter().position(|byte| byte == first) {
@@ -92,7 +97,7 @@ fn find_plain(subject: &[u8], needle: &[u8], meter: &Meter) -> std::result::Resu
             return Ok(Some(at));
         }
         if !meter.charge(1 + rest.len() / 8) {
-            return Err(Trouble::Steps);
+            return Err(MatchError::Steps);
         }
         at += 1;
     }
@@ -112,9 +117,9 @@ fn first_match(
     let anchored = pattern.first() == Some(&b'^');
     let mut matcher = Matcher::new(subject, pattern, meter);
     for at in start..=subject.len() {
-        let found = matcher.at(at, usize::from(anchored)).map_err(|error| trouble(lua, error))?;
+        let found = matcher.at(at, usize::from(anchored)).map_err(|error| to_lua_error(lua, error))?;
         if let Some(end) = found {
-            let captures = matcher.captures(at, end).map_err(|error| trouble(lua, error))?;
+            let captures = matcher.captures(at, end).map_err(|error| to_lua_error(lua, error))?;
             let captures = if matcher.has_captures() { captures } else { Vec::new() };
             return Ok(Some((at, end, captures)));
         }
@@ -160,8 +165,8 @@ fn unanchored(
 ) -> Result<Option<Match>> {
     let mut matcher = Matcher::new(subject, pattern, meter);
     for at in start..=subject.len() {
-        if let Some(end) = matcher.at(at, 0).map_err(|error| trouble(lua, error))? {
-            let captures = matcher.captures(at, end).map_err(|error| trouble(lua, error))?;
+        if let Some(end) = matcher.at(at, 0).map_err(|error| to_lua_error(lua, error))? {
+            let captures = matcher.captures(at, end).map_err(|error| to_lua_error(lua, error))?;
             return Ok(Some((at, end, captures)));
         }
     }
@@ -182,16 +187,16 @@ fn replace(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<(LuaString, usi
     let mut out = Vec::with_capacity(subject.len());
     let (mut at, mut count) = (0, 0);
     while (count as i64) < most {
-        let found = matcher.at(at, usize::from(anchored)).map_err(|error| trouble(lua, error))?;
+        let found = matcher.at(at, usize::from(anchored)).map_err(|error| to_lua_error(lua, error))?;
         if let Some(end) = found {
             count += 1;
-            let captures = matcher.captures(at, end).map_err(|error| trouble(lua, error))?;
+            let captures = matcher.captures(at, end).map_err(|error| to_lua_error(lua, error))?;
             let before = out.len();
             add_replacement(lua, meter, &mut out, replacement, subject, (at, end), &captures)?;
             raise::charge(meter, (replacement.len() + out.len() - before) / 8)?;
             if out.len() > crate::Limits::RUN.memory_bytes_max {
-                meter.end(crate::Abort::Memory);
-                return Err(raise::ended());
+                meter.abort(crate::Abort::Memory);
+                return Err(raise::aborted());
             }
         }
         match found {

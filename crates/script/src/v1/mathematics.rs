@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use mlua::{Lua, Result, Table};
 
-use crate::random::Chance;
+use crate::random::Rand48;
 use crate::v1::arguments::Arguments;
 use crate::v1::raise;
 
@@ -12,10 +12,10 @@ type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
 
 /// Replaces functions of the `math` library.
-pub(crate) fn install(lua: &Lua, math: &Table, chance: &Rc<Chance>) -> Result<()> {
-    let shared = chance.clone();
+pub(crate) fn install(lua: &Lua, math: &Table, rng: &Rc<Rand48>) -> Result<()> {
+    let shared = rng.clone();
     math.raw_set("random", lua.create_function(move |lua, args: Arguments| random(lua, &shared, &args))?)?;
-    let shared = chance.clone();
+    let shared = rng.clone();
     let seed = move |lua: &Lua, args: Arguments| {
         shared.seed(args.integer(lua, "randomseed", 1)? as u32);
         Ok(())
@@ -49,25 +49,25 @@ pub(crate) fn install(lua: &Lua, math: &Table, chance: &Rc<Chance>) -> Result<()
     Ok(())
 }
 
-fn random(lua: &Lua, chance: &Chance, args: &Arguments) -> Result<f64> {
+fn random(lua: &Lua, rng: &Rand48, args: &Arguments) -> Result<f64> {
     let limit = f64::from(i32::MAX);
-    let share = f64::from(chance.next() % i32::MAX as u32) / limit;
+    let fraction = f64::from(rng.next() % i32::MAX as u32) / limit;
     let bound = |number| Ok::<f64, mlua::Error>(f64::from(args.integer(lua, "random", number)? as i32));
     match args.len() {
-        0 => Ok(share),
+        0 => Ok(fraction),
         1 => {
             let upper = bound(1)?;
             if upper < 1.0 {
-                return Err(Arguments::bad(lua, "random", 1, "interval is empty"));
+                return Err(Arguments::bad_argument(lua, "random", 1, "interval is empty"));
             }
-            Ok((share * upper).floor() + 1.0)
+            Ok((fraction * upper).floor() + 1.0)
         }
         2 => {
             let (lower, upper) = (bound(1)?, bound(2)?);
             if lower > upper {
-                return Err(Arguments::bad(lua, "random", 2, "interval is empty"));
+                return Err(Arguments::bad_argument(lua, "random", 2, "interval is empty"));
             }
-            Ok((share * (upper - lower + 1.0)).floor() + lower)
+            Ok((fraction * (upper - lower + 1.0)).floor() + lower)
         }
         _ => Err(raise::text(lua, "wrong number of arguments")),
     }

@@ -11,7 +11,7 @@ use crate::{Abort, Limits};
 
 impl Limits {
     /// The bounds below which a run on a used machine needs no second opinion.
-    pub(crate) fn clear(self) -> Limits {
+    pub(crate) fn with_margin(self) -> Limits {
         let (steps_max, memory_bytes_max) = (self.steps_max / 10 * 9, self.memory_bytes_max / 4 * 3);
         Limits { steps_max, memory_bytes_max, ..self }
     }
@@ -23,7 +23,7 @@ pub(crate) struct Meter {
     steps: Cell<u64>,
     steps_max: Cell<u64>,
     command_steps: Cell<usize>,
-    ended: Cell<Option<Abort>>,
+    aborted: Cell<Option<Abort>>,
     /// Bytes that the current library call has copied out of Lua, and their limit.
     copied_bytes: Cell<usize>,
     copied_bytes_max: Cell<usize>,
@@ -36,7 +36,7 @@ impl Meter {
         self.steps.set(0);
         self.steps_max.set(limits.steps_max);
         self.command_steps.set(limits.command_steps);
-        self.ended.set(None);
+        self.aborted.set(None);
         self.limit_copies(limits.free_bytes);
     }
 
@@ -54,7 +54,7 @@ impl Meter {
     pub(crate) fn copy(&self, bytes: usize) -> bool {
         self.copied_bytes.set(self.copied_bytes.get().saturating_add(bytes));
         if self.copied_bytes.get() > self.copied_bytes_max.get() {
-            self.end(Abort::Ceiling);
+            self.abort(Abort::Ceiling);
             return false;
         }
         true
@@ -68,10 +68,10 @@ impl Meter {
     pub(crate) fn charge(&self, steps: usize) -> bool {
         let total = self.steps.get().saturating_add(steps as u64);
         self.steps.set(total);
-        if total > self.steps_max.get() && self.ended.get().is_none() {
-            self.ended.set(Some(Abort::Steps));
+        if total > self.steps_max.get() && self.aborted.get().is_none() {
+            self.aborted.set(Some(Abort::Steps));
         }
-        self.ended.get().is_none()
+        self.aborted.get().is_none()
     }
 
     /// What a command costs by itself.
@@ -83,13 +83,13 @@ impl Meter {
         self.steps.get()
     }
 
-    pub(crate) fn end(&self, why: Abort) {
-        if self.ended.get().is_none() {
-            self.ended.set(Some(why));
+    pub(crate) fn abort(&self, why: Abort) {
+        if self.aborted.get().is_none() {
+            self.aborted.set(Some(why));
         }
     }
 
-    pub(crate) fn ended(&self) -> Option<Abort> {
-        self.ended.get()
+    pub(crate) fn aborted(&self) -> Option<Abort> {
+        self.aborted.get()
     }
 }

@@ -33,7 +33,7 @@ use crate::Abort;
 use crate::Limits;
 use crate::v1::heap::History;
 use crate::v1::machine::{Kind, Machine};
-use crate::v1::run::{Conversation, Job};
+use crate::v1::run::{Job, Transcript};
 use crate::{Call, Function, Host, sha1_hex};
 
 thread_local! {
@@ -61,12 +61,17 @@ pub(crate) fn call(
 ) -> Result<(), Abort> {
     let Call { sha, code, keys, args, limits } = call;
     let (kind, name) = function.map_or((Kind::Script, sha), |name| (Kind::Library, name));
-    decide(&Job { kind, sha, code, name, keys, args }, limits, host, reply)
+    run_with_retry(&Job { kind, sha, code, name, keys, args }, limits, host, reply)
 }
 
-fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Abort> {
-    let conversation = Conversation::new(host);
-    let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &conversation, reply));
+fn run_with_retry(
+    job: &Job<'_>,
+    limits: Limits,
+    host: &mut dyn Host,
+    reply: &mut Reply,
+) -> Result<(), Abort> {
+    let transcript = Transcript::new(host);
+    let first = with_machine(|machine| run::run(machine, job, limits, History::Used, &transcript, reply));
     let Err(abort) = first else { return Ok(()) };
     // Its heap is freed before the second run allocates the same again.
     MACHINE.set(None);
@@ -74,7 +79,7 @@ fn decide(job: &Job<'_>, limits: Limits, host: &mut dyn Host, reply: &mut Reply)
         return first;
     }
     let mut fresh = Machine::new();
-    run::run(&mut fresh, job, limits, History::Fresh, &conversation, reply)?;
+    run::run(&mut fresh, job, limits, History::Fresh, &transcript, reply)?;
     MACHINE.set(Some(fresh));
     Ok(())
 }
@@ -105,9 +110,9 @@ fn register(
     run::begin(machine, 0, Limits::LOAD, history);
     let result = run::registered(machine, &function);
     let _ = machine.lua.set_memory_limit(0);
-    if let Some(ended) = machine.shared.meter.ended() {
+    if let Some(ended) = machine.shared.meter.aborted() {
         return Err(ended);
     }
-    machine.tidy();
+    machine.collect_if_needed();
     Ok(result)
 }

@@ -45,7 +45,7 @@ pub(crate) fn library(lua: &Lua, meter: &SharedMeter) -> Result<Table> {
 
 fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
     if args.len() == 0 {
-        return Err(Arguments::bad(lua, "pack", 0, "MessagePack pack needs input."));
+        return Err(Arguments::bad_argument(lua, "pack", 0, "MessagePack pack needs input."));
     }
     let mut out = Vec::new();
     meter.begin_copies();

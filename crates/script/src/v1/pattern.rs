@@ -14,7 +14,7 @@ const ESCAPE: u8 = b'%';
 
 /// Why a match was given up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum MatchError {
     /// The pattern makes no sense, in Lua's words.
     Pattern(&'static str),
     /// The run has no steps left.
@@ -31,7 +31,7 @@ pub(crate) enum Capture {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Open {
+enum CaptureState {
     Unclosed,
     Position,
     Closed(usize),
@@ -42,11 +42,11 @@ pub(crate) struct Matcher<'a> {
     subject: &'a [u8],
     pattern: &'a [u8],
     meter: &'a Meter,
-    captures: Vec<(usize, Open)>,
+    captures: Vec<(usize, CaptureState)>,
     depth: usize,
 }
 
-type Found = Result<Option<usize>, Trouble>;
+type Found = Result<Option<usize>, MatchError>;
 
 impl<'a> Matcher<'a> {
     pub(crate) fn new(subject: &'a [u8], pattern: &'a [u8], meter: &'a Meter) -> Matcher<'a> {
@@ -61,7 +61,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// The captures of the last match; the whole match if the pattern has none.
-    pub(crate) fn captures(&self, start: usize, end: usize) -> Result<Vec<Capture>, Trouble> {
+    pub(crate) fn captures(&self, start: usize, end: usize) -> Result<Vec<Capture>, MatchError> {
         if self.captures.is_empty() {
             return Ok(vec![Capture::Span(start, end)]);
         }
@@ -73,22 +73,22 @@ impl<'a> Matcher<'a> {
         !self.captures.is_empty()
     }
 
-    fn capture(&self, i: usize) -> Result<Capture, Trouble> {
+    fn capture(&self, i: usize) -> Result<Capture, MatchError> {
         match self.captures[i] {
-            (start, Open::Closed(len)) => Ok(Capture::Span(start, start + len)),
-            (start, Open::Position) => Ok(Capture::Position(start)),
-            (_, Open::Unclosed) => Err(Trouble::Pattern("unfinished capture")),
+            (start, CaptureState::Closed(len)) => Ok(Capture::Span(start, start + len)),
+            (start, CaptureState::Position) => Ok(Capture::Position(start)),
+            (_, CaptureState::Unclosed) => Err(MatchError::Pattern("unfinished capture")),
         }
     }
 
-    fn step(&self) -> Result<(), Trouble> {
-        if self.meter.charge(1) { Ok(()) } else { Err(Trouble::Steps) }
+    fn step(&self) -> Result<(), MatchError> {
+        if self.meter.charge(1) { Ok(()) } else { Err(MatchError::Steps) }
     }
 
     fn run(&mut self, s: usize, p: usize) -> Found {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(Trouble::Pattern("pattern too complex"));
+            return Err(MatchError::Pattern("pattern too complex"));
         }
         let found = self.run_items(s, p);
         self.depth -= 1;
@@ -101,8 +101,8 @@ impl<'a> Matcher<'a> {
             self.step()?;
             match self.pattern.get(p..) {
                 None | Some([]) => return Ok(Some(s)),
-                Some([b'(', b')', ..]) => return self.open(s, p + 2, Open::Position),
-                Some([b'(', ..]) => return self.open(s, p + 1, Open::Unclosed),
+                Some([b'(', b')', ..]) => return self.open(s, p + 2, CaptureState::Position),
+                Some([b'(', ..]) => return self.open(s, p + 1, CaptureState::Unclosed),
                 Some([b')', ..]) => return self.close(s, p + 1),
                 Some([b'$']) => return Ok((s == self.subject.len()).then_some(s)),
                 Some([ESCAPE, b'b', ..]) => match self.balance(s, p + 2)? {
@@ -112,7 +112,7 @@ impl<'a> Matcher<'a> {
                 Some([ESCAPE, b'f', ..]) => {
                     p += 2;
                     if self.pattern.get(p) != Some(&b'[') {
-                        return Err(Trouble::Pattern("missing '[' after '%f' in pattern"));
+                        return Err(MatchError::Pattern("missing '[' after '%f' in pattern"));
                     }
                     let end = self.class_end(p)?;
                     let before = if s == 0 { 0 } else { self.subject[s - 1] };
@@ -137,11 +137,15 @@ impl<'a> Matcher<'a> {
                             }
                             p = end + 1;
                         }
-                        Some(b'*') => return self.most(s, p, end),
+                        Some(b'*') => return self.max_expand(s, p, end),
                         Some(b'+') => {
-                            return if self.single(s, p, end)? { self.most(s + 1, p, end) } else { Ok(None) };
+                            return if self.single(s, p, end)? {
+                                self.max_expand(s + 1, p, end)
+                            } else {
+                                Ok(None)
+                            };
                         }
-                        Some(b'-') => return self.least(s, p, end),
+                        Some(b'-') => return self.min_expand(s, p, end),
                         _ if self.single(s, p, end)? => (s, p) = (s + 1, end),
                         _ => return Ok(None),
                     }
@@ -151,7 +155,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// As many as there are, then fewer.
-    fn most(&mut self, s: usize, p: usize, end: usize) -> Found {
+    fn max_expand(&mut self, s: usize, p: usize, end: usize) -> Found {
         let mut count = 0;
         while self.single(s + count, p, end)? {
             count += 1;
@@ -168,7 +172,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// None, then more.
-    fn least(&mut self, mut s: usize, p: usize, end: usize) -> Found {
+    fn min_expand(&mut self, mut s: usize, p: usize, end: usize) -> Found {
         loop {
             if let Some(found) = self.run(s, end + 1)? {
                 return Ok(Some(found));
@@ -180,9 +184,9 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    fn open(&mut self, s: usize, p: usize, what: Open) -> Found {
+    fn open(&mut self, s: usize, p: usize, what: CaptureState) -> Found {
         if self.captures.len() >= CAPTURES_MAX {
-            return Err(Trouble::Pattern("too many captures"));
+            return Err(MatchError::Pattern("too many captures"));
         }
         self.captures.push((s, what));
         let level = self.captures.len();
@@ -194,19 +198,19 @@ impl<'a> Matcher<'a> {
     }
 
     fn close(&mut self, s: usize, p: usize) -> Found {
-        let open = self.captures.iter().rposition(|(_, open)| matches!(open, Open::Unclosed));
-        let level = open.ok_or(Trouble::Pattern("invalid pattern capture"))?;
-        self.captures[level].1 = Open::Closed(s - self.captures[level].0);
+        let open = self.captures.iter().rposition(|(_, open)| matches!(open, CaptureState::Unclosed));
+        let level = open.ok_or(MatchError::Pattern("invalid pattern capture"))?;
+        self.captures[level].1 = CaptureState::Closed(s - self.captures[level].0);
         let found = self.run(s, p)?;
         if found.is_none() {
-            self.captures[level].1 = Open::Unclosed;
+            self.captures[level].1 = CaptureState::Unclosed;
         }
         Ok(found)
     }
 
     fn balance(&mut self, s: usize, p: usize) -> Found {
         let Some([open, close]) = self.pattern.get(p..p + 2) else {
-            return Err(Trouble::Pattern("unbalanced pattern"));
+            return Err(MatchError::Pattern("unbalanced pattern"));
         };
         if self.subject.get(s) != Some(open) {
             return Ok(None);
@@ -228,21 +232,21 @@ impl<'a> Matcher<'a> {
 
     fn back_reference(&mut self, s: usize, digit: u8) -> Found {
         let level = usize::from(digit).wrapping_sub(usize::from(b'1'));
-        let Some((start, Open::Closed(len))) = self.captures.get(level).copied() else {
-            return Err(Trouble::Pattern("invalid capture index"));
+        let Some((start, CaptureState::Closed(len))) = self.captures.get(level).copied() else {
+            return Err(MatchError::Pattern("invalid capture index"));
         };
         if !self.meter.charge(len) {
-            return Err(Trouble::Steps);
+            return Err(MatchError::Steps);
         }
         let captured = &self.subject[start..start + len];
         Ok(self.subject[s..].starts_with(captured).then_some(s + len))
     }
 
     /// Where the item that begins at `p` ends.
-    fn class_end(&self, p: usize) -> Result<usize, Trouble> {
+    fn class_end(&self, p: usize) -> Result<usize, MatchError> {
         match self.pattern[p] {
             ESCAPE if p + 1 >= self.pattern.len() => {
-                Err(Trouble::Pattern("malformed pattern (ends with '%')"))
+                Err(MatchError::Pattern("malformed pattern (ends with '%')"))
             }
             ESCAPE => Ok(p + 2),
             b'[' => {
@@ -267,7 +271,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Whether the subject's character at `s` is one of the item's.
-    fn single(&self, s: usize, p: usize, end: usize) -> Result<bool, Trouble> {
+    fn single(&self, s: usize, p: usize, end: usize) -> Result<bool, MatchError> {
         self.step()?;
         let Some(byte) = self.subject.get(s).copied() else { return Ok(false) };
         match self.pattern[p] {
@@ -279,9 +283,9 @@ impl<'a> Matcher<'a> {
     }
 
     /// Whether a character is in the set between `[` at `p` and `]` at `last`.
-    fn in_set(&self, byte: u8, p: usize, last: usize) -> Result<bool, Trouble> {
+    fn in_set(&self, byte: u8, p: usize, last: usize) -> Result<bool, MatchError> {
         if !self.meter.charge((last - p) / 4) {
-            return Err(Trouble::Steps);
+            return Err(MatchError::Steps);
         }
         let mut at = p + 1;
         let negated = self.pattern[at] == b'^';
@@ -310,7 +314,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-const MISSING_BRACKET: Trouble = Trouble::Pattern("malformed pattern (missing ']')");
+const MISSING_BRACKET: MatchError = MatchError::Pattern("malformed pattern (missing ']')");
 
 /// Whether a character is of a class such as `%d`; of another character, whether it is that one.
 fn in_class(byte: u8, class: u8) -> bool {
@@ -335,7 +339,7 @@ mod tests {
     use super::*;
     use crate::Limits;
 
-    fn find(subject: &str, pattern: &str) -> Result<Option<(usize, usize)>, Trouble> {
+    fn find(subject: &str, pattern: &str) -> Result<Option<(usize, usize)>, MatchError> {
         let meter = Meter::default();
         meter.begin(Limits { steps_max: 100_000, ..Limits::RUN });
         let mut matcher = Matcher::new(subject.as_bytes(), pattern.as_bytes(), &meter);
@@ -371,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_patterns_are_told() {
+    fn malformed_patterns_are_reported() {
         for (pattern, text) in [
             ("[a", "malformed pattern (missing ']')"),
             ("%", "malformed pattern (ends with '%')"),
@@ -381,16 +385,16 @@ mod tests {
             ("%f", "missing '[' after '%f' in pattern"),
             ("%b", "unbalanced pattern"),
         ] {
-            assert_eq!(find("aaa", pattern), Err(Trouble::Pattern(text)), "{pattern}");
+            assert_eq!(find("aaa", pattern), Err(MatchError::Pattern(text)), "{pattern}");
         }
-        assert_eq!(find("a", &"(".repeat(40)), Err(Trouble::Pattern("too many captures")));
+        assert_eq!(find("a", &"(".repeat(40)), Err(MatchError::Pattern("too many captures")));
         let deep = format!("{}{}", "a".repeat(400), "x");
-        assert_eq!(find(&deep, &"a?".repeat(300)), Err(Trouble::Pattern("pattern too complex")));
+        assert_eq!(find(&deep, &"a?".repeat(300)), Err(MatchError::Pattern("pattern too complex")));
     }
 
     #[test]
     fn a_pattern_that_explodes_runs_out_of_steps() {
         let subject = "a".repeat(60);
-        assert_eq!(find(&subject, &format!("{}b", "a-".repeat(28))), Err(Trouble::Steps));
+        assert_eq!(find(&subject, &format!("{}b", "a-".repeat(28))), Err(MatchError::Steps));
     }
 }

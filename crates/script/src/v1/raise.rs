@@ -26,7 +26,7 @@ pub(crate) enum Raised {
     /// A table with the field `err`.
     Reply(Vec<u8>),
     /// The same, where it is what a command has answered.
-    Answer(Vec<u8>),
+    CommandError(Vec<u8>),
     /// The run has ended; nothing catches it.
     Ended,
 }
@@ -34,7 +34,7 @@ pub(crate) enum Raised {
 impl fmt::Display for Raised {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Raised::Text(text) | Raised::Reply(text) | Raised::Answer(text) => {
+            Raised::Text(text) | Raised::Reply(text) | Raised::CommandError(text) => {
                 f.write_str(&String::from_utf8_lossy(text))
             }
             Raised::Ended => f.write_str("the script was ended"),
@@ -46,7 +46,7 @@ impl std::error::Error for Raised {}
 
 /// An error string, with the place of the calling Lua function before it as C functions put it there.
 pub(crate) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
-    let mut out = place(lua, 1).into_bytes();
+    let mut out = location(lua, 1).into_bytes();
     out.extend_from_slice(message.as_ref());
     Error::external(Raised::Text(out))
 }
@@ -57,47 +57,47 @@ pub(crate) fn reply(message: impl Into<Vec<u8>>) -> Error {
 }
 
 /// The error that a command has answered, as `redis.call` raises it.
-pub(crate) fn answer(message: impl Into<Vec<u8>>) -> Error {
-    Error::external(Raised::Answer(message.into()))
+pub(crate) fn command_error(message: impl Into<Vec<u8>>) -> Error {
+    Error::external(Raised::CommandError(message.into()))
 }
 
 /// The tables in which a script has got the errors of its commands. Redis marks them with a field. Here they are known by
 /// where they lie: that takes no memory of Lua, and no script can see it.
 #[derive(Debug, Default)]
-pub(crate) struct Answers(RefCell<Vec<*const c_void>>);
+pub(crate) struct CommandErrors(RefCell<Vec<*const c_void>>);
 
-impl Answers {
-    pub(crate) fn forget(&self) {
+impl CommandErrors {
+    pub(crate) fn clear(&self) {
         self.0.take();
     }
 
-    pub(crate) fn note(&self, table: &Table) {
+    pub(crate) fn insert(&self, table: &Table) {
         self.0.borrow_mut().push(table.to_pointer());
     }
 
     /// Whether a value is one of them. Nothing is freed while a script runs, so no other table has come to its place.
-    pub(crate) fn has(&self, value: &Value) -> bool {
+    pub(crate) fn contains(&self, value: &Value) -> bool {
         value.as_table().is_some_and(|table| self.0.borrow().contains(&table.to_pointer()))
     }
 }
 
 /// The end of the run.
-pub(crate) fn ended() -> Error {
+pub(crate) fn aborted() -> Error {
     Error::external(Raised::Ended)
 }
 
 /// Counts steps, or ends the run.
 pub(crate) fn charge(meter: &Meter, steps: usize) -> mlua::Result<()> {
-    if meter.charge(steps) { Ok(()) } else { Err(ended()) }
+    if meter.charge(steps) { Ok(()) } else { Err(aborted()) }
 }
 
 /// Counts bytes that are about to be copied out of Lua, or ends the run.
 pub(crate) fn copy(meter: &Meter, bytes: usize) -> mlua::Result<()> {
-    if meter.copy(bytes) { Ok(()) } else { Err(ended()) }
+    if meter.copy(bytes) { Ok(()) } else { Err(aborted()) }
 }
 
 /// `user_script:1: `, or nothing where the caller is no Lua function.
-fn place(lua: &Lua, level: usize) -> String {
+fn location(lua: &Lua, level: usize) -> String {
     let found = lua.inspect_stack(level, |frame| {
         let line = frame.current_line()?;
         let source = frame.source().short_src?.into_owned();
@@ -107,7 +107,7 @@ fn place(lua: &Lua, level: usize) -> String {
 }
 
 /// Source and line of the innermost function of a script.
-pub(crate) fn script_place(lua: &Lua) -> Option<(String, usize)> {
+pub(crate) fn script_location(lua: &Lua) -> Option<(String, usize)> {
     let mut level = 0;
     loop {
         let found = lua.inspect_stack(level, |frame| {
@@ -131,32 +131,32 @@ const OUT_OF_MEMORY: &[u8] = b"not enough memory";
 ///
 /// # Errors
 /// The run has ended: then the catch does not count.
-pub(crate) fn seen(lua: &Lua, shared: &Shared, caught: Value) -> mlua::Result<Value> {
+pub(crate) fn unwrap_caught(lua: &Lua, shared: &Shared, caught: Value) -> mlua::Result<Value> {
     let meter = &shared.meter;
     if let Value::String(text) = &caught
         && text.as_bytes() == OUT_OF_MEMORY
     {
-        meter.end(Abort::Memory);
+        meter.abort(Abort::Memory);
     }
     let Value::Error(error) = &caught else {
-        return if meter.ended().is_some() { Err(ended()) } else { Ok(caught) };
+        return if meter.aborted().is_some() { Err(aborted()) } else { Ok(caught) };
     };
     // Raising through Rust costs far more than the instructions around it.
     meter.charge(CAUGHT_STEPS);
     let raised = raised(error);
     if raised.is_none() && is_out_of_memory(error) {
-        meter.end(Abort::Memory);
+        meter.abort(Abort::Memory);
     }
     match raised {
-        _ if meter.ended().is_some() => Err(ended()),
+        _ if meter.aborted().is_some() => Err(aborted()),
         Some(Raised::Text(text)) => Ok(Value::String(lua.create_string(text)?)),
         Some(Raised::Reply(message)) => Ok(Value::Table(error_table(lua, &message)?)),
-        Some(Raised::Answer(message)) => {
+        Some(Raised::CommandError(message)) => {
             let table = error_table(lua, &message)?;
-            shared.answers.note(&table);
+            shared.command_errors.insert(&table);
             Ok(Value::Table(table))
         }
-        Some(Raised::Ended) => Err(ended()),
+        Some(Raised::Ended) => Err(aborted()),
         None => Ok(Value::String(lua.create_string(first_line(&error.to_string()))?)),
     }
 }

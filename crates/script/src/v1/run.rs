@@ -39,34 +39,34 @@ pub(crate) struct Job<'a> {
 }
 
 /// What the host has answered in this run, across machines.
-pub(crate) struct Conversation<'h> {
+pub(crate) struct Transcript<'h> {
     host: RefCell<&'h mut dyn Host>,
     seed: u64,
-    answers: RefCell<Vec<Kept>>,
-    lines: Cell<usize>,
+    replies: RefCell<Vec<RecordedCall>>,
+    log_lines: Cell<usize>,
 }
 
 /// A command that has run.
-struct Kept {
-    answer: Answer,
+struct RecordedCall {
+    reply: Answer,
     /// The steps that it has cost by itself.
     steps: usize,
     /// [`Host::retained_bytes`] after it.
     retained_bytes: usize,
 }
 
-impl<'h> Conversation<'h> {
-    pub(crate) fn new(host: &'h mut dyn Host) -> Conversation<'h> {
+impl<'h> Transcript<'h> {
+    pub(crate) fn new(host: &'h mut dyn Host) -> Transcript<'h> {
         let seed = host.seed();
-        Conversation { host: RefCell::new(host), seed, answers: RefCell::default(), lines: Cell::new(0) }
+        Transcript { host: RefCell::new(host), seed, replies: RefCell::default(), log_lines: Cell::new(0) }
     }
 }
 
 /// How far one machine got with the conversation.
 #[derive(Debug)]
 struct Progress {
-    answers: Cell<usize>,
-    lines: Cell<usize>,
+    replies: Cell<usize>,
+    log_lines: Cell<usize>,
     heap: Heap,
     retained_bytes: Cell<usize>,
 }
@@ -80,7 +80,7 @@ pub(crate) fn run(
     job: &Job<'_>,
     limits: Limits,
     history: History,
-    conversation: &Conversation<'_>,
+    transcript: &Transcript<'_>,
     reply: &mut Reply,
 ) -> Result<(), Abort> {
     let start = reply.len();
@@ -95,23 +95,23 @@ pub(crate) fn run(
         return Err(Abort::Ceiling);
     }
     let shared = machine.shared.clone();
-    let heap = begin(machine, conversation.seed, limits, history);
+    let heap = begin(machine, transcript.seed, limits, history);
     let progress =
-        Progress { answers: Cell::new(0), lines: Cell::new(0), heap, retained_bytes: Cell::new(0) };
-    let result = call(machine, job, &function, conversation, &progress, reply);
+        Progress { replies: Cell::new(0), log_lines: Cell::new(0), heap, retained_bytes: Cell::new(0) };
+    let result = call(machine, job, &function, transcript, &progress, reply);
     // The limit must not strike where nothing expects it.
     let _ = machine.lua.set_memory_limit(0);
     shared.registered.replace(None);
-    shared.answers.forget();
+    shared.command_errors.clear();
     if let Err(error) = &result
         && raise::is_out_of_memory(error)
     {
-        shared.meter.end(Abort::Memory);
+        shared.meter.abort(Abort::Memory);
     }
-    if let Some(ended) = shared.meter.ended() {
+    if let Some(ended) = shared.meter.aborted() {
         reply.truncate(start);
         return Err(if ended == Abort::Memory {
-            heap.why_full(progress.retained_bytes.get())
+            heap.abort_reason(progress.retained_bytes.get())
         } else {
             ended
         });
@@ -121,22 +121,22 @@ pub(crate) fn run(
         let text = error.to_string();
         reply.error(&format!("ERR Error running script {}, {}", job.name, raise::first_line(&text)));
     }
-    if shared.passes_on.get() {
-        conversation.host.borrow_mut().passes_on();
+    if shared.error_propagated.get() {
+        transcript.host.borrow_mut().error_propagated();
     }
-    machine.tidy();
+    machine.collect_if_needed();
     Ok(())
 }
 
 /// Forgets the last run, and sets the bounds of this one.
 pub(crate) fn begin(machine: &Machine, seed: u64, limits: Limits, history: History) -> Heap {
     let shared = &machine.shared;
-    shared.meter.begin(if history == History::Used { limits.clear() } else { limits });
+    shared.meter.begin(if history == History::Used { limits.with_margin() } else { limits });
     machine.count_instructions();
-    shared.chance.seed(seed as u32 ^ (seed >> 32) as u32);
-    shared.switches.set(Default::default());
+    shared.rng.seed(seed as u32 ^ (seed >> 32) as u32);
+    shared.json_options.set(Default::default());
     shared.resp3.set(false);
-    shared.passes_on.set(false);
+    shared.error_propagated.set(false);
     let heap = Heap::new(&machine.lua, limits, history);
     heap.limit(&machine.lua, 0);
     heap
@@ -146,23 +146,21 @@ fn call(
     machine: &Machine,
     job: &Job<'_>,
     function: &Function,
-    conversation: &Conversation<'_>,
+    transcript: &Transcript<'_>,
     progress: &Progress,
     reply: &mut Reply,
 ) -> mlua::Result<()> {
-    let Machine { lua, shared, world, .. } = machine;
+    let Machine { lua, shared, sandbox: world, .. } = machine;
     world.reset.call::<()>(())?;
     lua.scope(|scope| {
-        let ask = |raises: bool| {
-            move |lua: &mlua::Lua, args: Arguments| {
-                command(lua, shared, conversation, progress, &args, raises)
-            }
+        let make_call = |raises: bool| {
+            move |lua: &mlua::Lua, args: Arguments| command(lua, shared, transcript, progress, &args, raises)
         };
-        world.redis.raw_set("call", scope.create_function(ask(true))?)?;
-        world.redis.raw_set("pcall", scope.create_function(ask(false))?)?;
-        let log = |_: &mlua::Lua, args: Arguments| log(shared, conversation, progress, &args);
+        world.redis.raw_set("call", scope.create_function(make_call(true))?)?;
+        world.redis.raw_set("pcall", scope.create_function(make_call(false))?)?;
+        let log = |_: &mlua::Lua, args: Arguments| log(shared, transcript, progress, &args);
         world.redis.raw_set("log", scope.create_function(log)?)?;
-        let check = |_: &mlua::Lua, args: Arguments| may_call(shared, conversation, &args);
+        let check = |_: &mlua::Lua, args: Arguments| may_call(shared, transcript, &args);
         world.redis.raw_set("acl_check_cmd", scope.create_function(check)?)?;
         let keys = strings(lua, job.keys)?;
         let args = strings(lua, job.args)?;
@@ -183,10 +181,10 @@ fn call(
         };
         // Lua calls no handler where memory has run out.
         if !finished && matches!(value, Value::String(_)) {
-            raise::seen(lua, shared, value.clone())?;
+            raise::unwrap_caught(lua, shared, value.clone())?;
         }
         if finished {
-            shared.passes_on.set(shared.answers.has(&value));
+            shared.error_propagated.set(shared.command_errors.contains(&value));
             to_reply(lua, &shared.meter, &value, shared.resp3.get(), reply)
         } else {
             reply.error_bytes(&error_text(job.name, &value)?);
@@ -200,7 +198,7 @@ fn call(
 /// # Errors
 /// The text of the error reply, without its code.
 pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate::Function>, String> {
-    let Machine { lua, shared, world, .. } = machine;
+    let Machine { lua, shared, sandbox: world, .. } = machine;
     let fail = |what: &str| format!("Error registering functions: {what}");
     let run = || {
         world.reset.call::<()>(())?;
@@ -217,7 +215,7 @@ pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate
         Ok((true, _)) => return Ok(registered.into_iter().map(|(function, _)| function).collect()),
         Ok((false, described)) => described,
         Err(error) if raise::is_out_of_memory(&error) => {
-            shared.meter.end(Abort::Memory);
+            shared.meter.abort(Abort::Memory);
             return Err(fail("not enough memory"));
         }
         Err(error) => return Err(fail(raise::first_line(&error.to_string()))),
@@ -230,7 +228,7 @@ pub(crate) fn registered(machine: &Machine, code: &Function) -> Result<Vec<crate
 
 /// Runs a library's code afresh, so that no state of its own outlives a call, and picks the function.
 fn callback(machine: &Machine, code: &Function, name: &str) -> mlua::Result<Result<Function, Value>> {
-    let Machine { shared, world, .. } = machine;
+    let Machine { shared, sandbox: world, .. } = machine;
     shared.registered.replace(Some(Vec::new()));
     world.load_phase.call::<()>(true)?;
     let result: mlua::Result<(bool, Value)> = world.run.call((code, &world.handler));
@@ -278,7 +276,7 @@ const ADDED_BYTES_PER_STEP: usize = 256;
 fn command(
     lua: &mlua::Lua,
     shared: &Shared,
-    conversation: &Conversation<'_>,
+    transcript: &Transcript<'_>,
     progress: &Progress,
     args: &Arguments,
     raises: bool,
@@ -297,12 +295,12 @@ fn command(
     let Some(arguments) = command_arguments(&shared.meter, args.values())? else {
         return fail("ERR Lua redis lib command arguments must be strings or integers");
     };
-    let place = progress.answers.replace(progress.answers.get() + 1);
-    let mut answers = conversation.answers.borrow_mut();
-    if let Some(kept) = answers.get(place) {
+    let index = progress.replies.replace(progress.replies.get() + 1);
+    let mut answers = transcript.replies.borrow_mut();
+    if let Some(kept) = answers.get(index) {
         raise::charge(&shared.meter, kept.steps)?;
     } else {
-        let mut host = conversation.host.borrow_mut();
+        let mut host = transcript.host.borrow_mut();
         // What is too much is not begun.
         let steps = host.steps(&arguments);
         raise::charge(&shared.meter, steps)?;
@@ -313,29 +311,29 @@ fn command(
         let added_steps = host.stored_bytes().saturating_sub(before_bytes) / ADDED_BYTES_PER_STEP;
         let added_steps = added_steps.saturating_add(host.steps_done());
         if host.is_aborted() {
-            shared.meter.end(Abort::Host);
+            shared.meter.abort(Abort::Host);
         }
-        answers.push(Kept {
-            answer,
+        answers.push(RecordedCall {
+            reply: answer,
             steps: steps.saturating_add(added_steps),
             retained_bytes: host.retained_bytes(),
         });
         raise::charge(&shared.meter, added_steps)?;
     }
     drop(arguments);
-    let Kept { answer, retained_bytes, .. } = &answers[place];
+    let RecordedCall { reply: answer, retained_bytes, .. } = &answers[index];
     progress.retained_bytes.set(*retained_bytes);
     shared.meter.limit_copies(progress.heap.free_bytes(*retained_bytes));
     if !progress.heap.limit(lua, *retained_bytes) {
-        shared.meter.end(Abort::Memory);
-        return Err(raise::ended());
+        shared.meter.abort(Abort::Memory);
+        return Err(raise::aborted());
     }
     match answer {
-        Answer::Error(text) if raises => Err(raise::answer(text.to_vec())),
+        Answer::Error(text) if raises => Err(raise::command_error(text.to_vec())),
         answer => {
             let value = to_lua(lua, &shared.meter, answer, shared.resp3.get())?;
             if let (Answer::Error(_), Value::Table(table)) = (answer, &value) {
-                shared.answers.note(table);
+                shared.command_errors.insert(table);
             }
             Ok(value)
         }
@@ -344,7 +342,7 @@ fn command(
 
 fn log(
     shared: &Shared,
-    conversation: &Conversation<'_>,
+    transcript: &Transcript<'_>,
     progress: &Progress,
     args: &Arguments,
 ) -> mlua::Result<()> {
@@ -367,15 +365,15 @@ fn log(
     }
     let line = copies.join(&b' ');
     raise::charge(&shared.meter, 1000 + line.len())?;
-    let place = progress.lines.replace(progress.lines.get() + 1);
-    if place == conversation.lines.get() {
-        conversation.lines.set(place + 1);
-        conversation.host.borrow_mut().log(level, &line);
+    let index = progress.log_lines.replace(progress.log_lines.get() + 1);
+    if index == transcript.log_lines.get() {
+        transcript.log_lines.set(index + 1);
+        transcript.host.borrow_mut().log(level, &line);
     }
     Ok(())
 }
 
-fn may_call(shared: &Shared, conversation: &Conversation<'_>, args: &Arguments) -> mlua::Result<bool> {
+fn may_call(shared: &Shared, transcript: &Transcript<'_>, args: &Arguments) -> mlua::Result<bool> {
     if args.len() == 0 {
         return Err(raise::reply("ERR Please specify at least one argument for this redis lib call"));
     }
@@ -383,6 +381,6 @@ fn may_call(shared: &Shared, conversation: &Conversation<'_>, args: &Arguments) 
     let Some(arguments) = command_arguments(&shared.meter, args.values())? else {
         return Err(raise::reply("ERR Lua redis lib command arguments must be strings or integers"));
     };
-    let allowed = conversation.host.borrow_mut().may_call(&arguments);
+    let allowed = transcript.host.borrow_mut().may_call(&arguments);
     allowed.ok_or_else(|| raise::reply("ERR Invalid command passed to redis.acl_check_cmd()"))
 }

@@ -28,7 +28,7 @@ const COMPILE_STEPS: usize = 100;
 const NAME_BYTES_MAX: usize = 200;
 
 /// What the prelude hands back.
-pub(crate) struct World {
+pub(crate) struct Sandbox {
     /// All globals; scripts see them through `globals`.
     pub(crate) visible: Table,
     /// The environment of scripts.
@@ -47,7 +47,7 @@ pub(crate) struct World {
     pub(crate) handler: Function,
 }
 
-pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<World> {
+pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<Sandbox> {
     let globals = lua.globals();
     let (string, table, math): (Table, Table, Table) =
         (globals.raw_get("string")?, globals.raw_get("table")?, globals.raw_get("math")?);
@@ -55,10 +55,10 @@ pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<World> {
     let meter = &shared.meter;
     matching::install(lua, &string, &native, meter)?;
     tables::install(lua, &table, &string, &native, meter)?;
-    mathematics::install(lua, &math, &shared.chance)?;
+    mathematics::install(lua, &math, &shared.rng)?;
     native.raw_set("bit", bits::library(lua)?)?;
     native.raw_set("struct", structs::library(lua, meter)?)?;
-    native.raw_set("cjson", json::library(lua, meter, &shared.switches)?)?;
+    native.raw_set("cjson", json::library(lua, meter, &shared.json_options)?)?;
     native.raw_set("cmsgpack", msgpack::library(lua, meter)?)?;
     let redis = api::redis(lua, meter, &shared.resp3)?;
     native.raw_set("redis", &redis)?;
@@ -68,7 +68,10 @@ pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<World> {
     native.raw_set("loading", &loading)?;
     native.raw_set("keep", lua.create_sequence_from(KEEP)?)?;
     let own = shared.clone();
-    native.raw_set("seen", lua.create_function(move |lua, caught: Value| raise::seen(lua, &own, caught))?)?;
+    native.raw_set(
+        "seen",
+        lua.create_function(move |lua, caught: Value| raise::unwrap_caught(lua, &own, caught))?,
+    )?;
     let own = shared.clone();
     let clock = move |_: &Lua, ()| Ok(own.meter.steps() as f64 / STEPS_PER_SECOND);
     native.raw_set("clock", lua.create_function(clock)?)?;
@@ -79,7 +82,7 @@ pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<World> {
     let prelude: Table = lua.load(PRELUDE).set_name("=prelude").set_mode(ChunkMode::Text).call(native)?;
     let globals: Table = prelude.raw_get("globals")?;
     lua.set_named_registry_value("globals", &globals)?;
-    Ok(World {
+    Ok(Sandbox {
         visible: prelude.raw_get("visible")?,
         globals,
         library_globals: prelude.raw_get("library_globals")?,
@@ -119,8 +122,8 @@ pub(crate) fn compile_error(error: &mlua::Error) -> String {
 
 /// What ends a script, as `{err, source, line}`; the place is that of the innermost function of the script.
 fn describe(lua: &Lua, shared: &Shared, caught: Value) -> Result<Table> {
-    let caught = raise::seen(lua, shared, caught).unwrap_or(Value::Nil);
-    shared.passes_on.set(shared.answers.has(&caught));
+    let caught = raise::unwrap_caught(lua, shared, caught).unwrap_or(Value::Nil);
+    shared.error_propagated.set(shared.command_errors.contains(&caught));
     let table = match caught {
         Value::Table(table) => table,
         other => {
@@ -133,7 +136,7 @@ fn describe(lua: &Lua, shared: &Shared, caught: Value) -> Result<Table> {
     };
     let described = lua.create_table()?;
     described.raw_set("err", table.raw_get::<Value>("err")?)?;
-    if let Some((source, line)) = raise::script_place(lua) {
+    if let Some((source, line)) = raise::script_location(lua) {
         described.raw_set("source", source)?;
         described.raw_set("line", line)?;
     }

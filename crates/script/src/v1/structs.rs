@@ -32,7 +32,7 @@ impl Errors for (&Lua, &'static str) {
     }
 
     fn argument(&self, number: usize, text: &str) -> mlua::Error {
-        Arguments::bad(self.0, self.1, number, text)
+        Arguments::bad_argument(self.0, self.1, number, text)
     }
 }
 
@@ -77,7 +77,7 @@ fn pack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<mlua::LuaString> {
                 let bytes = &*string.as_bytes();
                 let size = if size == 0 { bytes.len() } else { size };
                 if bytes.len() < size {
-                    return format.bad(at + 1, "string too short");
+                    return format.bad_argument(at + 1, "string too short");
                 }
                 out.extend_from_slice(&bytes[..size]);
                 if option == b's' {
@@ -101,14 +101,14 @@ fn unpack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<MultiValue> {
     let Some(mut at) =
         usize::try_from(args.integer_or(lua, "unpack", 3, 1)?).ok().and_then(|at| at.checked_sub(1))
     else {
-        return format.bad(3, "offset must be 1 or greater");
+        return format.bad_argument(3, "offset must be 1 or greater");
     };
     let mut results = Vec::new();
     while let Some((option, mut size)) = format.next()? {
         raise::charge(meter, 1 + size / 8)?;
         at = at.saturating_add(format.padding(at, option, size));
         if size > data.len() || at > data.len() - size {
-            return format.bad(2, "data string too short");
+            return format.bad_argument(2, "data string too short");
         }
         if results.len() >= RESULTS_MAX {
             return format.error("stack overflow (too many results)");
@@ -134,7 +134,7 @@ fn unpack(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<MultiValue> {
                     };
                     size = previous as usize;
                     if size > data.len() || at > data.len() - size {
-                        return format.bad(2, "data string too short");
+                        return format.bad_argument(2, "data string too short");
                     }
                 }
                 results.push(Value::String(lua.create_string(&data[at..at + size])?));
@@ -165,8 +165,8 @@ fn size(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<usize> {
     while let Some((option, size)) = format.next()? {
         at = at.saturating_add(format.padding(at, option, size));
         match option {
-            b's' => return format.bad(1, "option 's' has no fixed size"),
-            b'c' if size == 0 => return format.bad(1, "option 'c0' has no fixed size"),
+            b's' => return format.bad_argument(1, "option 's' has no fixed size"),
+            b'c' if size == 0 => return format.bad_argument(1, "option 'c0' has no fixed size"),
             other if !other.is_ascii_alphanumeric() => format.control(other)?,
             _ => {}
         }

@@ -34,7 +34,7 @@ pub(crate) fn install(
     let shared = meter.clone();
     let keys = move |lua: &Lua, table: Table| {
         shared.begin_copies();
-        let keys = sorted(&shared, &table).map_err(|error| told(lua, error))?;
+        let keys = sorted(&shared, &table).map_err(|error| with_location(lua, error))?;
         let list = lua.create_table_with_capacity(keys.len(), 0)?;
         for (i, key) in keys.iter().enumerate() {
             list.raw_set(i + 1, key.to_lua(lua)?)?;
@@ -50,7 +50,7 @@ pub(crate) fn install(
     Ok(())
 }
 
-fn told(lua: &Lua, error: mlua::Error) -> mlua::Error {
+fn with_location(lua: &Lua, error: mlua::Error) -> mlua::Error {
     match raise::raised(&error) {
         Some(raise::Raised::Text(text)) => raise::text(lua, text),
         _ => error,
@@ -143,8 +143,8 @@ fn order(a: &Key, b: &Key) -> Ordering {
 /// Refuses a string that is too long before it is made.
 fn check_length(meter: &Meter, len: usize) -> Result<()> {
     if len > STRING_BYTES_MAX {
-        meter.end(Abort::Memory);
-        return Err(raise::ended());
+        meter.abort(Abort::Memory);
+        return Err(raise::aborted());
     }
     raise::charge(meter, len / 8)
 }
@@ -181,7 +181,7 @@ fn concat(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
 }
 
 /// Refuses a table that scripts share.
-fn check_own(lua: &Lua, table: &Table) -> Result<()> {
+fn check_writable(lua: &Lua, table: &Table) -> Result<()> {
     match table.metatable() {
         Some(meta) if meta.raw_get::<Option<bool>>("readonly")? == Some(true) => {
             Err(raise::text(lua, "Attempt to modify a readonly table"))
@@ -192,7 +192,7 @@ fn check_own(lua: &Lua, table: &Table) -> Result<()> {
 
 fn insert(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<()> {
     let table = args.table(lua, "insert", 1)?;
-    check_own(lua, &table)?;
+    check_writable(lua, &table)?;
     let end = table.raw_len() as i64 + 1;
     match args.values() {
         [_, value] => table.raw_set(end, value),
@@ -211,7 +211,7 @@ fn insert(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<()> {
 
 fn remove(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<Option<Value>> {
     let table = args.table(lua, "remove", 1)?;
-    check_own(lua, &table)?;
+    check_writable(lua, &table)?;
     let end = table.raw_len() as i64;
     let at = args.integer_or(lua, "remove", 2, end)?;
     if !(1..=end).contains(&at) {

@@ -67,17 +67,17 @@ impl<'f> Args<'f> {
     }
 
     /// Adds a result.
-    pub(super) fn give(self, value: impl Into<Value<'f>>) -> Result<(), Raise> {
+    pub(super) fn push_result(self, value: impl Into<Value<'f>>) -> Result<(), Raise> {
         Ok(self.push(value)?)
     }
 
     /// Adds a string as a result.
-    pub(super) fn give_bytes(self, bytes: impl AsRef<[u8]>) -> Result<(), Raise> {
-        self.give(self.string(bytes)?)
+    pub(super) fn push_bytes(self, bytes: impl AsRef<[u8]>) -> Result<(), Raise> {
+        self.push_result(self.string(bytes)?)
     }
 
     /// `bad argument #1 to 'name' (…)`
-    pub(super) fn bad(self, number: usize, why: &str) -> Raise {
+    pub(super) fn bad_argument(self, number: usize, why: &str) -> Raise {
         message(format!("bad argument #{number} to '{}' ({why})", self.name))
     }
 
@@ -91,7 +91,7 @@ impl<'f> Args<'f> {
 
     fn wrong_type(self, number: usize, expected: &str) -> Raise {
         let got = self.argument(number).map_or("no value", Value::type_name);
-        self.bad(number, &format!("{expected} expected, got {got}"))
+        self.bad_argument(number, &format!("{expected} expected, got {got}"))
     }
 }
 

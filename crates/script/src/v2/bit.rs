@@ -5,9 +5,9 @@ use quorate_lua::Raise;
 use super::args::{Args, Native};
 
 pub(super) const FUNCTIONS: &[(&str, Native)] = &[
-    ("tobit", |_, args| give(args, word(args, 1)?)),
-    ("bnot", |_, args| give(args, !word(args, 1)?)),
-    ("bswap", |_, args| give(args, word(args, 1)?.swap_bytes())),
+    ("tobit", |_, args| push_word(args, word(args, 1)?)),
+    ("bnot", |_, args| push_word(args, !word(args, 1)?)),
+    ("bswap", |_, args| push_word(args, word(args, 1)?.swap_bytes())),
     ("band", |_, args| fold(args, |a, b| a & b)),
     ("bor", |_, args| fold(args, |a, b| a | b)),
     ("bxor", |_, args| fold(args, |a, b| a ^ b)),
@@ -25,8 +25,8 @@ fn word(args: Args<'_>, number: usize) -> Result<i32, Raise> {
     Ok((args.number(number)? + 6_755_399_441_055_744.0).to_bits() as i32)
 }
 
-fn give(args: Args<'_>, word: i32) -> Result<(), Raise> {
-    args.give(f64::from(word))
+fn push_word(args: Args<'_>, word: i32) -> Result<(), Raise> {
+    args.push_result(f64::from(word))
 }
 
 fn fold(args: Args<'_>, operation: impl Fn(i32, i32) -> i32) -> Result<(), Raise> {
@@ -34,11 +34,11 @@ fn fold(args: Args<'_>, operation: impl Fn(i32, i32) -> i32) -> Result<(), Raise
     for number in 2..args.count() + 1 {
         result = operation(result, word(args, number)?);
     }
-    give(args, result)
+    push_word(args, result)
 }
 
 fn shift(args: Args<'_>, operation: impl Fn(i32, u32) -> i32) -> Result<(), Raise> {
-    give(args, operation(word(args, 1)?, word(args, 2)? as u32 & 31))
+    push_word(args, operation(word(args, 1)?, word(args, 2)? as u32 & 31))
 }
 
 fn tohex(args: Args<'_>) -> Result<(), Raise> {
@@ -46,5 +46,5 @@ fn tohex(args: Args<'_>) -> Result<(), Raise> {
     let count = if args.get(2).is_nil() { 8 } else { word(args, 2)? };
     let digits = if count < 0 { b"0123456789ABCDEF" } else { b"0123456789abcdef" };
     let text: [u8; 8] = std::array::from_fn(|i| digits[(value >> (28 - 4 * i) & 15) as usize]);
-    args.give_bytes(&text[8 - count.unsigned_abs().min(8) as usize..])
+    args.push_bytes(&text[8 - count.unsigned_abs().min(8) as usize..])
 }

@@ -83,7 +83,7 @@ pub(super) fn write_reply<'f>(
     result: Value<'f>,
     reply: &mut Reply,
 ) -> Result<(), Aborted> {
-    run.passes_on = matches!(result, Value::Table(table) if table.is_tagged());
+    run.error_propagated = matches!(result, Value::Table(table) if table.is_tagged());
     let mut writer = Writer {
         run,
         frame,

@@ -87,7 +87,7 @@ pub(super) enum Module {
 /// In the order of [`Module`].
 const MODULES: [&[(&str, Native)]; 9] = [
     &[("handler", record_failure), ("__index", missing_global), ("describe", describe_error)],
-    &[("clock", |_, args| args.give(args.steps() as f64 / STEPS_PER_SECOND))],
+    &[("clock", |_, args| args.push_result(args.steps() as f64 / STEPS_PER_SECOND))],
     bit::FUNCTIONS,
     json::FUNCTIONS,
     math::FUNCTIONS,

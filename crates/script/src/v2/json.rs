@@ -9,7 +9,7 @@ use super::globals::Module;
 use super::output::string_of;
 use super::run::Run;
 use super::{json_decode, json_encode};
-use crate::codec::json::{Invalid, Switches};
+use crate::codec::json::{JsonOptions, NonFinite};
 
 /// The field of a metatable that makes an empty table encode as `[]`.
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
@@ -41,7 +41,7 @@ pub(super) fn library(frame: Frame<'_>, instance: u32) -> Result<Table<'_>, Abor
 }
 
 /// The options of the called function's library.
-pub(super) fn options<'r>(run: &'r mut Run<'_>, args: Args<'_>) -> &'r mut Switches {
+pub(super) fn options<'r>(run: &'r mut Run<'_>, args: Args<'_>) -> &'r mut JsonOptions {
     &mut run.json[args.instance as usize]
 }
 
@@ -49,8 +49,8 @@ fn new(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     args.charge(NEW_STEPS)?;
     run.check_copies(size_of_val(&run.json[..]))?;
     let instance = run.json.len() as u32;
-    run.json.push(Switches::default());
-    args.give(library(args.frame, instance)?)
+    run.json.push(JsonOptions::default());
+    args.push_result(library(args.frame, instance)?)
 }
 
 fn encode_sparse_array(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
@@ -63,29 +63,34 @@ fn encode_sparse_array(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
 fn encode_invalid_numbers(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     let option = &mut options(run, args).encode_invalid;
     if string_of(args.get(1)) == b"null" {
-        *option = Invalid::Null;
+        *option = NonFinite::Null;
     } else if let Some(is_on) = on_or_off(args)? {
-        *option = if is_on { Invalid::Written } else { Invalid::Refused };
+        *option = if is_on { NonFinite::Written } else { NonFinite::Rejected };
     }
-    if *option == Invalid::Null { args.give_bytes("null") } else { args.give(*option == Invalid::Written) }
+    if *option == NonFinite::Null {
+        args.push_bytes("null")
+    } else {
+        args.push_result(*option == NonFinite::Written)
+    }
 }
 
 /// Sets an option if its argument is present, and returns the option's value.
 fn integer(args: Args<'_>, number: usize, range: RangeInclusive<i64>, option: &mut i64) -> Result<(), Raise> {
     let value = args.integer_or(number, *option)?;
     if !range.contains(&value) {
-        return Err(
-            args.bad(number, &format!("expected integer between {} and {}", range.start(), range.end()))
-        );
+        return Err(args.bad_argument(
+            number,
+            &format!("expected integer between {} and {}", range.start(), range.end()),
+        ));
     }
     *option = value;
-    args.give(value as f64)
+    args.push_result(value as f64)
 }
 
 /// As [`integer`], for a boolean in the first argument.
 fn switch(args: Args<'_>, option: &mut bool) -> Result<(), Raise> {
     *option = on_or_off(args)?.unwrap_or(*option);
-    args.give(*option)
+    args.push_result(*option)
 }
 
 fn on_or_off(args: Args<'_>) -> Result<Option<bool>, Raise> {
@@ -95,7 +100,9 @@ fn on_or_off(args: Args<'_>) -> Result<Option<bool>, Raise> {
         _ => match &*args.bytes(1)? {
             b"on" => Ok(Some(true)),
             b"off" => Ok(Some(false)),
-            other => Err(args.bad(1, &format!("invalid option '{}'", String::from_utf8_lossy(other)))),
+            other => {
+                Err(args.bad_argument(1, &format!("invalid option '{}'", String::from_utf8_lossy(other))))
+            }
         },
     }
 }

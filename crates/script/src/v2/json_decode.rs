@@ -6,7 +6,7 @@ use super::args::{Args, message, wrapped};
 use super::json::{ARRAY_MARK, options};
 use super::output::VALUE_STEPS;
 use super::run::Run;
-use crate::codec::json::Switches;
+use crate::codec::json::JsonOptions;
 use crate::codec::json_lexer::{Lexer, Token};
 
 /// The capacity with which a table starts, unless it is empty. It saves the first three rehashes.
@@ -14,7 +14,7 @@ const FIRST_CAPACITY: usize = 4;
 
 pub(super) fn decode(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     if args.count() != 1 {
-        return Err(args.bad(1, "expected 1 argument"));
+        return Err(args.bad_argument(1, "expected 1 argument"));
     }
     let text = args.bytes(1)?;
     args.charge(text.len() / 16)?;
@@ -30,14 +30,14 @@ pub(super) fn decode(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     };
     let value = decoder.document()?;
     match decoder.lexer.next() {
-        Token::End => args.give(value),
+        Token::End => args.push_result(value),
         other => Err(decoder.expected("the end", &other)),
     }
 }
 
 struct Decoder<'t, 'f> {
     frame: Frame<'f>,
-    options: Switches,
+    options: JsonOptions,
     lexer: Lexer<'t>,
     /// Each open table, with the key of its next value: a string in an object, a number in an array.
     open: Vec<(Table<'f>, Value<'f>)>,

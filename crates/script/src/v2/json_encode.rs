@@ -6,7 +6,7 @@ use super::args::{Args, message};
 use super::json::{ARRAY_MARK, options};
 use super::output::{Indexes, Step, Traversal, VALUE_STEPS, indexes};
 use super::run::Run;
-use crate::codec::json::{Invalid, Switches, escaped_len, write_string};
+use crate::codec::json::{JsonOptions, NonFinite, escaped_len, write_string};
 use crate::codec::number::format_g;
 
 /// Formatting a number costs more than other values.
@@ -14,7 +14,7 @@ const NUMBER_STEPS: usize = 8;
 
 pub(super) fn encode(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     if args.count() != 1 {
-        return Err(args.bad(1, "expected 1 argument"));
+        return Err(args.bad_argument(1, "expected 1 argument"));
     }
     let (options, frame) = (*options(run, args), args.frame);
     let mut encoder =
@@ -33,13 +33,13 @@ pub(super) fn encode(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
             Step::EndOfMap => encoder.out.push(b'}'),
         }
     }
-    args.give_bytes(encoder.out)
+    args.push_bytes(encoder.out)
 }
 
 struct Encoder<'a, 'h, 'f> {
     run: &'a mut Run<'h>,
     frame: Frame<'f>,
-    options: Switches,
+    options: JsonOptions,
     traversal: Traversal<'f>,
     out: Vec<u8>,
 }
@@ -98,7 +98,7 @@ impl<'f> Encoder<'_, '_, 'f> {
             let mark = self.frame.field(metatable, ARRAY_MARK)?;
             return Ok((!matches!(mark, Value::Nil | Value::Boolean(false))).then_some(0));
         }
-        let Switches { sparse_ratio, sparse_safe, sparse_convert, .. } = self.options;
+        let JsonOptions { sparse_ratio, sparse_safe, sparse_convert, .. } = self.options;
         let is_sparse =
             sparse_ratio > 0 && highest > count as f64 * sparse_ratio as f64 && highest > sparse_safe as f64;
         match is_sparse {
@@ -111,11 +111,11 @@ impl<'f> Encoder<'_, '_, 'f> {
     fn number(&mut self, number: f64) -> Result<(), Raise> {
         self.frame.charge(NUMBER_STEPS)?;
         match self.options.encode_invalid {
-            Invalid::Refused if !number.is_finite() => {
+            NonFinite::Rejected if !number.is_finite() => {
                 return Err(cannot_serialise("number", "must not be NaN or Inf"));
             }
-            Invalid::Null if !number.is_finite() => self.out.extend_from_slice(b"null"),
-            Invalid::Written if number.is_nan() => self.out.extend_from_slice(b"nan"),
+            NonFinite::Null if !number.is_finite() => self.out.extend_from_slice(b"null"),
+            NonFinite::Written if number.is_nan() => self.out.extend_from_slice(b"nan"),
             _ => self.out.extend_from_slice(format_g(number, self.options.number_digits as usize).as_bytes()),
         }
         Ok(())

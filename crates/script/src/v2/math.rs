@@ -29,12 +29,12 @@ pub(super) const FUNCTIONS: &[(&str, Native)] = &[
 
 fn unary(args: Args<'_>, function: fn(f64) -> f64) -> Result<(), Raise> {
     args.charge(FUNCTION_STEPS)?;
-    args.give(function(args.number(1)?))
+    args.push_result(function(args.number(1)?))
 }
 
 fn binary(args: Args<'_>, function: fn(f64, f64) -> f64) -> Result<(), Raise> {
     args.charge(FUNCTION_STEPS)?;
-    args.give(function(args.number(1)?, args.number(2)?))
+    args.push_result(function(args.number(1)?, args.number(2)?))
 }
 
 fn randomseed(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
@@ -43,16 +43,16 @@ fn randomseed(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
 }
 
 fn random(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
-    let share = f64::from(run.random.next() % i32::MAX as u32) / f64::from(i32::MAX);
+    let fraction = f64::from(run.random.next() % i32::MAX as u32) / f64::from(i32::MAX);
     let bound = |number| args.integer(number).map(|bound| f64::from(bound as i32));
     let (lower, upper) = match args.count() {
-        0 => return args.give(share),
+        0 => return args.push_result(fraction),
         1 => (1.0, bound(1)?),
         2 => (bound(1)?, bound(2)?),
         _ => return Err(message("wrong number of arguments")),
     };
     if lower > upper {
-        return Err(args.bad(args.count(), "interval is empty"));
+        return Err(args.bad_argument(args.count(), "interval is empty"));
     }
-    args.give((share * (upper - lower + 1.0)).floor() + lower)
+    args.push_result((fraction * (upper - lower + 1.0)).floor() + lower)
 }

@@ -37,7 +37,7 @@ pub(super) fn library(frame: Frame<'_>) -> Result<Table<'_>, Aborted> {
 
 fn pack(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     if args.count() == 0 {
-        return Err(args.bad(0, "MessagePack pack needs input."));
+        return Err(args.bad_argument(0, "MessagePack pack needs input."));
     }
     let (mut out, mut traversal, mut arguments) =
         (Vec::with_capacity(256), Traversal::new(args.frame), args.from(1));
@@ -63,7 +63,7 @@ fn pack(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
         };
         write(&mut out, item);
     }
-    args.give_bytes(out)
+    args.push_bytes(out)
 }
 
 /// With a limit or an offset, the first result is the next offset, or -1 at the end.
@@ -87,9 +87,9 @@ fn unpack(args: Args<'_>, limit: i64, offset: i64) -> Result<(), Raise> {
         results.push(value(args.frame, &mut rest)?);
     }
     if !reads_all {
-        args.give(if rest.is_empty() { -1.0 } else { (len - rest.len()) as f64 })?;
+        args.push_result(if rest.is_empty() { -1.0 } else { (len - rest.len()) as f64 })?;
     }
-    results.into_iter().try_for_each(|value| args.give(value))
+    results.into_iter().try_for_each(|value| args.push_result(value))
 }
 
 /// A table that is partly read.

@@ -30,9 +30,9 @@ pub(super) const FUNCTIONS: &[(&str, Native)] = &[
     ("status_reply", status_reply),
     ("setresp", setresp),
     ("set_repl", set_repl),
-    ("replicate_commands", |_, args| args.give(true)),
+    ("replicate_commands", |_, args| args.push_result(true)),
     // There is no debugger: both do what they do in Redis without one.
-    ("breakpoint", |_, args| args.give(false)),
+    ("breakpoint", |_, args| args.push_result(false)),
     ("debug", |_, _| Ok(())),
 ];
 
@@ -71,7 +71,7 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
     let argument_bytes = match copy_arguments(run, args)? {
         Ok(bytes) => bytes,
         Err(text) if raises => return Err(args.error(text)),
-        Err(text) => return args.give(error_table(args.frame, text.as_bytes())?),
+        Err(text) => return args.push_result(error_table(args.frame, text.as_bytes())?),
     };
     let host = run.host.as_mut().expect(NO_HOST);
     // A command that exceeds the budget is not started.
@@ -98,7 +98,7 @@ fn command(run: &mut Run<'_>, args: Args<'_>, raises: bool) -> Result<(), Raise>
         Resp::Error(text) if raises => error_table(args.frame, text)?.into(),
         reply => to_lua(args.frame, reply, run.resp3)?,
     };
-    args.give(value)?;
+    args.push_result(value)?;
     if let (Resp::Error(_), Value::Table(error)) = (reply, value) {
         // `INFO errorstats` has counted this error already.
         error.tag();
@@ -142,7 +142,9 @@ fn copy_arguments(run: &mut Run<'_>, args: Args<'_>) -> Result<Result<usize, &'s
 fn acl_check_cmd(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     copy_arguments(run, args)?.map_err(|text| args.error(text))?;
     let allowed = run.host.as_mut().expect(NO_HOST).may_call(&run.command);
-    args.give(allowed.ok_or_else(|| args.error("ERR Invalid command passed to redis.acl_check_cmd()"))?)
+    args.push_result(
+        allowed.ok_or_else(|| args.error("ERR Invalid command passed to redis.acl_check_cmd()"))?,
+    )
 }
 
 fn log(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
@@ -167,7 +169,7 @@ fn sha1hex(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     }
     let bytes = coerced_bytes(args.get(1)).unwrap_or_default();
     args.charge(20 + bytes.len() / 4)?;
-    args.give_bytes(sha1_hex(&bytes))
+    args.push_bytes(sha1_hex(&bytes))
 }
 
 fn error_reply(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
@@ -181,16 +183,16 @@ fn error_reply(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     } else {
         error_table(args.frame, &[b"ERR ", text].concat())
     };
-    args.give(table?)
+    args.push_result(table?)
 }
 
 fn status_reply(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     let (Value::String(text), 1) = (args.get(1), args.count()) else { return wrong_arguments(args) };
-    args.give(wrapped(args.frame, "ok", text)?)
+    args.push_result(wrapped(args.frame, "ok", text)?)
 }
 
 fn wrong_arguments(args: Args<'_>) -> Result<(), Raise> {
-    args.give(error_table(args.frame, b"ERR wrong number or type of arguments")?)
+    args.push_result(error_table(args.frame, b"ERR wrong number or type of arguments")?)
 }
 
 fn setresp(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {

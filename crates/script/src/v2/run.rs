@@ -5,18 +5,18 @@ use quorate_lua::{Aborted, Frame, Limit, Natives, Raise, Value};
 use super::args::{Args, coerced_bytes, error_table};
 use super::globals;
 use super::register::Registration;
-use crate::codec::json::Switches;
-use crate::random::Chance;
+use crate::codec::json::JsonOptions;
+use crate::random::Rand48;
 use crate::{Abort, Host, Limits};
 
 pub(super) struct Run<'h> {
     pub(super) limits: Limits,
     /// None while `FUNCTION LOAD` runs a library.
     pub(super) host: Option<&'h mut dyn Host>,
-    pub(super) random: Chance,
+    pub(super) random: Rand48,
     pub(super) resp3: bool,
     /// The options of `cjson`, then those of each `cjson.new()`.
-    pub(super) json: Vec<Switches>,
+    pub(super) json: Vec<JsonOptions>,
     pub(super) registration: Registration,
     /// The arguments of the last command, whose buffers the next one reuses.
     pub(super) command: Vec<Vec<u8>>,
@@ -25,7 +25,7 @@ pub(super) struct Run<'h> {
     /// The error that has ended the script.
     pub(super) failure: Option<Failure>,
     /// Whether the script's result or error is the error reply of one of its commands.
-    pub(super) passes_on: bool,
+    pub(super) error_propagated: bool,
     abort: Option<Abort>,
 }
 
@@ -39,19 +39,19 @@ pub(super) struct Failure {
 impl<'h> Run<'h> {
     pub(super) fn new(limits: Limits, mut host: Option<&'h mut dyn Host>) -> Run<'h> {
         let seed = host.as_mut().map_or(0, |host| host.seed());
-        let random = Chance::default();
+        let random = Rand48::default();
         random.seed(seed as u32 ^ (seed >> 32) as u32);
         Run {
             limits,
             host,
             random,
             resp3: false,
-            json: vec![Switches::default()],
+            json: vec![JsonOptions::default()],
             registration: Registration::default(),
             command: Vec::new(),
             retained_bytes: 0,
             failure: None,
-            passes_on: false,
+            error_propagated: false,
             abort: None,
         }
     }
@@ -111,8 +111,8 @@ impl<'h> Run<'h> {
 
     /// Ends a run that was not aborted.
     pub(super) fn finish(&mut self) {
-        if let Some(host) = self.host.as_mut().filter(|_| self.passes_on) {
-            host.passes_on();
+        if let Some(host) = self.host.as_mut().filter(|_| self.error_propagated) {
+            host.error_propagated();
         }
     }
 }
@@ -128,7 +128,7 @@ impl Natives for Run<'_> {
 pub(super) fn record_failure(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     let message = match args.get(1) {
         Value::Table(error) => {
-            run.passes_on = error.is_tagged();
+            run.error_propagated = error.is_tagged();
             coerced_bytes(args.field(error, "err")?).map_or(b"ERR unknown error".to_vec(), Into::into)
         }
         other => error_message(other),
@@ -137,7 +137,7 @@ pub(super) fn record_failure(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Ra
     let location =
         args.location(c"@user").map(|(source, line)| format!("{}:{line}", String::from_utf8_lossy(source)));
     run.failure = Some(Failure { message, location });
-    args.give(args.get(1))
+    args.push_result(args.get(1))
 }
 
 /// `__redis__err__handler`, which scripts can pass to `xpcall`: it returns `{err, source, line}`.
@@ -156,7 +156,7 @@ pub(super) fn describe_error(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Rais
         args.set_field(described, "source", args.string(source)?)?;
         args.set_field(described, "line", f64::from(line))?;
     }
-    args.give(described)
+    args.push_result(described)
 }
 
 fn error_message(error: Value<'_>) -> Vec<u8> {

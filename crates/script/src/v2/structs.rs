@@ -18,7 +18,7 @@ impl Errors for Args<'_> {
     }
 
     fn argument(&self, number: usize, text: &str) -> Raise {
-        self.bad(number, text)
+        self.bad_argument(number, text)
     }
 }
 
@@ -44,7 +44,8 @@ fn pack(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
             b'c' | b's' => {
                 let bytes = args.bytes(next)?;
                 let size = if size == 0 { bytes.len() } else { size };
-                let bytes = bytes.get(..size).ok_or_else(|| args.bad(next + 1, "string too short"))?;
+                let bytes =
+                    bytes.get(..size).ok_or_else(|| args.bad_argument(next + 1, "string too short"))?;
                 args.charge(size / 32)?;
                 run.check_copies(out.len() + size)?;
                 out.extend_from_slice(bytes);
@@ -61,7 +62,7 @@ fn pack(run: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
         }
         next += 1;
     }
-    args.give_bytes(out)
+    args.push_bytes(out)
 }
 
 /// The bits of a number as a `float`. Rust does not specify those of a converted NaN.
@@ -74,11 +75,14 @@ fn unpack(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     args.charge(text.len())?;
     let mut format = Format::new(args, &text);
     let start = usize::try_from(args.integer_or(3, 1)?).ok().and_then(|at| at.checked_sub(1));
-    let mut at = start.ok_or_else(|| args.bad(3, "offset must be 1 or greater"))?;
+    let mut at = start.ok_or_else(|| args.bad_argument(3, "offset must be 1 or greater"))?;
     let mut results = Vec::new();
     while let Some((option, mut size)) = format.next()? {
         at = at.saturating_add(format.padding(at, option, size));
-        let rest = data.get(at..).filter(|rest| rest.len() >= size).ok_or_else(|| args.bad(2, TOO_SHORT))?;
+        let rest = data
+            .get(at..)
+            .filter(|rest| rest.len() >= size)
+            .ok_or_else(|| args.bad_argument(2, TOO_SHORT))?;
         if results.len() >= RESULTS_MAX {
             return Err(message("stack overflow (too many results)"));
         }
@@ -101,7 +105,9 @@ fn unpack(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
                     let previous = results.pop().and_then(|value| args.to_number(value));
                     size = previous.ok_or_else(|| message("format 'c0' needs a previous size"))? as usize;
                 }
-                results.push(args.string(rest.get(..size).ok_or_else(|| args.bad(2, TOO_SHORT))?)?.into());
+                results.push(
+                    args.string(rest.get(..size).ok_or_else(|| args.bad_argument(2, TOO_SHORT))?)?.into(),
+                );
             }
             b's' => {
                 let end = rest.iter().position(|byte| *byte == 0);
@@ -115,7 +121,7 @@ fn unpack(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
         }
         at += size;
     }
-    results.into_iter().chain([(at + 1).into()]).try_for_each(|value| args.give(value))
+    results.into_iter().chain([(at + 1).into()]).try_for_each(|value| args.push_result(value))
 }
 
 fn size(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
@@ -125,12 +131,12 @@ fn size(_: &mut Run<'_>, args: Args<'_>) -> Result<(), Raise> {
     let mut at: usize = 0;
     while let Some((option, size)) = format.next()? {
         match option {
-            b's' => return Err(args.bad(1, "option 's' has no fixed size")),
-            b'c' if size == 0 => return Err(args.bad(1, "option 'c0' has no fixed size")),
+            b's' => return Err(args.bad_argument(1, "option 's' has no fixed size")),
+            b'c' if size == 0 => return Err(args.bad_argument(1, "option 'c0' has no fixed size")),
             other if !other.is_ascii_alphanumeric() => format.control(other)?,
             _ => {}
         }
         at = at.saturating_add(format.padding(at, option, size)).saturating_add(size);
     }
-    args.give(at)
+    args.push_result(at)
 }

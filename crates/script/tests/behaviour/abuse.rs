@@ -16,7 +16,7 @@ use super::{Echo, V2, run_within};
 /// Small, so that many scripts meet them.
 const BOUNDS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 * 1024 * 1024, ..Limits::RUN };
 /// Steps are counted, not timed, but so few must not take long; a test machine may stand still for a while.
-const HANGS: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 const NUMBERS: &[&str] = &[
     "0",
@@ -216,7 +216,7 @@ const OTHERS: &[&str] = &[
     "function() return 'x' end",
 ];
 /// What the scripts have to work with.
-const BEGIN: &str = "\
+const PRELUDE: &str = "\
 local deep = {} for i = 1, 300 do deep = {deep} end
 local cycle = {} cycle[1], cycle.me = cycle, cycle
 local wide = {} for i = 1, 3000 do wide[i] = i end
@@ -252,21 +252,21 @@ impl Dice {
 }
 
 /// Writes a script.
-struct Author<'a> {
+struct ScriptGenerator<'a> {
     dice: Dice,
     functions: &'a [String],
 }
 
-impl Author<'_> {
+impl ScriptGenerator<'_> {
     fn script(seed: u64, functions: &[String]) -> String {
-        let mut author = Author { dice: Dice(seed), functions };
-        let mut code = BEGIN.to_owned();
-        for _ in 0..2 + author.dice.below(12) {
-            author.statement(&mut code, 0);
+        let mut generator = ScriptGenerator { dice: Dice(seed), functions };
+        let mut code = PRELUDE.to_owned();
+        for _ in 0..2 + generator.dice.below(12) {
+            generator.statement(&mut code, 0);
         }
-        let returned = author.value();
+        let returned = generator.value();
         writeln!(code, "return {{v1, v2, v3, v4}}, {returned}").expect("text");
-        match author.dice.below(4) {
+        match generator.dice.below(4) {
             0 => code.replace("return {v1, v2, v3, v4}, ", "return "),
             _ => code,
         }
@@ -377,9 +377,9 @@ fn functions(runtime: Runtime) -> Vec<String> {
 /// What a script says and asks, in a word each.
 fn behaviour(runtime: Runtime, code: &str) -> (String, Vec<Vec<Vec<u8>>>, Vec<String>) {
     let mut host = Echo::default();
-    let said =
+    let reply =
         run_within(Limits { runtime, ..BOUNDS }, &mut host, code, &[b"key"], &[b"argument", b"\xFF\x00"]);
-    (said, host.asked, host.lines)
+    (reply, host.commands, host.lines)
 }
 
 #[test]
@@ -405,7 +405,7 @@ fn run_generated_scripts(runtime: Runtime) {
     let note = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("abuse.seed");
     let (mut replies, mut errors, mut ended) = (0, 0, 0);
     for seed in first..last {
-        let mut code = Author::script(seed, &functions);
+        let mut code = ScriptGenerator::script(seed, &functions);
         if runtime == V2 {
             // The exact steps and heap size must agree as well.
             code = format!(
@@ -419,7 +419,7 @@ fn run_generated_scripts(runtime: Runtime) {
         std::fs::write(&note, seed.to_string()).expect("a folder for temporary files");
         let begun = Instant::now();
         let used = behaviour(runtime, &code);
-        assert!(begun.elapsed() < HANGS, "seed {seed} takes {:?}", begun.elapsed());
+        assert!(begun.elapsed() < HANG_TIMEOUT, "seed {seed} takes {:?}", begun.elapsed());
         let other = code.clone();
         let fresh = std::thread::spawn(move || behaviour(runtime, &other)).join().expect("no panic");
         assert!(!PANICKED.load(Ordering::Relaxed), "seed {seed} panics");

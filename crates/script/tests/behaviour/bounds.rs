@@ -51,7 +51,7 @@ fn long_work_in_few_instructions_counts() {
 
 /// Reading it is not counted.
 #[test]
-fn a_number_of_another_base_has_so_many_digits() {
+fn tonumber_with_a_base_reads_at_most_1024_digits() {
     check(&[
         ("return tonumber(('0'):rep(1023) .. '1', 2)", ":1"),
         ("return tonumber(('0'):rep(1024) .. '1', 2)", "_"),
@@ -60,7 +60,7 @@ fn a_number_of_another_base_has_so_many_digits() {
 
 /// Neither hangs on how the keys of a table are spread, nor on how often it is filled to the brim.
 #[test]
-fn tables_take_no_longer_for_keys_that_were_chosen() {
+fn adversarial_keys_do_not_slow_tables_down() {
     for code in [
         // The halves of these numbers have the same sum.
         "local t = {} for i = 1, 50000 do t[2^52 + i * (2^32 - 1)] = i end return 1",
@@ -141,10 +141,10 @@ fn a_string_counts_as_often_as_it_is_copied_and_before() {
 
 /// A few words fill half a gigabyte: a loop of them, and of what removes it, would run for hours.
 #[test]
-fn what_a_command_adds_counts() {
+fn data_growth_counts_as_steps() {
     let host = &mut Echo::default();
     assert_eq!(run_within(LIMITS, host, "for i = 1, 100 do redis.call('FILL') end", &[], &[]), STEPS);
-    assert_eq!(host.asked.len(), 2, "each once, though the script was tried twice");
+    assert_eq!(host.commands.len(), 2, "each once, though the script was tried twice");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_command_runs_once_however_often_its_script_is_tried() {
     let host = &mut Echo::default();
     let code = "for i = 1, 3 do redis.call('OK') redis.log(2, 'line ' .. i) end while true do end";
     assert_eq!(run_within(LIMITS, host, code, &[], &[]), STEPS);
-    assert_eq!(host.asked.len(), 3);
+    assert_eq!(host.commands.len(), 3);
     assert_eq!(host.lines, ["line 1", "line 2", "line 3"]);
 }
 
@@ -168,7 +168,7 @@ fn deep_recursion_is_an_error_of_the_script() {
 
 /// Without checks of overflow the one loop began at the other end of all numbers.
 #[test]
-fn places_at_the_end_of_all_numbers_are_places_like_others() {
+fn table_insert_handles_extreme_positions() {
     check(&[
         ("local t = {1, 2} table.insert(t, 9.3e18, 5) return t", "*2 :1 :2"),
         ("local t = {1, 2} table.insert(t, 5, 5) return t[5]", ":5"),
@@ -179,7 +179,7 @@ fn places_at_the_end_of_all_numbers_are_places_like_others() {
 
 /// Lua's own function overflows an int here, and an optimised build of it breaks the stack of the whole process.
 #[test]
-fn borders_that_are_far_apart_are_an_error_of_the_script() {
+fn unpack_of_a_huge_range_is_a_script_error() {
     for borders in
         ["-2, 2147483647", "0, 2147483647", "-2147483648, -2", "'0', '2147483647'", "1, 8001", "1, 1/0"]
     {

@@ -32,7 +32,7 @@ fn results_become_replies() {
 }
 
 #[test]
-fn answers_become_values() {
+fn replies_become_values() {
     check(&[
         ("return redis.call('ECHO', 'x')", "$1 x"),
         ("return redis.call('ECHO', 10)", "$2 10"),
@@ -56,7 +56,7 @@ fn answers_become_values() {
 }
 
 #[test]
-fn errors_tell_where() {
+fn errors_include_their_location() {
     check(&[
         ("return redis.call('NOPE')", "-ERR no such command script: SHA, on @user_script:1."),
         ("\n\nredis.call('NOPE')", "-ERR no such command script: SHA, on @user_script:3."),
@@ -92,7 +92,7 @@ fn errors_tell_where() {
 }
 
 #[test]
-fn who_counts_errors_hears_which_are_passed_on() {
+fn propagated_command_errors_are_reported_to_the_host() {
     let passed_on = [
         "return redis.call('NOPE')",
         "return redis.pcall('NOPE')",
@@ -115,7 +115,7 @@ fn who_counts_errors_hears_which_are_passed_on() {
         for code in scripts {
             let host = &mut Echo::default();
             run_on(host, code, &[], &[]);
-            assert_eq!(host.passed_on, expected, "{code}");
+            assert_eq!(host.error_propagated, expected, "{code}");
         }
     }
 }

@@ -11,34 +11,34 @@ const MEASURE: &str = "local clock, asked = os.clock(), 0 while os.clock() == cl
  return string.format('%.0f + %d', clock * 1e8, asked)";
 
 #[test]
-fn each_script_takes_the_steps_that_it_always_took() {
-    let chosen = neighbours();
+fn step_counts_are_frozen() {
+    let chosen = colliding_objects();
     for (steps, code) in STEPS {
-        let said = run_within(
+        let reply = run_within(
             Limits::RUN,
             &mut Echo::default(),
             &format!("{code}\n{MEASURE}"),
             &[],
             &[chosen.as_bytes()],
         );
-        assert_eq!(said.split_once(' ').map(|(_, text)| text), Some(*steps), "{code}");
+        assert_eq!(reply.split_once(' ').map(|(_, text)| text), Some(*steps), "{code}");
     }
 }
 
 #[test]
-fn as_many_objects_fit_into_the_memory_of_a_script_as_always() {
+fn object_sizes_are_frozen() {
     for (count, object) in OBJECTS {
         let mut host = Echo::default();
         let limits = Limits { memory_bytes_max: 1024 * 1024, ..Limits::RUN };
         let code = format!("for i = 1, 1e9 do redis.call('OK') local object = {object} end");
-        let said = run_within(limits, &mut host, &code, &[], &[]);
-        assert_eq!(said, "-ERR Script ended: it has used up its memory", "{object}");
-        assert_eq!(host.asked.len(), *count, "{object}");
+        let reply = run_within(limits, &mut host, &code, &[], &[]);
+        assert_eq!(reply, "-ERR Script ended: it has used up its memory", "{object}");
+        assert_eq!(host.commands.len(), *count, "{object}");
     }
 }
 
 /// Of objects that a script makes one after the other, the numbers of some that a small table keeps in one place.
-fn neighbours() -> String {
+fn colliding_objects() -> String {
     let is_one = |n: &u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32 & 127 == 0;
     (0..10_000).filter(is_one).map(|n| n.to_string()).collect::<Vec<_>>().join(" ")
 }

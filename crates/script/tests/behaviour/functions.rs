@@ -3,7 +3,7 @@
 use quorate_resp::{Protocol, Reply};
 use quorate_script::{Call, Flag, Library, Limits, call_function, load_library, sha1_hex};
 
-use super::{Echo, LIMITS, RUNTIMES, shown};
+use super::{Echo, LIMITS, RUNTIMES, reply_text};
 
 fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
     let sha = sha1_hex(code.as_bytes());
@@ -12,7 +12,7 @@ fn call(code: &str, function: &str, keys: &[&[u8]], args: &[&[u8]]) -> String {
         let call =
             Call { sha: &sha, code: code.as_bytes(), keys, args, limits: Limits { runtime, ..LIMITS } };
         call_function(call, function, &mut Echo::default(), &mut reply).expect("within its limits");
-        shown(&mut reply)
+        reply_text(&mut reply)
     });
     assert_eq!(v1, v2);
     v2
@@ -36,7 +36,7 @@ redis.register_function{function_name='two', callback=function() return redis.ca
 ";
 
 #[test]
-fn a_library_says_what_it_has() {
+fn loading_lists_the_functions() {
     let library = load(CODE).expect("a good library");
     assert_eq!(library.name, "mylib");
     let names: Vec<&str> = library.functions.iter().map(|function| function.name.as_str()).collect();
@@ -55,7 +55,7 @@ fn functions_run_and_keep_nothing() {
 }
 
 #[test]
-fn what_is_no_library_is_told() {
+fn invalid_libraries_are_rejected() {
     for (code, error) in [
         ("return 1", "Missing library metadata"),
         ("#!lua name=a", "Invalid library metadata"),

@@ -136,7 +136,7 @@ fn use_the_machine() {
 fn collections_do_not_depend_on_earlier_runs() {
     let observe = |limits| {
         let mut host = Echo::default();
-        (run_within(limits, &mut host, OBSERVER, &[b"key"], &[b"name5"]), host.asked)
+        (run_within(limits, &mut host, OBSERVER, &[b"key"], &[b"name5"]), host.commands)
     };
     let mut aborts = Vec::new();
     for memory_bytes_max in [256 << 20, 1 << 20, 400 << 10] {

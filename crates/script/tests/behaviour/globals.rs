@@ -3,7 +3,7 @@
 use quorate_resp::{Protocol, Reply};
 use quorate_script::{Call, Limits, Runtime, call_function, load_library, sha1_hex};
 
-use super::{Echo, V2, check_v1, check_v2, run_v2, shown};
+use super::{Echo, V2, check_v1, check_v2, reply_text, run_v2};
 
 /// Tries to change every table that is reachable from `_G` and from a string, and returns how many there are.
 const CHANGE_ALL: &str = "
@@ -35,7 +35,7 @@ fn call(library: &str) -> String {
         limits: Limits { runtime: V2, ..Limits::RUN },
     };
     call_function(call, "f", &mut Echo::default(), &mut reply).expect("within its limits");
-    shown(&mut reply)
+    reply_text(&mut reply)
 }
 
 #[test]

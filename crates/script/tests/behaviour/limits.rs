@@ -32,7 +32,7 @@ fn nothing_catches_an_abort() {
             let host = &mut Echo::default();
             let code = format!("local function f() {work} end do {catch} end redis.call('OK')");
             assert_eq!(abort_of(LIMITS, host, &code), Some(expected), "{code}");
-            assert!(host.asked.iter().all(|args| args[0] == b"ABORT"), "{code}");
+            assert!(host.commands.iter().all(|args| args[0] == b"ABORT"), "{code}");
         }
     }
     assert_eq!(abort("error('not enough memory')"), None);

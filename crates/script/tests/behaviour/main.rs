@@ -6,14 +6,14 @@ mod abuse;
 mod bounds;
 mod calls;
 mod counts;
+mod determinism;
 mod functions;
 mod garbage;
 mod globals;
 mod growth;
 mod libraries;
 mod limits;
-mod sameness;
-mod world;
+mod sandbox;
 
 use bytes::{Bytes, BytesMut};
 use quorate_resp::{Protocol, ProtocolError, Reply, Value};
@@ -22,11 +22,11 @@ use quorate_script::{Abort, Call, Host, Limits, LogLevel, Runtime, eval, sha1_he
 /// A host with a few commands of its own, which notes what it was asked.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Echo {
-    pub(crate) asked: Vec<Vec<Vec<u8>>>,
+    pub(crate) commands: Vec<Vec<Vec<u8>>>,
     pub(crate) lines: Vec<String>,
     pub(crate) stored_bytes: usize,
     /// Whether a script has ended with the error of a command.
-    pub(crate) passed_on: bool,
+    pub(crate) error_propagated: bool,
 }
 
 impl Host for Echo {
@@ -35,12 +35,12 @@ impl Host for Echo {
     }
 
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
-        self.asked.push(args.to_vec());
+        self.commands.push(args.to_vec());
         let bulk = |bytes: &[u8]| Value::Bulk(Bytes::copy_from_slice(bytes));
         match args[0].as_slice() {
             b"ECHO" => bulk(&args[1]),
             b"OK" => Value::Simple(Bytes::from_static(b"OK")),
-            b"COUNT" => Value::Integer(self.asked.len() as i64),
+            b"COUNT" => Value::Integer(self.commands.len() as i64),
             b"ABORT" | b"NIL" => Value::Null,
             b"FILL" => {
                 self.stored_bytes += 500_000_000;
@@ -56,7 +56,7 @@ impl Host for Echo {
     }
 
     fn is_aborted(&self) -> bool {
-        self.asked.last().is_some_and(|args| args[0] == b"ABORT")
+        self.commands.last().is_some_and(|args| args[0] == b"ABORT")
     }
 
     fn stored_bytes(&self) -> usize {
@@ -71,8 +71,8 @@ impl Host for Echo {
         self.lines.push(String::from_utf8_lossy(line).into_owned());
     }
 
-    fn passes_on(&mut self) {
-        self.passed_on = true;
+    fn error_propagated(&mut self) {
+        self.error_propagated = true;
     }
 
     fn seed(&mut self) -> u64 {
@@ -135,14 +135,14 @@ pub(crate) fn run_within(
     let sha = sha1_hex(code.as_bytes());
     eval(Call { sha: &sha, code: code.as_bytes(), keys, args, limits }, host, &mut reply)
         .unwrap_or_else(|abort| reply.error(abort.legacy_text()));
-    shown(&mut reply).replace(&sha, "SHA")
+    reply_text(&mut reply).replace(&sha, "SHA")
 }
 
 pub(crate) fn run(code: &str) -> String {
     run_on(&mut Echo::default(), code, &[], &[])
 }
 
-pub(crate) fn shown(reply: &mut Reply) -> String {
+pub(crate) fn reply_text(reply: &mut Reply) -> String {
     let bytes = reply.take();
     match Value::decode(&mut BytesMut::from(&bytes[..])) {
         Ok(whole) => assert!(whole.is_some(), "a whole reply"),

@@ -25,11 +25,11 @@ use tokio_util::task::TaskTracker;
 
 use super::Limits;
 use super::owner::Connection;
-use crate::listening::Listening;
-use crate::resp::secure::TlsAcceptor;
+use crate::multi_listener::MultiListener;
+use crate::resp::tls::TlsAcceptor;
 
 /// The pause after a failed accept, which is mostly a lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves the API on a listener, over TLS if there is any, until `shutdown` is cancelled and its requests are answered.
 pub async fn run(
@@ -44,16 +44,16 @@ pub async fn run(
 
 /// The same at all addresses of a port.
 pub(crate) async fn run_port(
-    listener: Listening,
+    listener: MultiListener,
     tls: Option<Arc<Server>>,
     router: Router,
     limits: Limits,
     shutdown: CancellationToken,
 ) {
     let acceptor = tls.map(|server| TlsAcceptor::new(server, "admin"));
-    let places = Arc::new(Semaphore::new(limits.connections_max));
+    let permits = Arc::new(Semaphore::new(limits.connections_max));
     let connections = TaskTracker::new();
-    while let Some((stream, from, place)) = next(&listener, &places, &shutdown).await {
+    while let Some((stream, from, permit)) = accept(&listener, &permits, &shutdown).await {
         let (acceptor, router, shutdown) = (acceptor.clone(), router.clone(), shutdown.clone());
         connections.spawn(async move {
             let connection = Connection::new(&stream, from);
@@ -70,7 +70,7 @@ pub(crate) async fn run_port(
                     }
                 }
             }
-            drop(place);
+            drop(permit);
         });
     }
     drop(listener);
@@ -78,19 +78,19 @@ pub(crate) async fn run_port(
     connections.wait().await;
 }
 
-async fn next(
-    listener: &Listening,
-    places: &Arc<Semaphore>,
+async fn accept(
+    listener: &MultiListener,
+    permits: &Arc<Semaphore>,
     shutdown: &CancellationToken,
 ) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
     let accept = async {
-        let place = Arc::clone(places).acquire_owned().await.expect("the semaphore is never closed");
+        let permit = Arc::clone(permits).acquire_owned().await.expect("the semaphore is never closed");
         loop {
             match listener.accept().await {
-                Ok((stream, from)) => return (stream, from, place),
+                Ok((stream, from)) => return (stream, from, permit),
                 Err(error) => {
                     tracing::warn!(%error, "admin: cannot accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -115,14 +115,14 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(limits.head_time_max)
+        .header_read_timeout(limits.header_timeout)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let result = tokio::select! {
         result = connection.as_mut() => result,
-        () = async { tokio::select! { () = shutdown.cancelled() => (), () = sleep(limits.connection_time_max) => () } } => {
+        () = async { tokio::select! { () = shutdown.cancelled() => (), () = sleep(limits.connection_lifetime_max) => () } } => {
             connection.as_mut().graceful_shutdown();
-            timeout(limits.stop_time_max, connection).await.unwrap_or(Ok(()))
+            timeout(limits.shutdown_timeout, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = result {

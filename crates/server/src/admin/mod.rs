@@ -69,29 +69,29 @@ pub struct Limits {
     /// Bytes of a request's body; 413 beyond.
     pub body_bytes_max: usize,
     /// From a request's head to its response; 504 beyond.
-    pub request_time_max: Duration,
+    pub request_timeout: Duration,
     /// The same where all data is written first: a backup.
-    pub backup_time_max: Duration,
+    pub backup_timeout: Duration,
     /// For a request's head to arrive, and for an idle connection to send the next; closed beyond.
-    pub head_time_max: Duration,
+    pub header_timeout: Duration,
     /// How long a connection may live, so that one that never reads its response frees its place.
-    pub connection_time_max: Duration,
+    pub connection_lifetime_max: Duration,
     /// Connections at a time; further ones wait in the system's queue.
     pub connections_max: usize,
     /// For requests under way when the node stops.
-    pub stop_time_max: Duration,
+    pub shutdown_timeout: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
             body_bytes_max: 64 << 10,
-            request_time_max: Duration::from_secs(60),
-            backup_time_max: Duration::from_secs(600),
-            head_time_max: Duration::from_secs(15),
-            connection_time_max: Duration::from_secs(600),
+            request_timeout: Duration::from_secs(60),
+            backup_timeout: Duration::from_secs(600),
+            header_timeout: Duration::from_secs(15),
+            connection_lifetime_max: Duration::from_secs(600),
             connections_max: 256,
-            stop_time_max: Duration::from_secs(5),
+            shutdown_timeout: Duration::from_secs(5),
         }
     }
 }
@@ -99,7 +99,7 @@ impl Default for Limits {
 /// The whole API as a service, without a socket.
 pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
     let mut described =
-        OpenApiRouter::with_openapi(openapi::frame()).merge(routes::all()).merge(document_route());
+        OpenApiRouter::with_openapi(openapi::base_document()).merge(routes::all()).merge(document_route());
     openapi::add_problems(described.get_openapi_mut());
     let (router, document) = described.split_for_parts();
     let inputs = input::Inputs::of(&serde_json::to_value(&document).expect("the document is JSON"));
@@ -111,7 +111,7 @@ pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
         .layer(from_fn_with_state(inputs, input::check))
         .layer(DefaultBodyLimit::max(options.limits.body_bytes_max))
         .layer(from_fn_with_state(access, access::guard))
-        .layer(from_fn_with_state(options.limits, bound_time))
+        .layer(from_fn_with_state(options.limits, enforce_timeout))
         .layer(from_fn(audit::record))
         .layer(map_response(problem::ensure))
         .layer(map_response(add_headers))
@@ -132,9 +132,9 @@ async fn document(axum::Extension(document): axum::Extension<Document>) -> impl 
     ([(CONTENT_TYPE, "application/json")], document.0)
 }
 
-async fn bound_time(State(limits): State<Limits>, request: Request, next: Next) -> Response {
+async fn enforce_timeout(State(limits): State<Limits>, request: Request, next: Next) -> Response {
     let is_backup = request.method() == Method::POST && request.uri().path() == routes::BACKUPS;
-    let bound = if is_backup { limits.backup_time_max } else { limits.request_time_max };
+    let bound = if is_backup { limits.backup_timeout } else { limits.request_timeout };
     match tokio::time::timeout(bound, next.run(request)).await {
         Ok(response) => response,
         Err(_) => Problem::new(

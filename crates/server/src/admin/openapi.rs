@@ -10,7 +10,7 @@ use utoipa::{PartialSchema, ToSchema};
 use super::problem::{PROBLEM_JSON, Problem, ProblemKind};
 
 /// What holds for every route; the routes are merged into it.
-pub(super) fn frame() -> OpenApi {
+pub(super) fn base_document() -> OpenApi {
     let info = InfoBuilder::new()
         .title("Quorate admin API")
         .version(env!("CARGO_PKG_VERSION"))

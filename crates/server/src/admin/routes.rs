@@ -21,7 +21,7 @@ use super::schema::{
     TakeSnapshot, Transfer, change_texts, doc,
 };
 
-type Answer<T> = Result<Json<T>, Problem>;
+type JsonResult<T> = Result<Json<T>, Problem>;
 
 /// Where backups are made.
 pub(super) const BACKUPS: &str = "/v1/backups";
@@ -53,12 +53,12 @@ pub(super) fn all() -> OpenApiRouter<SharedBackend> {
         .routes(routes!(page))
 }
 
-async fn change(backend: &SharedBackend, call: Call) -> Answer<Done> {
+async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
     Ok(Json(backend.call(call).await?))
 }
 
 /// A body that may be missing, or null.
-fn given<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
+fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
     body.and_then(|Json(body)| body).map(|Object(body)| body).unwrap_or_default()
 }
 
@@ -102,7 +102,7 @@ async fn add_node(
 async fn remove_nodes(
     State(backend): State<SharedBackend>,
     Query(RemoveMany { nodes, force }): Query<RemoveMany>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     let ids: Result<Vec<u64>, _> = nodes.split(',').map(|id| id.trim().parse()).collect();
     let nodes = ids.map_err(|_| {
         let detail = format!("invalid nodes {nodes:?}: expected node ids separated by commas, such as 4,5");
@@ -118,7 +118,7 @@ async fn remove_node(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
     Query(Force { force }): Query<Force>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Remove { nodes: vec![id], force }).await
 }
 
@@ -129,7 +129,7 @@ async fn promote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
     Query(Force { force }): Query<Force>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Promote { nodes: vec![id], force }).await
 }
 
@@ -140,7 +140,7 @@ async fn demote(
     State(backend): State<SharedBackend>,
     Path(id): Path<u64>,
     Query(Force { force }): Query<Force>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Demote { nodes: vec![id], force }).await
 }
 
@@ -151,7 +151,7 @@ async fn replace(
     State(backend): State<SharedBackend>,
     Path(old): Path<u64>,
     Json(Object(Replacement { new, force })): Json<Object<Replacement>>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Replace { old, new, force }).await
 }
 
@@ -164,21 +164,21 @@ async fn set_addresses(
     State(backend): State<SharedBackend>,
     Path(node): Path<u64>,
     Json(Object(addresses)): Json<Object<NewAddresses>>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::SetAddresses { node, addresses: addresses.into() }).await
 }
 
 /// Drain a node in preparation for a graceful shutdown.
 #[utoipa::path(put, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
     responses((status = 200, description = "The result.", body = doc::Done)))]
-async fn drain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
+async fn drain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> JsonResult<Done> {
     change(&backend, Call::Drain { node, on: true }).await
 }
 
 /// Return a drained node to service.
 #[utoipa::path(delete, path = "/v1/nodes/{id}/drain", tag = "operation", params(("id" = u64, Path)),
     responses((status = 200, description = "The result.", body = doc::Done)))]
-async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> Answer<Done> {
+async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) -> JsonResult<Done> {
     change(&backend, Call::Drain { node, on: false }).await
 }
 
@@ -188,7 +188,7 @@ async fn undrain(State(backend): State<SharedBackend>, Path(node): Path<u64>) ->
 async fn make_voters(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Promote { nodes, force }).await
 }
 
@@ -198,7 +198,7 @@ async fn make_voters(
 async fn make_learners(
     State(backend): State<SharedBackend>,
     Json(Object(Nodes { nodes, force })): Json<Object<Nodes>>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     change(&backend, Call::Demote { nodes, force }).await
 }
 
@@ -208,8 +208,8 @@ async fn make_learners(
 async fn transfer(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<Transfer>>>>,
-) -> Answer<Done> {
-    let Transfer { to } = given(body);
+) -> JsonResult<Done> {
+    let Transfer { to } = body_or_default(body);
     change(&backend, Call::Transfer { to }).await
 }
 
@@ -219,8 +219,8 @@ async fn transfer(
 async fn take_snapshot(
     State(backend): State<SharedBackend>,
     body: Option<Json<Option<Object<TakeSnapshot>>>>,
-) -> Answer<Done> {
-    let TakeSnapshot { node } = given(body);
+) -> JsonResult<Done> {
+    let TakeSnapshot { node } = body_or_default(body);
     change(&backend, Call::Snapshot { node }).await
 }
 
@@ -257,7 +257,7 @@ async fn read_backup(
 /// Get the cluster settings by name. Secrets are masked.
 #[utoipa::path(get, path = "/v1/settings", tag = "settings",
     responses((status = 200, description = "The settings.", body = BTreeMap<String, String>)))]
-async fn settings(State(backend): State<SharedBackend>) -> Answer<BTreeMap<String, String>> {
+async fn settings(State(backend): State<SharedBackend>) -> JsonResult<BTreeMap<String, String>> {
     Ok(Json(backend.settings().await?))
 }
 
@@ -267,7 +267,7 @@ async fn settings(State(backend): State<SharedBackend>) -> Answer<BTreeMap<Strin
 async fn set_settings(
     State(backend): State<SharedBackend>,
     Json(changes): Json<SettingChanges>,
-) -> Answer<Done> {
+) -> JsonResult<Done> {
     Ok(Json(backend.set_settings(change_texts(changes)).await?))
 }
 

@@ -35,9 +35,9 @@ const TOKEN: &str = "0123456789abcdef";
 #[derive(Default)]
 struct Fake {
     calls: Mutex<Vec<Value>>,
-    refuse: Option<RefusalKind>,
+    reject: Option<RefusalKind>,
     hang: bool,
-    trouble: bool,
+    unhealthy: bool,
     /// `None` while the node starts.
     users: Option<Users>,
 }
@@ -49,7 +49,7 @@ impl Fake {
             if self.hang {
                 std::future::pending::<()>().await;
             }
-            match self.refuse {
+            match self.reject {
                 Some(kind) => Err(Refusal { kind, detail: "because".into() }),
                 None => Ok(Done { changed: true, message: "done".into(), nodes: vec![4] }),
             }
@@ -85,14 +85,14 @@ impl AdminBackend for Fake {
         "# EOF\n".into()
     }
     fn live(&self) -> bool {
-        !self.trouble
+        !self.unhealthy
     }
     fn ready(&self) -> Result<(), String> {
-        if self.trouble { Err("catching up".into()) } else { Ok(()) }
+        if self.unhealthy { Err("catching up".into()) } else { Ok(()) }
     }
     fn settings(&self) -> BoxFuture<'_, Result<BTreeMap<String, String>, Refusal>> {
         let settings = BTreeMap::from([("maxmemory".to_owned(), "0".to_owned())]);
-        async { self.refuse.map_or(Ok(settings), |kind| Err(Refusal { kind, detail: "because".into() })) }
+        async { self.reject.map_or(Ok(settings), |kind| Err(Refusal { kind, detail: "because".into() })) }
             .boxed()
     }
     fn set_settings(&self, changes: BTreeMap<String, String>) -> BoxFuture<'_, Result<Done, Refusal>> {
@@ -153,13 +153,13 @@ fn status() -> ClusterStatus {
     }
 }
 
-struct Answer {
+struct TestResponse {
     status: u16,
     headers: HeaderMap,
     text: String,
 }
 
-impl Answer {
+impl TestResponse {
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |v| v.to_str().expect("ASCII"))
     }
@@ -182,12 +182,12 @@ fn api(fake: Fake, options: AdminOptions) -> (Arc<Fake>, Router) {
 
 /// Sends `METHOD path` with headers (`Name: value`) and a body; a body that is JSON is declared as such.
 /// A header without a value is left out.
-async fn ask(api: &Router, line: &str, headers: &[&str], body: &str) -> Answer {
-    ask_as(api, Owner::Trusted(0), line, headers, body).await
+async fn send(api: &Router, line: &str, headers: &[&str], body: &str) -> TestResponse {
+    send_as(api, Owner::Trusted(0), line, headers, body).await
 }
 
 /// The same, over a connection of this local user.
-async fn ask_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body: &str) -> Answer {
+async fn send_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body: &str) -> TestResponse {
     let (method, path) = line.split_once(' ').expect("METHOD path");
     let mut request = Request::builder().method(method).uri(path).extension(Connection::owned_by(owner));
     if !body.is_empty() && !headers.iter().any(|h| h.to_lowercase().starts_with("content-type")) {
@@ -203,7 +203,7 @@ async fn ask_as(api: &Router, owner: Owner, line: &str, headers: &[&str], body: 
     let response = api.clone().oneshot(request).await.expect("infallible");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let bytes = to_bytes(response.into_body(), 1 << 20).await.expect("a body");
-    Answer { status, headers, text: String::from_utf8(bytes.to_vec()).expect("text") }
+    TestResponse { status, headers, text: String::from_utf8(bytes.to_vec()).expect("text") }
 }
 
 #[tokio::test]
@@ -245,17 +245,17 @@ async fn each_route_makes_its_call() {
     ];
     let (fake, api) = api(Fake::default(), AdminOptions::default());
     for (line, body, call) in cases {
-        let answer = ask(&api, line, &[], body).await;
+        let answer = send(&api, line, &[], body).await;
         assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text);
         assert_eq!(answer.json(), json!({"changed": true, "message": "done", "nodes": [4]}), "{line}");
         assert_eq!(fake.calls.lock().expect("calls").pop(), Some(call), "{line}");
     }
-    let added = ask(&api, "POST /v1/nodes", &[], r#"{"addresses":{"peer":"h:1"}}"#).await;
+    let added = send(&api, "POST /v1/nodes", &[], r#"{"addresses":{"peer":"h:1"}}"#).await;
     assert_eq!((added.status, added.header("location")), (201, "/v1/nodes/4"));
 }
 
 #[tokio::test]
-async fn reads_answer_what_the_node_says() {
+async fn reads_return_the_backend_values() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
     let cases = [
         ("/v1/cluster", serde_json::to_value(status()).expect("JSON")),
@@ -263,25 +263,25 @@ async fn reads_answer_what_the_node_says() {
         ("/v1/settings", json!({"maxmemory": "0"})),
     ];
     for (path, expected) in cases {
-        let answer = ask(&api, &format!("GET {path}"), &[], "").await;
+        let answer = send(&api, &format!("GET {path}"), &[], "").await;
         assert_eq!((answer.status, answer.json()), (200, expected), "{path}");
         assert_eq!(answer.header("cache-control"), "no-store");
     }
-    assert_eq!(ask(&api, "GET /metrics", &[], "").await.text, "# EOF\n");
-    let page = ask(&api, "GET /", &[], "").await;
+    assert_eq!(send(&api, "GET /metrics", &[], "").await.text, "# EOF\n");
+    let page = send(&api, "GET /", &[], "").await;
     assert!(page.text.starts_with("<!doctype html>") && page.header("content-type").starts_with("text/html"));
     assert!(!page.text.contains("//cdn") && !page.text.contains("https://"), "no outside assets");
 }
 
 #[tokio::test]
-async fn health_says_why_not() {
+async fn failed_health_checks_give_the_reason() {
     let (_, well) = api(Fake::default(), AdminOptions::default());
-    let (_, ill) = api(Fake { trouble: true, ..Fake::default() }, AdminOptions::default());
+    let (_, ill) = api(Fake { unhealthy: true, ..Fake::default() }, AdminOptions::default());
     for path in ["GET /livez", "GET /readyz"] {
-        assert_eq!(ask(&well, path, &[], "").await.status, 200);
+        assert_eq!(send(&well, path, &[], "").await.status, 200);
     }
-    assert_eq!(ask(&ill, "GET /livez", &[], "").await.problem().kind, ProblemKind::Internal);
-    let answer = ask(&ill, "GET /readyz", &[], "").await;
+    assert_eq!(send(&ill, "GET /livez", &[], "").await.problem().kind, ProblemKind::Internal);
+    let answer = send(&ill, "GET /readyz", &[], "").await;
     assert_eq!((answer.status, answer.problem().detail.as_str()), (503, "catching up"));
 }
 
@@ -305,19 +305,19 @@ async fn every_error_is_a_problem() {
     ];
     let (fake, api) = api(Fake::default(), AdminOptions::default());
     for (line, body, status, kind) in cases {
-        let answer = ask(&api, line, &[], body).await;
+        let answer = send(&api, line, &[], body).await;
         assert_eq!((answer.status, answer.problem().kind), (status, kind), "{line}: {}", answer.text);
         if status == 405 {
             assert_eq!(answer.header("allow"), "GET,HEAD");
         }
     }
-    let text = ask(&api, "POST /v1/voters", &["Content-Type: text/plain"], r#"{"nodes":[4]}"#).await;
+    let text = send(&api, "POST /v1/voters", &["Content-Type: text/plain"], r#"{"nodes":[4]}"#).await;
     assert_eq!(text.problem().status, 415);
     assert!(fake.calls.lock().expect("calls").is_empty(), "no wrong request reached the node");
 }
 
 #[tokio::test]
-async fn refusals_keep_their_kind_and_reason() {
+async fn rejections_keep_their_kind_and_reason() {
     let cases = [
         (RefusalKind::Invalid, 400),
         (RefusalKind::NotFound, 404),
@@ -328,9 +328,9 @@ async fn refusals_keep_their_kind_and_reason() {
         (RefusalKind::Timeout, 504),
     ];
     for (kind, status) in cases {
-        let (_, api) = api(Fake { refuse: Some(kind), ..Fake::default() }, AdminOptions::default());
+        let (_, api) = api(Fake { reject: Some(kind), ..Fake::default() }, AdminOptions::default());
         for line in ["POST /v1/snapshots", "GET /v1/settings"] {
-            let problem = ask(&api, line, &[], "").await.problem();
+            let problem = send(&api, line, &[], "").await.problem();
             assert_eq!((problem.status, problem.detail.as_str()), (status, "because"), "{line}");
             assert_eq!(
                 serde_json::to_value(problem.kind).expect("JSON"),
@@ -341,9 +341,9 @@ async fn refusals_keep_their_kind_and_reason() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_hangs_is_answered() {
+async fn a_hanging_call_times_out() {
     let (_, api) = api(Fake { hang: true, ..Fake::default() }, AdminOptions::default());
-    assert_eq!(ask(&api, "POST /v1/snapshots", &[], "").await.problem().status, 504);
+    assert_eq!(send(&api, "POST /v1/snapshots", &[], "").await.problem().status, 504);
 }
 
 #[tokio::test]
@@ -352,19 +352,19 @@ async fn the_token_guards_all_but_health() {
     let (_, closed) = api(Fake::default(), options.clone());
     let (_, metrics_open) = api(Fake::default(), AdminOptions { metrics_open: true, ..options });
     for path in ["/", "/livez", "/readyz"] {
-        assert_eq!(ask(&closed, &format!("GET {path}"), &[], "").await.status, 200, "{path}");
+        assert_eq!(send(&closed, &format!("GET {path}"), &[], "").await.status, 200, "{path}");
     }
     for path in ["/v1/cluster", "/metrics", "/openapi.json", "/v1/nothing", "/livez/", "//"] {
-        let answer = ask(&closed, &format!("GET {path}"), &[], "").await;
+        let answer = send(&closed, &format!("GET {path}"), &[], "").await;
         assert_eq!(answer.problem().status, 401, "{path}");
         assert_eq!(answer.header("www-authenticate"), "Bearer");
     }
-    assert_eq!(ask(&metrics_open, "GET /metrics", &[], "").await.status, 200);
-    assert_eq!(ask(&metrics_open, "GET /v1/cluster", &[], "").await.status, 401);
+    assert_eq!(send(&metrics_open, "GET /metrics", &[], "").await.status, 200);
+    assert_eq!(send(&metrics_open, "GET /v1/cluster", &[], "").await.status, 401);
 
     let good = format!("Authorization: Bearer {TOKEN}");
     for header in [good.clone(), good.replace("Bearer", "bEARER")] {
-        assert_eq!(ask(&closed, "GET /v1/cluster", &[&header], "").await.status, 200, "{header}");
+        assert_eq!(send(&closed, "GET /v1/cluster", &[&header], "").await.status, 200, "{header}");
     }
     for header in [
         format!("{good}0"),
@@ -372,12 +372,12 @@ async fn the_token_guards_all_but_health() {
         good.replace("Bearer", "Basic"),
         "Authorization: B".into(),
     ] {
-        assert_eq!(ask(&closed, "GET /v1/cluster", &[&header], "").await.status, 401, "{header}");
+        assert_eq!(send(&closed, "GET /v1/cluster", &[&header], "").await.status, 401, "{header}");
     }
 }
 
 #[tokio::test]
-async fn browsers_of_other_sites_are_refused() {
+async fn cross_site_requests_are_rejected() {
     let (fake, open) = api(Fake::default(), AdminOptions::default());
     let cases = [
         ("GET /v1/cluster", &["Host: 127.0.0.1:8379"][..], 200),
@@ -389,7 +389,7 @@ async fn browsers_of_other_sites_are_refused() {
         ("POST /v1/snapshots", &["Host: localhost:8379", "Origin: null"], 403),
     ];
     for (line, headers, status) in cases {
-        assert_eq!(ask(&open, line, headers, "").await.status, status, "{line} {headers:?}");
+        assert_eq!(send(&open, line, headers, "").await.status, status, "{line} {headers:?}");
     }
     assert_eq!(fake.calls.lock().expect("calls").len(), 1);
 
@@ -397,7 +397,7 @@ async fn browsers_of_other_sites_are_refused() {
     let (_, closed) =
         api(Fake::default(), AdminOptions { token: Some(Secret::new(TOKEN).into()), ..Default::default() });
     let bearer = format!("Authorization: Bearer {TOKEN}");
-    assert_eq!(ask(&closed, "GET /v1/cluster", &["Host: admin.example", &bearer], "").await.status, 200);
+    assert_eq!(send(&closed, "GET /v1/cluster", &["Host: admin.example", &bearer], "").await.status, 200);
 }
 
 #[tokio::test]
@@ -429,7 +429,7 @@ async fn the_document_has_every_route_and_its_errors() {
         "post /v1/voters",
     ];
     let (_, api) = api(Fake::default(), AdminOptions::default());
-    let document = ask(&api, "GET /openapi.json", &[], "").await.json();
+    let document = send(&api, "GET /openapi.json", &[], "").await.json();
     let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         for (method, operation) in item.as_object().expect("methods") {
@@ -442,7 +442,7 @@ async fn the_document_has_every_route_and_its_errors() {
             assert_eq!(problem, "#/components/schemas/Problem", "{method} {path}");
             // A described route exists: whatever it answers, it is not "no such path" or "no such method".
             let line = format!("{} {}", method.to_uppercase(), path.replace("{id}", "4"));
-            assert!(!matches!(ask(&api, &line, &[], "").await.status, 404 | 405), "{line}");
+            assert!(!matches!(send(&api, &line, &[], "").await.status, 404 | 405), "{line}");
         }
     }
     assert_eq!(described, routes.iter().map(|r| (*r).to_owned()).collect());
@@ -466,9 +466,9 @@ fn check_references(document: &Value, part: &Value) {
 }
 
 #[tokio::test]
-async fn what_is_sent_is_what_the_document_says() {
+async fn responses_match_the_openapi_schemas() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
-    let document = ask(&api, "GET /openapi.json", &[], "").await.json();
+    let document = send(&api, "GET /openapi.json", &[], "").await.json();
     let real = serde_json::to_value(status()).expect("JSON");
     let done =
         serde_json::to_value(Done { changed: true, message: String::new(), nodes: vec![] }).expect("JSON");
@@ -501,19 +501,19 @@ async fn what_is_sent_is_what_the_document_says() {
 #[tokio::test]
 async fn a_backup_is_made_and_read_from_any_byte_on() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
-    let made = ask(&api, "POST /v1/backups", &[], "").await;
+    let made = send(&api, "POST /v1/backups", &[], "").await;
     assert_eq!((made.status, &made.json()["id"]), (201, &json!("00-aa")));
     for (line, status, body) in [
         ("GET /v1/backups/00-aa", 200, "backups"),
         ("GET /v1/backups/00-aa?offset=3", 200, "kups"),
         ("GET /v1/backups/00-aa?offset=7", 200, ""),
     ] {
-        let answer = ask(&api, line, &[], "").await;
+        let answer = send(&api, line, &[], "").await;
         assert_eq!((answer.status, answer.text.clone()), (status, body.to_owned()), "{line}");
     }
-    assert_eq!(ask(&api, "GET /v1/backups/00-bb", &[], "").await.status, 404);
-    assert_eq!(ask(&api, "GET /v1/backups/00-aa?offset=x", &[], "").await.status, 400);
-    assert_eq!(ask(&api, "GET /v1/backups/00-aa?offset=9223372036854775808", &[], "").await.status, 400);
+    assert_eq!(send(&api, "GET /v1/backups/00-bb", &[], "").await.status, 404);
+    assert_eq!(send(&api, "GET /v1/backups/00-aa?offset=x", &[], "").await.status, 400);
+    assert_eq!(send(&api, "GET /v1/backups/00-aa?offset=9223372036854775808", &[], "").await.status, 400);
 }
 
 async fn listening(limits: Limits) -> (std::net::SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {
@@ -535,7 +535,7 @@ async fn read_all(mut stream: TcpStream) -> String {
 #[tokio::test]
 async fn connections_are_served_bounded_and_stopped() {
     let limits =
-        Limits { head_time_max: Duration::from_millis(200), connections_max: 1, ..Limits::default() };
+        Limits { header_timeout: Duration::from_millis(200), connections_max: 1, ..Limits::default() };
     let (address, shutdown, server) = listening(limits).await;
 
     // One that never finishes its head holds the only place until its time is over.

@@ -43,14 +43,14 @@ impl Shard {
             let tls_port = Some(tls_port(member.id)).filter(|port| *port != 0);
             Some(ShardNode {
                 id: view.run_id(member.id),
-                host: member.data.host.clone(),
-                port: if uses_tls { tls_port? } else { member.data.port },
+                host: member.address.host.clone(),
+                port: if uses_tls { tls_port? } else { member.address.port },
                 // A node without a plaintext port advertises its TLS port as its address.
-                plain_port: Some(member.data.port).filter(|port| Some(*port) != tls_port),
+                plain_port: Some(member.address.port).filter(|port| Some(*port) != tls_port),
                 tls_port,
                 offset: member.offset,
                 is_alive: member.alive,
-                accepts_clients: member.open,
+                accepts_clients: member.accepts_clients,
             })
         };
         // If the client cannot connect to the master, this node stands in: every node accepts writes.

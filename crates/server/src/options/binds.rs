@@ -26,7 +26,7 @@ impl<'a> Binds<'a> {
     }
 
     /// The first that other hosts can reach, or else the first.
-    pub(super) fn best(&self) -> Option<&HostPort<'a>> {
+    pub(super) fn preferred(&self) -> Option<&HostPort<'a>> {
         self.all().find(|address| !address.is_loopback()).or_else(|| self.all().next())
     }
 
@@ -36,16 +36,16 @@ impl<'a> Binds<'a> {
     }
 
     /// The same hosts with another port.
-    pub(super) fn beside(&self, port: u16) -> String {
-        let mut beside: Vec<String> = Vec::new();
+    pub(super) fn with_port(&self, port: u16) -> String {
+        let mut addresses: Vec<String> = Vec::new();
         for (address, may_be_missing) in &self.0 {
             let dash = if *may_be_missing { "-" } else { "" };
             let other = format!("{dash}{}", HostPort { host: address.host, port });
-            if !beside.contains(&other) {
-                beside.push(other);
+            if !addresses.contains(&other) {
+                addresses.push(other);
             }
         }
-        beside.join(" ")
+        addresses.join(" ")
     }
 
     /// The hosts alone, as Redis' `bind` has them.
@@ -65,7 +65,7 @@ mod tests {
     fn a_port_has_one_address_or_a_list_as_in_redis() {
         let shown = |text| {
             let binds = Binds::parse(text).expect(text);
-            (binds.hosts(), binds.best().map(ToString::to_string), binds.beside(5), binds.is_public())
+            (binds.hosts(), binds.preferred().map(ToString::to_string), binds.with_port(5), binds.is_public())
         };
         let case = |hosts: &str, best: Option<&str>, beside: &str, is_public| {
             (hosts.to_owned(), best.map(str::to_owned), beside.to_owned(), is_public)

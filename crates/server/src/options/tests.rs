@@ -49,7 +49,7 @@ fn contradictions_name_their_setting() {
 }
 
 #[test]
-fn a_certificate_for_clients_lets_nobody_in_as_a_node() {
+fn a_client_certificate_cannot_authenticate_a_node() {
     let shared = || ServeOptions {
         secret_file: None,
         tls_port: "6380".into(),
@@ -101,7 +101,7 @@ fn loopback_needs_neither_secret_nor_token() {
 }
 
 #[test]
-fn what_is_announced_follows_from_what_is_known() {
+fn advertised_addresses_are_derived() {
     type Case = (&'static str, fn(&mut ServeOptions), [&'static str; 3]);
     let cases: &[Case] = &[
         ("the entry in peers", |_| (), ["a:1", "a:6379", "127.0.0.1:8379"]),

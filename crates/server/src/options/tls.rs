@@ -9,12 +9,12 @@ use super::{Binds, OptionsError, PeerTls, ServeOptions, TlsAuthClients};
 impl ServeOptions {
     /// Where clients connect that use TLS, if anywhere.
     pub(crate) fn tls_bind(&self) -> Option<String> {
-        beside(&self.tls_port, &self.resp_bind)
+        on_same_hosts(&self.tls_port, &self.resp_bind)
     }
 
     /// Where clients connect that ask Sentinels and use TLS, if anywhere.
     pub(crate) fn sentinel_tls_bind(&self) -> Option<String> {
-        beside(&self.sentinel_tls_port, &self.sentinel_bind)
+        on_same_hosts(&self.sentinel_tls_port, &self.sentinel_bind)
     }
 
     /// Whether there is a Sentinel port, of whichever kind.
@@ -120,10 +120,10 @@ impl ServeOptions {
 }
 
 /// A port that is given alone, at the hosts of another; what is given with a host stays.
-fn beside(port: &str, plain: &str) -> Option<String> {
+fn on_same_hosts(port: &str, plain: &str) -> Option<String> {
     if port.contains(':') {
         return Some(port.to_owned());
     }
     let port = port.parse().ok()?;
-    Binds::parse(plain).ok().map(|plain| plain.beside(port)).filter(|beside| !beside.is_empty())
+    Binds::parse(plain).ok().map(|plain| plain.with_port(port)).filter(|beside| !beside.is_empty())
 }

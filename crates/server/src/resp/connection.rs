@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use quorate::session::{
-    Backend, ConnectedClient, Flow, Front, GROUP_REQUESTS_MAX, OUTPUT_BYTES_UNCOUNTED, Session, Tunables,
+    Backend, ConnectedClient, Flow, GROUP_REQUESTS_MAX, OUTPUT_BYTES_UNCOUNTED, ServerContext, Session,
+    Tunables,
 };
 use quorate_resp::{Decoder, ProtocolError, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
@@ -33,8 +34,8 @@ use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::input::Input;
+use super::latch::Latch;
 use super::output::{Output, Writer};
-use super::rare::Rare;
 
 /// Bytes of unwritten replies and mail beyond which a connection reads and executes nothing more, and takes no more
 /// mail. Large, because clients send whole pipelines before they read: Redis has no bound at all.
@@ -51,20 +52,20 @@ pub const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
 const UNAUTHENTICATED_OUTPUT_BYTES_MAX: usize = 1024;
 
 /// How long a client that has to authenticate may take.
-pub const AUTHENTICATION_MAX: Duration = Duration::from_secs(60);
+pub const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes that are read at a time while a request waits.
-const BLIND_READ_BYTES: usize = 4096;
+const BLOCKED_READ_BYTES: usize = 4096;
 
 /// How often an active connection looks at its timeouts, and an idle one.
-const TICK: Duration = Duration::from_secs(1);
-const IDLE_TICK: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long the last replies of a connection may take to be written.
-const LAST_WRITE_MAX: Duration = Duration::from_secs(10);
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a closed connection is read on, so that unread input does not make the system drop our last words.
-const LINGER_MAX: Duration = Duration::from_millis(300);
+const LINGER_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// When connections end by themselves.
 #[derive(Debug, Clone)]
@@ -114,7 +115,7 @@ struct Connection<B: Backend, R, W> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     /// The client has closed it, or the socket failed: there is nobody to talk to.
-    Gone,
+    Disconnected,
     /// Somebody wants it closed at once.
     Killed,
     /// All replies are to be written first.
@@ -158,18 +159,18 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             }
         });
         let drain = pin!(stop.drain.cancelled());
-        let (mut killed, mut drain) = (Rare::new(killed), Rare::new(drain));
-        let mut tick = pin!(tokio::time::sleep(TICK));
+        let (mut killed, mut drain) = (Latch::new(killed), Latch::new(drain));
+        let mut tick = pin!(tokio::time::sleep(CHECK_INTERVAL));
         let end = loop {
-            if let Err(end) = self.take_mail().and_then(|()| self.write_ready()) {
+            if let Err(end) = self.take_pushes().and_then(|()| self.write_ready()) {
                 break end;
             }
-            match self.serve_input(&mut killed, &mut drain).await {
+            match self.process_input(&mut killed, &mut drain).await {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(end) => break end,
             }
-            let draining = drain.has_happened();
+            let draining = drain.is_set();
             if self.output.is_empty() && (self.input_ended || draining) {
                 break End::AfterReplies;
             }
@@ -182,11 +183,11 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             match event {
                 Event::Progress => {}
                 Event::End(end) => break end,
-                Event::Tick => match self.look_around() {
+                Event::Tick => match self.check_timeouts() {
                     Some(end) => break end,
                     None => {
                         let is_idle = self.input.is_released() && self.output.is_empty();
-                        let pause = if is_idle { IDLE_TICK } else { TICK };
+                        let pause = if is_idle { IDLE_CHECK_INTERVAL } else { CHECK_INTERVAL };
                         let pause = self.session.tunables().idle_max.map_or(pause, |idle| idle.min(pause));
                         tick.as_mut().reset(tokio::time::Instant::now() + pause);
                     }
@@ -194,27 +195,27 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             }
         };
         // Those who want to tell it something are to know that nobody listens.
-        self.client.go_deaf();
-        let mut said_all = false;
+        self.client.close_push_queue();
+        let mut flushed = false;
         if end == End::AfterReplies {
             self.session.leave();
             tokio::select! {
                 () = killed => {}
-                written = self.write_rest() => said_all = written,
+                written = self.flush_and_shutdown() => flushed = written,
             }
         }
         self.output = Output::default();
-        self.show_output();
-        said_all && !self.input_ended
+        self.publish_output_size();
+        flushed && !self.input_ended
     }
 
     /// Queues what has come for the client besides replies, while there is room. What it does not read stays in its
     /// mailbox then, whose bound ends it.
-    fn take_mail(&mut self) -> Result<(), End> {
-        if !self.client.has_mail() || !self.has_room() {
+    fn take_pushes(&mut self) -> Result<(), End> {
+        if !self.client.has_pushes() || !self.has_output_space() {
             return Ok(());
         }
-        self.session.take_mail();
+        self.session.take_pushes();
         self.take_output()
     }
 
@@ -225,21 +226,21 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             return Ok(());
         }
         if self.client.has_waited_for_unwritten() && self.writer.is_closed() {
-            return Err(End::Gone);
+            return Err(End::Disconnected);
         }
         while !self.output.is_empty() {
             match self.output.write_some(&mut self.writer).now_or_never() {
-                Some(written) => self.wrote(written)?,
+                Some(written) => self.on_write(written)?,
                 None => break,
             }
         }
         // A client that wants no replies has got its elements when there are none left to write.
-        note_written(&self.client, &**self.session.backend(), &self.output, &self.writer)
+        ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
     /// Decodes and executes what has arrived; false if there was nothing to do, or no room for replies.
-    async fn serve_input(&mut self, killed: &mut Rare<'_>, drain: &mut Rare<'_>) -> Result<bool, End> {
-        if !self.has_room() {
+    async fn process_input(&mut self, killed: &mut Latch<'_>, drain: &mut Latch<'_>) -> Result<bool, End> {
+        if !self.has_output_space() {
             return Ok(false);
         }
         let error = self.decode();
@@ -249,45 +250,45 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
             self.take_output()?;
             return Err(End::AfterReplies);
         }
-        self.show_sizes();
+        self.publish_buffer_sizes();
         let backend = Arc::clone(self.session.backend());
         let flow = {
             let Connection { session, requests, input, output, reader, writer, input_ended, .. } = self;
             let (client, over_soft_limit) = (&*self.client, &mut self.over_soft_limit);
-            let front = backend.front();
-            let stats = &front.stats;
+            let context = backend.front();
+            let stats = &context.stats;
             let mut execute = pin!(session.execute(requests));
             loop {
-                let tunables = front.tunables();
-                let too_slow = soft_limit_end(*over_soft_limit, client, &tunables);
+                let tunables = context.tunables();
+                let too_slow = soft_limit_expired(*over_soft_limit, client, &tunables);
                 tokio::select! {
                     biased;
                     flow = execute.as_mut() => break flow,
                     () = &mut *killed => return Err(End::Killed),
-                    () = let_go(client, drain) => return Err(End::AfterReplies),
+                    () = drained_while_blocked(client, drain) => return Err(End::AfterReplies),
                     written = output.write_some(writer), if !output.is_empty() => {
-                        let written = written.map_err(|_| End::Gone)?;
+                        let written = written.map_err(|_| End::Disconnected)?;
                         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
                         stats.output_bytes.fetch_add(written as u64, Relaxed);
-                        show_output(client, front, output);
-                        note_soft_limit(over_soft_limit, client, &tunables, output);
-                        note_written(client, &*backend, output, writer)?;
+                        publish_output_size(client, context, output);
+                        track_soft_limit(over_soft_limit, client, &tunables, output);
+                        ack_deliveries(client, &*backend, output, writer)?;
                     }
-                    () = client.early_mail(), if has_room(output, front) => {
+                    () = client.early_pushes_ready(), if has_output_space(output, context) => {
                         // What the wait has ended with may have come first.
                         if let Some(flow) = execute.as_mut().now_or_never() {
                             break flow;
                         }
                         if client.is_between_replies() {
-                            client.take_early_mail().into_iter().for_each(|piece| output.push(piece));
-                            show_output(client, front, output);
+                            client.take_early_pushes().into_iter().for_each(|piece| output.push(piece));
+                            publish_output_size(client, context, output);
                             check_output(client, &tunables, output)?;
-                            note_soft_limit(over_soft_limit, client, &tunables, output);
+                            track_soft_limit(over_soft_limit, client, &tunables, output);
                         }
                     }
                     () = too_slow => return Err(over_output_limit(client)),
                     read = read_ahead(reader, input, client, &tunables), if !*input_ended => {
-                        let read = read.map_err(|_| End::Gone)?;
+                        let read = read.map_err(|_| End::Disconnected)?;
                         if client.is_between_replies() && input.bytes.len() >= tunables.request_bytes_max {
                             // As Redis, which keeps all that comes behind a request that waits, up to this.
                             client.note_input_limit_exceeded();
@@ -298,10 +299,10 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                             client.input_ended.store(true, Relaxed);
                             if client.is_blocked() {
                                 // It is not going to take what it waits for.
-                                return Err(End::Gone);
+                                return Err(End::Disconnected);
                             }
                         }
-                        input.was_read(Instant::now());
+                        input.record_read(Instant::now());
                         stats.reads.fetch_add(1, Relaxed);
                         stats.input_bytes.fetch_add(read as u64, Relaxed);
                     }
@@ -312,13 +313,13 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         self.unfinished = flow == Flow::More;
         self.take_output()?;
         if self.input.is_large() {
-            self.input.tidy(Instant::now());
+            self.input.shrink(Instant::now());
         }
         if flow == Flow::Close { Err(End::AfterReplies) } else { Ok(true) }
     }
 
-    fn has_room(&self) -> bool {
-        has_room(&self.output, front(&self.session))
+    fn has_output_space(&self) -> bool {
+        has_output_space(&self.output, server_context(&self.session))
     }
 
     fn decode(&mut self) -> Option<ProtocolError> {
@@ -344,116 +345,117 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         for piece in self.session.take_output() {
             self.output.push(piece);
         }
-        self.show_output();
+        self.publish_output_size();
         check_output(&self.client, self.session.tunables(), &self.output)?;
         let bytes = self.output.bytes();
-        let uncounted_and_few = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
-        if bytes > uncounted_and_few && self.session.must_authenticate() {
+        let unauthenticated_limit = OUTPUT_BYTES_UNCOUNTED + UNAUTHENTICATED_OUTPUT_BYTES_MAX;
+        if bytes > unauthenticated_limit && self.session.must_authenticate() {
             tracing::warn!(client = %self.client.origin.addr, bytes, "closing an unauthenticated client that does not read its replies");
             return Err(End::Killed);
         }
-        self.note_soft_limit();
+        self.track_soft_limit();
         Ok(())
     }
 
-    fn note_soft_limit(&mut self) {
-        note_soft_limit(&mut self.over_soft_limit, &self.client, self.session.tunables(), &self.output);
+    fn track_soft_limit(&mut self) {
+        track_soft_limit(&mut self.over_soft_limit, &self.client, self.session.tunables(), &self.output);
     }
 
     /// Waits for the socket or the clock.
     async fn wait(&mut self, tick: Pin<&mut Sleep>) -> Event {
-        let has_room = self.has_room();
-        let reading = !self.input_ended && has_room;
+        let has_space = self.has_output_space();
+        let reading = !self.input_ended && has_space;
         let Connection { input, output, reader, writer, client, .. } = self;
         let wrote = tokio::select! {
             biased;
             written = output.write_some(writer), if !output.is_empty() => Ok(written),
-            read = reader.read_buf(input.with_room()), if reading => Err(read),
-            () = client.mail(), if has_room => return Event::Progress,
+            read = reader.read_buf(input.for_read()), if reading => Err(read),
+            () = client.pushes_ready(), if has_space => return Event::Progress,
             () = tick => return Event::Tick,
         };
         match wrote {
-            Ok(written) => self.wrote(written).map_or_else(Event::End, |()| Event::Progress),
-            Err(read) => self.was_read(read),
+            Ok(written) => self.on_write(written).map_or_else(Event::End, |()| Event::Progress),
+            Err(read) => self.on_read(read),
         }
     }
 
-    fn was_read(&mut self, read: io::Result<usize>) -> Event {
-        let Ok(read) = read else { return Event::End(End::Gone) };
+    fn on_read(&mut self, read: io::Result<usize>) -> Event {
+        let Ok(read) = read else { return Event::End(End::Disconnected) };
         self.input_ended = read == 0;
         self.client.input_ended.store(self.input_ended, Relaxed);
         self.active = Instant::now();
-        self.input.was_read(self.active);
-        let stats = &front(&self.session).stats;
+        self.input.record_read(self.active);
+        let stats = &server_context(&self.session).stats;
         stats.reads.fetch_add(1, Relaxed);
         stats.input_bytes.fetch_add(read as u64, Relaxed);
         Event::Progress
     }
 
-    fn wrote(&mut self, written: io::Result<usize>) -> Result<(), End> {
-        let written = written.map_err(|_| End::Gone)?;
+    fn on_write(&mut self, written: io::Result<usize>) -> Result<(), End> {
+        let written = written.map_err(|_| End::Disconnected)?;
         if written > 0 {
             self.active = Instant::now();
         }
-        self.show_output();
-        let stats = &front(&self.session).stats;
+        self.publish_output_size();
+        let stats = &server_context(&self.session).stats;
         stats.writes.fetch_add(u64::from(written > 0), Relaxed);
         stats.output_bytes.fetch_add(written as u64, Relaxed);
-        note_written(&self.client, &**self.session.backend(), &self.output, &self.writer)
+        ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
     /// Looks at the timeouts, and gives back memory.
-    fn look_around(&mut self) -> Option<End> {
+    fn check_timeouts(&mut self) -> Option<End> {
         let now = Instant::now();
         self.session.refresh();
-        self.input.tidy(now);
+        self.input.shrink(now);
         if self.input.is_released() {
             self.session.release();
             self.requests.shrink_to_fit();
         }
-        self.show_sizes();
-        self.note_soft_limit();
+        self.publish_buffer_sizes();
+        self.track_soft_limit();
         let tunables = self.session.tunables();
         let idle = now.saturating_duration_since(self.active);
-        let over_soft_limit =
-            self.over_soft_limit.is_some_and(|since| now >= since + soft_time(&self.client, tunables));
-        let unauthenticated = self.session.must_authenticate()
-            && now.saturating_duration_since(self.connected) >= AUTHENTICATION_MAX;
+        let over_soft_limit = self
+            .over_soft_limit
+            .is_some_and(|since| now >= since + soft_limit_duration(&self.client, tunables));
+        let unauthenticated =
+            self.session.must_authenticate() && now.saturating_duration_since(self.connected) >= AUTH_TIMEOUT;
         let too_long_idle = !self.client.may_idle() && tunables.idle_max.is_some_and(|max| idle >= max);
         let over_soft_limit = over_soft_limit.then(|| over_output_limit(&self.client));
         over_soft_limit.or((unauthenticated || too_long_idle).then_some(End::Killed))
     }
 
     /// Shows others what the buffers hold.
-    fn show_sizes(&self) {
+    fn publish_buffer_sizes(&self) {
         let (input, free) = self.input.sizes();
         self.client.input_bytes.store(input, Relaxed);
         self.client.input_free_bytes.store(free, Relaxed);
-        let room = self.session.room_bytes() + self.requests.capacity() * size_of::<Request>();
-        self.client.room_bytes.store(room, Relaxed);
+        let capacity = self.session.room_bytes() + self.requests.capacity() * size_of::<Request>();
+        self.client.room_bytes.store(capacity, Relaxed);
         let request: usize = self.requests.front().map_or(0, Request::frame_bytes);
         self.client.request_bytes.store(i64::try_from(request).unwrap_or(i64::MAX), Relaxed);
-        let peak = &front(&self.session).stats.input_buffer_bytes_peak;
+        let peak = &server_context(&self.session).stats.input_buffer_bytes_peak;
         if (input + free) as u64 > peak.load(Relaxed) {
             peak.store((input + free) as u64, Relaxed);
         }
     }
 
-    fn show_output(&self) {
-        show_output(&self.client, front(&self.session), &self.output);
+    fn publish_output_size(&self) {
+        publish_output_size(&self.client, server_context(&self.session), &self.output);
     }
 
     /// Writes the last replies and closes our side; whether that was done in time.
-    async fn write_rest(&mut self) -> bool {
+    async fn flush_and_shutdown(&mut self) -> bool {
         let rest = async {
             while !self.output.is_empty() {
                 self.output.write_some(&mut self.writer).await?;
             }
             // What has not reached anybody goes back with the session.
-            let _gone = note_written(&self.client, &**self.session.backend(), &self.output, &self.writer);
+            let _gone = ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer);
             self.writer.shutdown().await
         };
-        matches!(tokio::time::timeout(LAST_WRITE_MAX, rest).await, Ok(Ok(())))
+        matches!(tokio::time::timeout(FINAL_WRITE_TIMEOUT, rest).await, Ok(Ok(())))
     }
 
     /// Reads and drops what the client has sent meanwhile. For all others it is gone already.
@@ -462,12 +464,12 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         drop(session);
         let drop_input = async {
             input.bytes.clear();
-            while matches!(reader.read_buf(input.with_room()).await, Ok(1..)) {
+            while matches!(reader.read_buf(input.for_read()).await, Ok(1..)) {
                 input.bytes.clear();
             }
         };
         // The time is up or the client has closed, which is the same to us.
-        let _ended = tokio::time::timeout(LINGER_MAX, drop_input).await;
+        let _ended = tokio::time::timeout(LINGER_TIMEOUT, drop_input).await;
     }
 }
 
@@ -480,17 +482,17 @@ async fn read_ahead(
     tunables: &Tunables,
 ) -> io::Result<usize> {
     poll_fn(|context| {
-        let waits = client.is_between_replies();
-        let bytes_max = if waits { tunables.request_bytes_max } else { READ_AHEAD_BYTES_MAX };
+        let is_blocked = client.is_between_replies();
+        let bytes_max = if is_blocked { tunables.request_bytes_max } else { READ_AHEAD_BYTES_MAX };
         if input.bytes.len() >= bytes_max {
             return Poll::Pending;
         }
-        if !waits {
-            return pin!(reader.read_buf(input.with_room())).poll(context);
+        if !is_blocked {
+            return pin!(reader.read_buf(input.for_read())).poll(context);
         }
         // It may wait for days: until something comes it holds no room for it.
         input.release();
-        let mut some = [MaybeUninit::uninit(); BLIND_READ_BYTES];
+        let mut some = [MaybeUninit::uninit(); BLOCKED_READ_BYTES];
         let mut some = ReadBuf::uninit(&mut some);
         ready!(Pin::new(&mut *reader).poll_read(context, &mut some))?;
         input.bytes.extend_from_slice(some.filled());
@@ -501,13 +503,14 @@ async fn read_ahead(
 
 /// Resolves when the node is about to stop and the client waits for something that only this node knows of. A client that
 /// waits in the log is let go there, with what it has been given.
-async fn let_go(client: &ConnectedClient, drain: &mut Rare<'_>) {
+async fn drained_while_blocked(client: &ConnectedClient, drain: &mut Latch<'_>) {
     // Whether it waits changes only by what the same task does before it comes here.
-    poll_fn(|context| if client.may_be_let_go() { drain.poll_unpin(context) } else { Poll::Pending }).await;
+    poll_fn(|context| if client.is_blocked_locally() { drain.poll_unpin(context) } else { Poll::Pending })
+        .await;
 }
 
 /// Once all is written, the client has got what it was given.
-fn note_written(
+fn ack_deliveries(
     client: &ConnectedClient,
     backend: &impl Backend,
     output: &Output,
@@ -515,7 +518,7 @@ fn note_written(
 ) -> Result<(), End> {
     if client.has_unwritten() && output.is_empty() {
         if writer.has_failed() {
-            return Err(End::Gone);
+            return Err(End::Disconnected);
         }
         client.note_written(backend);
     }
@@ -523,11 +526,11 @@ fn note_written(
 }
 
 /// Shows others what a client has left unread.
-fn show_output(client: &ConnectedClient, front: &Front, output: &Output) {
+fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output: &Output) {
     let bytes = output.bytes();
     let before = client.output_bytes.swap(bytes, Relaxed);
-    client.output_pieces.store(output.pieces(), Relaxed);
-    front.change_output_bytes(before, bytes);
+    client.output_pieces.store(output.chunk_count(), Relaxed);
+    context.change_output_bytes(before, bytes);
 }
 
 /// Ends a connection whose client leaves more unread than it may.
@@ -546,7 +549,7 @@ fn over_output_limit(client: &ConnectedClient) -> End {
 }
 
 /// Notes since when a client has left more unread than it may for long.
-fn note_soft_limit(
+fn track_soft_limit(
     since: &mut Option<Instant>,
     client: &ConnectedClient,
     tunables: &Tunables,
@@ -562,24 +565,25 @@ fn note_soft_limit(
 }
 
 /// For how long a client may leave more unread than the soft limit.
-fn soft_time(client: &ConnectedClient, tunables: &Tunables) -> Duration {
+fn soft_limit_duration(client: &ConnectedClient, tunables: &Tunables) -> Duration {
     let seconds = tunables.output_limits.of(client).soft_seconds;
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(u64::from(u32::MAX)))
 }
 
 /// Resolves when a client that is over the soft limit has been so for too long.
-async fn soft_limit_end(since: Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
+async fn soft_limit_expired(since: Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
     match since {
-        Some(since) => tokio::time::sleep_until((since + soft_time(client, tunables)).into()).await,
+        Some(since) => tokio::time::sleep_until((since + soft_limit_duration(client, tunables)).into()).await,
         None => future::pending().await,
     }
 }
 
 /// Whether more may be queued for the client: replies and mail.
-fn has_room(output: &Output, front: &Front) -> bool {
-    output.is_empty() || (output.bytes() < OUTPUT_BYTES_MAX && front.output_bytes() < OUTPUT_BYTES_TOTAL_MAX)
+fn has_output_space(output: &Output, context: &ServerContext) -> bool {
+    output.is_empty()
+        || (output.bytes() < OUTPUT_BYTES_MAX && context.output_bytes() < OUTPUT_BYTES_TOTAL_MAX)
 }
 
-fn front<B: Backend>(session: &Session<B>) -> &Front {
+fn server_context<B: Backend>(session: &Session<B>) -> &ServerContext {
     session.backend().front()
 }

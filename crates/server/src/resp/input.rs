@@ -1,8 +1,8 @@
 //! The bytes that a client has sent and that are not yet requests.
 //!
 //! For: room to read into, large enough for few reads and given back when it is not needed.
-//! Leaves to others: decoding. Invariant: a buffer that has grown shrinks again within [`SHRINK_AFTER`] of its
-//! last large use, and one that is idle for [`RELEASE_AFTER`] is given back, as in Redis.
+//! Leaves to others: decoding. Invariant: a buffer that has grown shrinks again within [`SHRINK_DELAY`] of its
+//! last large use, and one that is idle for [`RELEASE_DELAY`] is given back, as in Redis.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use bytes::BytesMut;
 /// Bytes of room for a read; Redis' size.
 const READ_BYTES: usize = 16 * 1024;
 /// Less room than this is made larger before a read.
-const ROOM_BYTES_MIN: usize = 8 * 1024;
+const SPARE_BYTES_MIN: usize = 8 * 1024;
 /// A buffer beyond this is large.
 const LARGE_BYTES: usize = 32 * 1024;
 /// How long a large buffer is kept without need.
-const SHRINK_AFTER: Duration = Duration::from_millis(500);
+const SHRINK_DELAY: Duration = Duration::from_millis(500);
 /// How long a buffer is kept for an idle client.
-const RELEASE_AFTER: Duration = Duration::from_secs(2);
+const RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// The input buffer of a connection.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ impl Input {
     }
 
     /// The buffer with room for a read.
-    pub(super) fn with_room(&mut self) -> &mut BytesMut {
-        if self.bytes.capacity() - self.bytes.len() < ROOM_BYTES_MIN {
+    pub(super) fn for_read(&mut self) -> &mut BytesMut {
+        if self.bytes.capacity() - self.bytes.len() < SPARE_BYTES_MIN {
             self.bytes.reserve(READ_BYTES);
         }
         self.allocated = self.allocated.max(self.bytes.capacity());
@@ -46,7 +46,7 @@ impl Input {
     }
 
     /// Notes that bytes were read.
-    pub(super) fn was_read(&mut self, now: Instant) {
+    pub(super) fn record_read(&mut self, now: Instant) {
         self.used = now;
         self.allocated = self.allocated.max(self.bytes.capacity());
         if self.bytes.len() > LARGE_BYTES {
@@ -55,15 +55,15 @@ impl Input {
     }
 
     /// Gives back what is not needed. The part of a request that has arrived stays in the buffer.
-    pub(super) fn tidy(&mut self, now: Instant) {
+    pub(super) fn shrink(&mut self, now: Instant) {
         // Decoding may have made room of its own.
         self.allocated = self.allocated.max(self.bytes.capacity());
         if !self.bytes.is_empty() || self.allocated == 0 {
             return;
         }
-        if now.saturating_duration_since(self.used) >= RELEASE_AFTER {
+        if now.saturating_duration_since(self.used) >= RELEASE_DELAY {
             self.release();
-        } else if self.is_large() && now.saturating_duration_since(self.large_use) >= SHRINK_AFTER {
+        } else if self.is_large() && now.saturating_duration_since(self.large_use) >= SHRINK_DELAY {
             self.bytes = BytesMut::with_capacity(READ_BYTES);
             self.allocated = READ_BYTES;
         }
@@ -104,23 +104,23 @@ mod tests {
         let after = |millis| start + Duration::from_millis(millis);
         let mut input = Input::new();
         assert_eq!(input.sizes(), (0, 0));
-        input.with_room();
+        input.for_read();
         assert_eq!(input.sizes(), (0, READ_BYTES));
         input.bytes.extend_from_slice(&vec![0; 100_000]);
-        input.was_read(after(0));
+        input.record_read(after(0));
         drop(input.bytes.split());
-        input.tidy(after(100));
+        input.shrink(after(100));
         assert!(input.sizes().1 >= 100_000);
-        input.was_read(after(400));
+        input.record_read(after(400));
         input.bytes.extend_from_slice(b"part");
-        input.tidy(after(600));
+        input.shrink(after(600));
         assert!(input.sizes().1 >= 90_000, "part of a request is in it");
         input.bytes.clear();
-        input.tidy(after(600));
+        input.shrink(after(600));
         assert_eq!(input.sizes(), (0, READ_BYTES));
-        input.tidy(after(2300));
+        input.shrink(after(2300));
         assert_eq!(input.sizes(), (0, READ_BYTES));
-        input.tidy(after(2400));
+        input.shrink(after(2400));
         assert_eq!((input.sizes(), input.is_released()), ((0, 0), true));
     }
 }

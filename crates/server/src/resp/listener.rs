@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use quorate::Essential;
+use quorate::CriticalTasks;
 use quorate::session::{Admission, Backend, ClientOrigin, Session, Tunables};
 use quorate_tls::{Server, Stream};
 use socket2::{SockRef, TcpKeepalive};
@@ -22,21 +22,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::{self, Stop};
-use super::secure::TlsAcceptor;
+use super::tls::TlsAcceptor;
 use super::unix::UnixSocket;
-use crate::descriptors::{Place, Places};
-use crate::listening::{self, Listening};
+use crate::descriptors::{ConnectionLimit, ConnectionPermit};
+use crate::multi_listener::{self, MultiListener};
 
 /// How often settings are taken over and rates sampled.
-const TICK: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while nothing is asked.
-const IDLE_TICK: Duration = Duration::from_secs(1);
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a client with TLS that is refused may take to read why.
-const REFUSAL_MAX: Duration = Duration::from_secs(1);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause after an accept that failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
 const DRAINING: &str = "-ERR this node is draining, connect to another node\r\n";
@@ -66,7 +66,7 @@ pub struct ListenerOptions {
     /// How long open requests may take once the listener is to stop.
     pub drain_max: Duration,
     /// The connections that there may be, on this and on other ports.
-    pub places: Places,
+    pub connection_limit: ConnectionLimit,
 }
 
 impl Default for ListenerOptions {
@@ -76,8 +76,8 @@ impl Default for ListenerOptions {
             backlog: 511,
             unix_socket: None,
             tls: None,
-            drain_max: quorate_settings::DRAIN_MAX.default_time(),
-            places: Places::default(),
+            drain_max: quorate_settings::DRAIN_MAX.default_duration(),
+            connection_limit: ConnectionLimit::default(),
         }
     }
 }
@@ -89,7 +89,7 @@ pub struct Listener {
     tls: Vec<TcpListener>,
     unix: Option<UnixSocket>,
     options: ListenerOptions,
-    essential: Essential,
+    critical_tasks: CriticalTasks,
 }
 
 impl Listener {
@@ -101,7 +101,7 @@ impl Listener {
         let bind_all = |addresses: &[SocketAddr]| {
             let bind = |address: &SocketAddr| {
                 let named = |error: io::Error| io::Error::new(error.kind(), format!("{address}: {error}"));
-                listening::bind(*address, true, options.backlog).map_err(named)
+                multi_listener::bind(*address, true, options.backlog).map_err(named)
             };
             addresses.iter().map(bind).collect::<io::Result<Vec<_>>>()
         };
@@ -113,13 +113,13 @@ impl Listener {
             UnixSocket::bind(path, 0, options.backlog).map_err(named)
         });
         let unix = unix.transpose()?;
-        Ok(Listener { sockets, tls, unix, options, essential: Essential::default() })
+        Ok(Listener { sockets, tls, unix, options, critical_tasks: CriticalTasks::default() })
     }
 
     /// Serves clients of these sockets, and with TLS those of others.
-    pub(crate) fn of(
-        plain: Listening,
-        secure: Option<(Listening, Arc<Server>)>,
+    pub(crate) fn from_sockets(
+        plain: MultiListener,
+        secure: Option<(MultiListener, Arc<Server>)>,
         unix: Option<UnixSocket>,
         options: ListenerOptions,
     ) -> Listener {
@@ -129,14 +129,14 @@ impl Listener {
             tls: tls.unwrap_or_default(),
             unix,
             options: ListenerOptions { tls: server.map(|server| (Vec::new(), server)), ..options },
-            essential: Essential::default(),
+            critical_tasks: CriticalTasks::default(),
         }
     }
 
     /// Tells the owner of `essential` if a task of this ends that clients cannot do without.
     #[must_use]
-    pub fn owned_by(self, essential: &Essential) -> Listener {
-        Listener { essential: essential.clone(), ..self }
+    pub fn owned_by(self, tasks: &CriticalTasks) -> Listener {
+        Listener { critical_tasks: tasks.clone(), ..self }
     }
 
     /// The addresses that are bound, with the ports that the system chose where 0 was asked for.
@@ -151,7 +151,7 @@ impl Listener {
 
     /// Serves clients until `shutdown`; then open requests are finished, for a bounded time.
     pub async fn serve<B: Backend>(self, backend: Arc<B>, shutdown: CancellationToken) {
-        let Listener { sockets, tls, unix, options, essential } = self;
+        let Listener { sockets, tls, unix, options, critical_tasks: essential } = self;
         let connections = TaskTracker::new();
         let now = CancellationToken::new();
         let shared = Shared {
@@ -159,9 +159,9 @@ impl Listener {
             connections: connections.clone(),
             stop: Stop { drain: shutdown.clone(), now: now.clone() },
             protected_mode: options.protected_mode,
-            places: options.places,
+            connection_limit: options.connection_limit,
         };
-        shared.backend.front().limit_clients(shared.places.max());
+        shared.backend.front().limit_clients(shared.connection_limit.max());
         let running = TaskTracker::new();
         let loops = essential.until(&shutdown, &running);
         for socket in sockets {
@@ -176,7 +176,7 @@ impl Listener {
         if let Some(socket) = unix {
             loops.spawn("client socket", accept_unix(socket, shared.clone()));
         }
-        loops.spawn("messages", carry_messages(shared.clone()));
+        loops.spawn("messages", deliver_messages(shared.clone()));
         loops.spawn("client settings", tick(shared));
         running.close();
         connections.close();
@@ -199,7 +199,7 @@ struct Shared<B> {
     connections: TaskTracker,
     stop: Stop,
     protected_mode: bool,
-    places: Places,
+    connection_limit: ConnectionLimit,
 }
 
 impl<B> Clone for Shared<B> {
@@ -209,25 +209,25 @@ impl<B> Clone for Shared<B> {
             connections: self.connections.clone(),
             stop: self.stop.clone(),
             protected_mode: self.protected_mode,
-            places: self.places.clone(),
+            connection_limit: self.connection_limit.clone(),
         }
     }
 }
 
 impl<B: Backend> Shared<B> {
     /// A place for one more connection, before it is known whose it is.
-    fn place(&self) -> Option<Place> {
-        let place = self.places.take();
-        if place.is_none() {
+    fn acquire_permit(&self) -> Option<ConnectionPermit> {
+        let permit = self.connection_limit.try_acquire();
+        if permit.is_none() {
             self.backend.front().stats.connections_rejected.fetch_add(1, Relaxed);
         }
-        place
+        permit
     }
 
     /// Whether a client may connect; the reason if not.
     fn admit(&self, tunables: &Tunables, local: bool) -> Result<(), &'static str> {
-        let front = self.backend.front();
-        let refusal = if front.clients.len() >= front.clients_max(tunables) {
+        let context = self.backend.front();
+        let rejection = if context.clients.len() >= context.clients_max(tunables) {
             Some(TOO_MANY)
         } else if self.backend.admission() == Admission::Draining {
             Some(DRAINING)
@@ -236,20 +236,20 @@ impl<B: Backend> Shared<B> {
         } else {
             None
         };
-        match refusal {
+        match rejection {
             Some(reason) => {
-                front.stats.connections_rejected.fetch_add(1, Relaxed);
+                context.stats.connections_rejected.fetch_add(1, Relaxed);
                 Err(reason)
             }
             None => {
-                front.stats.connections.fetch_add(1, Relaxed);
+                context.stats.connections.fetch_add(1, Relaxed);
                 Ok(())
             }
         }
     }
 
-    fn take_tcp(&self, mut stream: TcpStream, peer: SocketAddr) {
-        let Some(place) = self.place() else {
+    fn spawn_tcp(&self, mut stream: TcpStream, peer: SocketAddr) {
+        let Some(permit) = self.acquire_permit() else {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
@@ -260,7 +260,7 @@ impl<B: Backend> Shared<B> {
             let _written = stream.try_write(reason.as_bytes());
             return;
         }
-        if let Err(error) = prepare(&stream, &tunables) {
+        if let Err(error) = configure_socket(&stream, &tunables) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
@@ -269,13 +269,13 @@ impl<B: Backend> Shared<B> {
         self.connections.spawn(async move {
             let (reader, writer) = stream.split();
             connection::serve(session, reader, writer, stop).await;
-            drop(place);
+            drop(permit);
         });
     }
 
     /// Takes a client that has to shake hands first, which nobody waits for.
-    fn take_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
-        let Some(place) = self.place() else { return };
+    fn spawn_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
+        let Some(permit) = self.acquire_permit() else { return };
         let Some(handshake) = acceptor.permit() else {
             self.backend.front().stats.connections_rejected.fetch_add(1, Relaxed);
             return;
@@ -289,7 +289,7 @@ impl<B: Backend> Shared<B> {
             if let Some(stream) = entered {
                 shared.serve_tls(stream, peer).await;
             }
-            drop(place);
+            drop(permit);
         });
     }
 
@@ -301,11 +301,11 @@ impl<B: Backend> Shared<B> {
                 stream.shutdown().await
             };
             // The client may be gone already; it is refused all the same.
-            let _written = tokio::time::timeout(REFUSAL_MAX, refuse).await;
+            let _written = tokio::time::timeout(REJECTION_TIMEOUT, refuse).await;
             return;
         }
         let socket = stream.get_ref().0;
-        if let Err(error) = prepare(socket, &tunables) {
+        if let Err(error) = configure_socket(socket, &tunables) {
             tracing::debug!(%peer, %error, "cannot configure a client socket");
             return;
         }
@@ -314,8 +314,8 @@ impl<B: Backend> Shared<B> {
         connection::serve(session, reader, writer, self.stop).await;
     }
 
-    fn take_unix(&self, mut stream: UnixStream, path: &Path) {
-        let Some(place) = self.place() else {
+    fn spawn_unix(&self, mut stream: UnixStream, path: &Path) {
+        let Some(permit) = self.acquire_permit() else {
             let _written = stream.try_write(TOO_MANY.as_bytes());
             return;
         };
@@ -332,7 +332,7 @@ impl<B: Backend> Shared<B> {
         self.connections.spawn(async move {
             let (reader, writer) = stream.split();
             connection::serve(session, reader, writer, stop).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -345,9 +345,9 @@ async fn accept_tcp<B: Backend>(socket: TcpListener, shared: Shared<B>, acceptor
             accepted = socket.accept() => accepted,
         };
         match (accepted, &acceptor) {
-            (Ok((stream, peer)), None) => shared.take_tcp(stream, peer),
-            (Ok((stream, peer)), Some(acceptor)) => shared.take_tls(stream, peer, acceptor),
-            (Err(error), _) => pause_after(&error).await,
+            (Ok((stream, peer)), None) => shared.spawn_tcp(stream, peer),
+            (Ok((stream, peer)), Some(acceptor)) => shared.spawn_tls(stream, peer, acceptor),
+            (Err(error), _) => back_off(&error).await,
         }
     }
 }
@@ -360,46 +360,50 @@ async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
             accepted = socket.accept() => accepted,
         };
         match accepted {
-            Ok(stream) => shared.take_unix(stream, socket.path()),
-            Err(error) => pause_after(&error).await,
+            Ok(stream) => shared.spawn_unix(stream, socket.path()),
+            Err(error) => back_off(&error).await,
         }
     }
 }
 
 /// An accept fails because the client has gone already, or because the system is short of something, which
 /// trying at once would only make worse.
-async fn pause_after(error: &io::Error) {
+async fn back_off(error: &io::Error) {
     if error.kind() != io::ErrorKind::ConnectionAborted {
         tracing::warn!(%error, "cannot accept a client connection");
-        tokio::time::sleep(ACCEPT_PAUSE).await;
+        tokio::time::sleep(ACCEPT_BACKOFF).await;
     }
 }
 
 /// Brings messages to clients. Not on the runtime of consensus, which has better to do.
-async fn carry_messages<B: Backend>(shared: Shared<B>) {
+async fn deliver_messages<B: Backend>(shared: Shared<B>) {
     tokio::select! {
         () = shared.stop.drain.cancelled() => {}
-        () = shared.backend.front().carry_messages() => {}
+        () = shared.backend.front().deliver_pushes() => {}
     }
 }
 
 /// Takes over changed settings and samples rates.
 async fn tick<B: Backend>(shared: Shared<B>) {
-    let front = shared.backend.front();
-    let mut pause = TICK;
+    let context = shared.backend.front();
+    let mut pause = REFRESH_INTERVAL;
     loop {
         tokio::select! {
             () = shared.stop.drain.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
         }
-        shared.backend.with_state(|state| front.refresh(state));
-        front.tick(Instant::now());
-        let rate = front.stats.rate();
-        pause = if rate.commands + rate.input_kib + rate.output_kib > 0.0 { TICK } else { IDLE_TICK };
+        shared.backend.with_state(|state| context.refresh(state));
+        context.tick(Instant::now());
+        let rate = context.stats.rate();
+        pause = if rate.commands + rate.input_kib + rate.output_kib > 0.0 {
+            REFRESH_INTERVAL
+        } else {
+            IDLE_REFRESH_INTERVAL
+        };
     }
 }
 
-fn prepare(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {
+fn configure_socket(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {
     stream.set_nodelay(true)?;
     if let Some(every) = tunables.keepalive {
         // As Redis: a dead peer is found after twice the time, with three probes in the second half.
@@ -412,8 +416,14 @@ fn prepare(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {
 
 /// A client as others see it.
 fn origin(stream: &TcpStream, peer: SocketAddr) -> ClientOrigin {
-    let laddr = stream.local_addr().map(shown).unwrap_or_default();
-    ClientOrigin { addr: shown(peer), laddr, fd: stream.as_raw_fd(), unix: false, local: is_local(peer.ip()) }
+    let laddr = stream.local_addr().map(format_address).unwrap_or_default();
+    ClientOrigin {
+        addr: format_address(peer),
+        laddr,
+        fd: stream.as_raw_fd(),
+        unix: false,
+        local: is_local(peer.ip()),
+    }
 }
 
 fn is_local(address: IpAddr) -> bool {
@@ -421,6 +431,6 @@ fn is_local(address: IpAddr) -> bool {
 }
 
 /// An address as Redis shows it: IPv6 without brackets would be ambiguous, so with them.
-fn shown(address: SocketAddr) -> String {
+fn format_address(address: SocketAddr) -> String {
     SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
 }

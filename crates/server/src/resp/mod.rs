@@ -21,16 +21,16 @@
 
 mod connection;
 mod input;
+mod latch;
 mod listener;
 mod output;
-mod rare;
-pub(crate) mod secure;
 mod stream;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tls;
 pub(crate) mod unix;
 
-pub use self::connection::{AUTHENTICATION_MAX, OUTPUT_BYTES_MAX, READ_AHEAD_BYTES_MAX};
+pub use self::connection::{AUTH_TIMEOUT, OUTPUT_BYTES_MAX, READ_AHEAD_BYTES_MAX};
 pub use self::listener::{Listener, ListenerOptions};
-pub use self::secure::TLS_ONLY;
 pub use self::stream::serve_stream;
+pub use self::tls::TLS_ONLY;

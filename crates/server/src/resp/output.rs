@@ -14,13 +14,13 @@ use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio::net::{TcpStream, tcp, unix};
 
 /// Pieces that go into one system call.
-const PIECES_MAX: usize = 16;
+const CHUNKS_MAX: usize = 16;
 
 /// Where replies go.
 pub(super) trait Writer: AsyncWrite + Unpin {
     /// Whether what it has taken may stay with it until a flush. Sockets pass everything on at once, and their
     /// connections pay nothing for those that do not.
-    const HOLDS_BACK: bool;
+    const NEEDS_FLUSH: bool;
 
     /// Whether the client is known to have closed its end, whatever has been read by now.
     fn is_closed(&self) -> bool {
@@ -34,7 +34,7 @@ pub(super) trait Writer: AsyncWrite + Unpin {
 }
 
 impl Writer for tcp::WriteHalf<'_> {
-    const HOLDS_BACK: bool = false;
+    const NEEDS_FLUSH: bool = false;
 
     fn is_closed(&self) -> bool {
         is_closed(&SockRef::from(self.as_ref()))
@@ -46,7 +46,7 @@ impl Writer for tcp::WriteHalf<'_> {
 }
 
 impl Writer for unix::WriteHalf<'_> {
-    const HOLDS_BACK: bool = false;
+    const NEEDS_FLUSH: bool = false;
 
     fn is_closed(&self) -> bool {
         is_closed(&SockRef::from(self.as_ref()))
@@ -63,74 +63,74 @@ fn is_closed(socket: &SockRef<'_>) -> bool {
 
 /// A record that the socket does not take as a whole is kept.
 impl Writer for WriteHalf<Stream<TcpStream>> {
-    const HOLDS_BACK: bool = true;
+    const NEEDS_FLUSH: bool = true;
 }
 
 /// The output queue of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Output {
-    pieces: VecDeque<Bytes>,
+    chunks: VecDeque<Bytes>,
     bytes: usize,
     /// The writer may hold back some of what it has taken.
-    held_back: bool,
+    needs_flush: bool,
 }
 
 impl Output {
-    pub(super) fn push(&mut self, piece: Bytes) {
-        if !piece.is_empty() {
-            self.bytes += piece.len();
-            self.pieces.push_back(piece);
+    pub(super) fn push(&mut self, chunk: Bytes) {
+        if !chunk.is_empty() {
+            self.bytes += chunk.len();
+            self.chunks.push_back(chunk);
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes == 0 && !self.held_back
+        self.bytes == 0 && !self.needs_flush
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) fn pieces(&self) -> usize {
-        self.pieces.len()
+    pub(super) fn chunk_count(&self) -> usize {
+        self.chunks.len()
     }
 
     /// Writes some of it, or makes the writer do so; gives the bytes that the writer took. May be dropped at any point
     /// without losing its place.
     pub(super) async fn write_some<W: Writer>(&mut self, writer: &mut W) -> io::Result<usize> {
-        let written = match self.pieces.len() {
-            0 if self.held_back => {
+        let written = match self.chunks.len() {
+            0 if self.needs_flush => {
                 writer.flush().await?;
-                self.held_back = false;
+                self.needs_flush = false;
                 return Ok(0);
             }
             0 => return Ok(0),
-            1 => writer.write(&self.pieces[0]).await?,
+            1 => writer.write(&self.chunks[0]).await?,
             _ => {
-                let mut slices = [IoSlice::new(&[]); PIECES_MAX];
-                for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
+                let mut slices = [IoSlice::new(&[]); CHUNKS_MAX];
+                for (slice, piece) in slices.iter_mut().zip(&self.chunks) {
                     *slice = IoSlice::new(piece);
                 }
-                writer.write_vectored(&slices[..self.pieces.len().min(PIECES_MAX)]).await?
+                writer.write_vectored(&slices[..self.chunks.len().min(CHUNKS_MAX)]).await?
             }
         };
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
         self.advance(written);
-        self.held_back = W::HOLDS_BACK;
+        self.needs_flush = W::NEEDS_FLUSH;
         Ok(written)
     }
 
     fn advance(&mut self, mut written: usize) {
         self.bytes -= written;
-        while let Some(piece) = self.pieces.front_mut() {
+        while let Some(piece) = self.chunks.front_mut() {
             if piece.len() > written {
                 piece.advance(written);
                 return;
             }
             written -= piece.len();
-            self.pieces.pop_front();
+            self.chunks.pop_front();
         }
     }
 }
@@ -142,11 +142,11 @@ mod tests {
     use super::*;
 
     impl Writer for tokio::io::DuplexStream {
-        const HOLDS_BACK: bool = true;
+        const NEEDS_FLUSH: bool = true;
     }
 
     #[tokio::test]
-    async fn pieces_are_written_in_order_however_little_fits() {
+    async fn chunks_are_written_in_order_despite_short_writes() {
         let (mut near, mut far) = tokio::io::duplex(7);
         let reader = tokio::spawn(async move {
             let mut all = Vec::new();

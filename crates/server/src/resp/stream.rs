@@ -23,17 +23,17 @@ pub async fn serve_stream<B: Backend>(
 ) {
     let session = Session::new(backend, origin);
     let stop = Stop { drain, now: CancellationToken::new() };
-    connection::serve(session, reader, Passing(writer), stop).await;
+    connection::serve(session, reader, Unbuffered(writer), stop).await;
 }
 
 /// A writer that holds nothing back.
-struct Passing<W>(W);
+struct Unbuffered<W>(W);
 
-impl<W: AsyncWrite + Unpin> Writer for Passing<W> {
-    const HOLDS_BACK: bool = false;
+impl<W: AsyncWrite + Unpin> Writer for Unbuffered<W> {
+    const NEEDS_FLUSH: bool = false;
 }
 
-impl<W: AsyncWrite + Unpin> AsyncWrite for Passing<W> {
+impl<W: AsyncWrite + Unpin> AsyncWrite for Unbuffered<W> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, bytes)
     }

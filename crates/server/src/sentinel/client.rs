@@ -14,8 +14,8 @@ use quorate_commands::{Args, DEFAULT_USER, Error, User, glob};
 use quorate_resp::{Protocol, Reply};
 
 use super::events::Event;
-use super::lookup::{self, Wish};
-use super::{Peer, Shared, info};
+use super::subcommands::{self, SideEffect};
+use super::{ClientInfo, Shared, info};
 
 /// Channels and patterns that one client may subscribe to.
 const SUBSCRIPTIONS_MAX: usize = 128;
@@ -52,8 +52,8 @@ const COMMANDS: [(&str, usize, usize); 17] = [
 
 /// What follows from a request beside its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum After {
-    Go,
+pub(super) enum Action {
+    Continue,
     Close,
     /// The leadership is to be handed over.
     Failover,
@@ -62,10 +62,10 @@ pub(super) enum After {
 /// One client.
 pub(super) struct Client {
     shared: Arc<Shared>,
-    peer: Arc<Peer>,
+    peer: Arc<ClientInfo>,
     protocol: Protocol,
     /// The answer to a login while the node may know its users as they were once.
-    pub(super) refusal: Option<&'static str>,
+    pub(super) login_error: Option<&'static str>,
     /// The name of the user that it has authenticated as.
     user: Option<Bytes>,
     channels: BTreeSet<Bytes>,
@@ -73,12 +73,12 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn new(shared: Arc<Shared>, peer: Arc<Peer>) -> Client {
+    pub(super) fn new(shared: Arc<Shared>, peer: Arc<ClientInfo>) -> Client {
         Client {
             shared,
             peer,
             protocol: Protocol::Resp2,
-            refusal: None,
+            login_error: None,
             user: None,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
@@ -91,7 +91,7 @@ impl Client {
 
     /// Whether it has to authenticate before all else.
     pub(super) fn must_authenticate(&self, tunables: &Tunables) -> bool {
-        self.shared.asks_password && !tunables.default_is_open && self.user(tunables).is_none()
+        self.shared.requires_password && !tunables.default_is_open && self.user(tunables).is_none()
     }
 
     /// The user that it has authenticated as, if that one is still there.
@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// Answers a request.
-    pub(super) fn answer(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> After {
+    pub(super) fn execute(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Action {
         reply.set_protocol(self.protocol);
         let start = reply.len();
         match self.run(args, tunables, reply) {
@@ -109,7 +109,7 @@ impl Client {
             Err(error) => {
                 reply.truncate(start);
                 reply.error(&error.to_string());
-                After::Go
+                Action::Continue
             }
         }
     }
@@ -132,7 +132,7 @@ impl Client {
         }
     }
 
-    fn run(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<After, Error> {
+    fn run(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<Action, Error> {
         let name = args.at(0).to_ascii_lowercase();
         let known = COMMANDS.iter().find(|(command, ..)| command.as_bytes() == name);
         let Some((name, least, most)) = known else {
@@ -143,19 +143,21 @@ impl Client {
                 args: rest.collect::<String>().chars().take(128).collect(),
             });
         };
-        self.peer.note(name);
+        self.peer.record_command(name);
         if !(*least..=*most).contains(&args.len()) {
             return Err(Error::WrongArity((*name).into()));
         }
-        let enters = ["auth", "hello", "quit", "reset"].contains(name);
-        if self.shared.asks_password && !enters && self.user(tunables).is_none() {
-            self.settled()?;
+        let is_allowed_before_auth = ["auth", "hello", "quit", "reset"].contains(name);
+        if self.shared.requires_password && !is_allowed_before_auth && self.user(tunables).is_none() {
+            self.check_users_current()?;
         }
-        if self.must_authenticate(tunables) && !enters {
+        if self.must_authenticate(tunables) && !is_allowed_before_auth {
             return Err(Error::text("NOAUTH Authentication required."));
         }
-        let in_between = ["ping", "psubscribe", "punsubscribe", "quit", "reset", "subscribe", "unsubscribe"];
-        if self.protocol == Protocol::Resp2 && self.is_subscribed() && !in_between.contains(name) {
+        let allowed_when_subscribed =
+            ["ping", "psubscribe", "punsubscribe", "quit", "reset", "subscribe", "unsubscribe"];
+        if self.protocol == Protocol::Resp2 && self.is_subscribed() && !allowed_when_subscribed.contains(name)
+        {
             return Err(Error::text(format!(
                 "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed \
                  in this context"
@@ -170,7 +172,7 @@ impl Client {
         args: Args<'_>,
         tunables: &Tunables,
         reply: &mut Reply,
-    ) -> Result<After, Error> {
+    ) -> Result<Action, Error> {
         match name {
             "ping" => self.ping(args, reply),
             "sentinel" => return self.sentinel(args, tunables, reply),
@@ -178,7 +180,7 @@ impl Client {
             "unsubscribe" | "punsubscribe" => self.unsubscribe(name, args.from(1), reply),
             "auth" => {
                 let (user, password) = match args.len() {
-                    2 if !tunables.has_password && self.refusal.is_none() => {
+                    2 if !tunables.has_password && self.login_error.is_none() => {
                         return Err(Error::text(NO_PASSWORD_SET));
                     }
                     2 => (DEFAULT_USER, args.at(1)),
@@ -213,16 +215,16 @@ impl Client {
             "reset" => self.reset(reply),
             _quit => {
                 reply.ok();
-                return Ok(After::Close);
+                return Ok(Action::Close);
             }
         }
-        Ok(After::Go)
+        Ok(Action::Continue)
     }
 
-    fn sentinel(&self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<After, Error> {
+    fn sentinel(&self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<Action, Error> {
         // Looking up is for everybody, as with Sentinel; moving the leadership is not.
         if args.is(1, "failover") {
-            self.settled()?;
+            self.check_users_current()?;
             let default = tunables.users.default_user();
             let open = tunables.default_is_open.then_some(&**default);
             let user = self.user(tunables).or(open);
@@ -231,12 +233,12 @@ impl Client {
             let command = quorate_commands::lookup(b"failover").expect("the command is in the command table");
             let request = Args::new(&[b"failover"]);
             user.check(command, request).map_err(|denied| {
-                Error::text(format!("NOPERM {}", denied.text(user, command, request, false)))
+                Error::text(format!("NOPERM {}", denied.message(user, command, request, false)))
             })?;
         }
-        Ok(match lookup::answer(&self.shared, args, reply)? {
-            Wish::None => After::Go,
-            Wish::Failover => {
+        Ok(match subcommands::execute(&self.shared, args, reply)? {
+            SideEffect::None => Action::Continue,
+            SideEffect::Failover => {
                 let user = self.user(tunables).map_or(DEFAULT_USER, |user| user.name().as_ref());
                 tracing::info!(
                     target: "audit",
@@ -248,7 +250,7 @@ impl Client {
                     result = "ok",
                     "administrative action"
                 );
-                After::Failover
+                Action::Failover
             }
         })
     }
@@ -304,12 +306,12 @@ impl Client {
     }
 
     /// An error while the node may know its users as they were once.
-    fn settled(&self) -> Result<(), Error> {
-        self.refusal.map_or(Ok(()), |text| Err(Error::text(text)))
+    fn check_users_current(&self) -> Result<(), Error> {
+        self.login_error.map_or(Ok(()), |text| Err(Error::text(text)))
     }
 
     fn authenticate(&mut self, user: &[u8], password: &[u8], tunables: &Tunables) -> Result<(), Error> {
-        self.settled()?;
+        self.check_users_current()?;
         let Some(user) = tunables.users.authenticate(user, password) else {
             return Err(Error::text(WRONG_PASSWORD));
         };
@@ -350,7 +352,7 @@ impl Client {
             reply.bulk(name.as_bytes());
             reply.bulk(value.as_bytes());
         }
-        for (name, value) in [("proto", version), ("id", self.peer.id_shown())] {
+        for (name, value) in [("proto", version), ("id", self.peer.reply_id())] {
             reply.bulk(name.as_bytes());
             reply.integer(value);
         }
@@ -379,7 +381,7 @@ impl Client {
     fn client(&mut self, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
         let sub = args.at(1).to_ascii_lowercase();
         match (sub.as_slice(), args.len()) {
-            (b"id", 2) => reply.integer(self.peer.id_shown()),
+            (b"id", 2) => reply.integer(self.peer.reply_id()),
             (b"getname", 2) => {
                 let name = self.peer.name();
                 reply.bulk_or_null(Some(name.as_bytes()).filter(|name| !name.is_empty()));
@@ -410,7 +412,7 @@ impl Client {
                 reply.verbatim("txt", format!("{}\n", self.peer.line()).as_bytes());
             }
             (b"list", _) => {
-                let lines = self.shared.peers().into_iter().map(|peer| format!("{}\n", peer.line()));
+                let lines = self.shared.clients().into_iter().map(|peer| format!("{}\n", peer.line()));
                 reply.verbatim("txt", lines.collect::<String>().as_bytes());
             }
             (b"no-evict" | b"no-touch", 3) => reply.ok(),

@@ -19,14 +19,14 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
-use super::client::{After, Client};
+use super::client::{Action, Client};
 use super::events::Event;
-use super::{Facade, Peer};
+use super::{ClientInfo, Sentinel};
 
 /// How long a client may take to read what it is sent.
-const WRITE_MAX: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client that has to authenticate may take.
-const AUTHENTICATION_MAX: Duration = Duration::from_secs(60);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 4 * 1024;
 /// Bytes of replies that are written before more requests are answered.
 const REPLIES_BYTES: usize = 64 * 1024;
@@ -42,9 +42,9 @@ const LIMITS: Limits = Limits {
 
 /// Serves a client until one side ends.
 pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
-    facade: Arc<Facade<B>>,
+    facade: Arc<Sentinel<B>>,
     mut stream: S,
-    peer: Arc<Peer>,
+    peer: Arc<ClientInfo>,
     stop: CancellationToken,
 ) {
     let mut connection = Connection::new(facade, peer);
@@ -54,17 +54,17 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
             connection.client.must_authenticate(&connection.facade.backend.front().tunables());
         let event = tokio::select! {
             biased;
-            () = stop.cancelled() => Happened::Stop,
-            () = ready(()), if connection.unanswered => Happened::Written,
-            read = stream.read_buf(with_room(&mut connection.input)) => Happened::Read(read),
-            event = connection.events.recv() => Happened::Event(event),
-            () = tokio::time::sleep_until(started + AUTHENTICATION_MAX), if unauthenticated => return,
+            () = stop.cancelled() => Wakeup::Stop,
+            () = ready(()), if connection.has_backlog => Wakeup::Written,
+            read = stream.read_buf(for_read(&mut connection.input)) => Wakeup::Read(read),
+            event = connection.events.recv() => Wakeup::Event(event),
+            () = tokio::time::sleep_until(started + AUTH_TIMEOUT), if unauthenticated => return,
         };
-        let goes_on = match event {
-            Happened::Read(Ok(1..)) | Happened::Written => connection.answer(),
-            Happened::Read(_) => false,
-            Happened::Event(event) => connection.take_event(event),
-            Happened::Stop => connection.take_last_events(),
+        let is_open = match event {
+            Wakeup::Read(Ok(1..)) | Wakeup::Written => connection.process_input(),
+            Wakeup::Read(_) => false,
+            Wakeup::Event(event) => connection.take_event(event),
+            Wakeup::Stop => connection.take_last_events(),
         };
         let output = connection.reply.take();
         if !output.is_empty() {
@@ -75,12 +75,12 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
                 stream.write_all(&output).await?;
                 stream.flush().await
             };
-            let written = tokio::time::timeout(WRITE_MAX, writing).await;
+            let written = tokio::time::timeout(WRITE_TIMEOUT, writing).await;
             if !matches!(written, Ok(Ok(()))) {
                 return;
             }
         }
-        if !goes_on {
+        if !is_open {
             // The client may have gone first.
             let _closed = stream.shutdown().await;
             return;
@@ -88,12 +88,12 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-fn with_room(input: &mut BytesMut) -> &mut BytesMut {
+fn for_read(input: &mut BytesMut) -> &mut BytesMut {
     input.reserve(READ_BYTES);
     input
 }
 
-enum Happened {
+enum Wakeup {
     /// The replies so far, and there are more requests.
     Written,
     Read(io::Result<usize>),
@@ -102,18 +102,18 @@ enum Happened {
 }
 
 struct Connection<B: Backend> {
-    facade: Arc<Facade<B>>,
+    facade: Arc<Sentinel<B>>,
     client: Client,
     events: Receiver<Event>,
     decoder: Decoder,
     input: BytesMut,
     reply: Reply,
     /// Requests that have arrived may wait until the replies to those before them are written.
-    unanswered: bool,
+    has_backlog: bool,
 }
 
 impl<B: Backend> Connection<B> {
-    fn new(facade: Arc<Facade<B>>, peer: Arc<Peer>) -> Connection<B> {
+    fn new(facade: Arc<Sentinel<B>>, peer: Arc<ClientInfo>) -> Connection<B> {
         Connection {
             events: facade.shared.events.subscribe(),
             client: Client::new(facade.shared.clone(), peer),
@@ -121,14 +121,14 @@ impl<B: Backend> Connection<B> {
             decoder: Decoder::new(LIMITS),
             input: BytesMut::new(),
             reply: Reply::new(Protocol::Resp2),
-            unanswered: false,
+            has_backlog: false,
         }
     }
 
     /// Answers requests that have arrived, up to a bound on the replies; false at the end.
-    fn answer(&mut self) -> bool {
-        self.unanswered = false;
-        while !self.unanswered {
+    fn process_input(&mut self) -> bool {
+        self.has_backlog = false;
+        while !self.has_backlog {
             match self.decoder.decode(&mut self.input) {
                 Ok(Some(request)) => {
                     let args: Vec<&[u8]> = request.args().collect();
@@ -136,14 +136,14 @@ impl<B: Backend> Connection<B> {
                         return false;
                     }
                     // Before the users are looked at: those of a settled node are as they are.
-                    self.client.refusal = self.facade.backend.admission().refusal();
+                    self.client.login_error = self.facade.backend.admission().refusal();
                     let tunables = self.facade.backend.front().tunables();
-                    match self.client.answer(Args::new(&args), &tunables, &mut self.reply) {
-                        After::Go => {}
-                        After::Failover => (self.facade.failover)(),
-                        After::Close => return false,
+                    match self.client.execute(Args::new(&args), &tunables, &mut self.reply) {
+                        Action::Continue => {}
+                        Action::Failover => (self.facade.failover)(),
+                        Action::Close => return false,
                     }
-                    self.unanswered = self.reply.len() >= REPLIES_BYTES;
+                    self.has_backlog = self.reply.len() >= REPLIES_BYTES;
                 }
                 Ok(None) => return true,
                 Err(error) => {
@@ -179,32 +179,36 @@ impl<B: Backend> Connection<B> {
 
 #[cfg(test)]
 mod tests {
-    use quorate::session::Solo;
+    use quorate::session::InMemoryBackend;
 
-    use super::super::FacadeOptions;
+    use super::super::SentinelOptions;
     use super::*;
-    use crate::{Places, Roles};
+    use crate::{ConnectionLimit, Roles};
 
     #[tokio::test]
     async fn replies_are_written_before_more_are_made() {
         let names = vec!["mymaster".to_owned()];
-        let options =
-            FacadeOptions { names, roles: Roles::Any, asks_password: false, places: Places::default() };
-        let facade = Facade::new(Arc::<Solo>::default(), options, || ());
+        let options = SentinelOptions {
+            names,
+            roles: Roles::Any,
+            requires_password: false,
+            connection_limit: ConnectionLimit::default(),
+        };
+        let facade = Sentinel::new(Arc::<InMemoryBackend>::default(), options, || ());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
         let stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
-        let peer = facade.shared.enter(&stream);
+        let peer = facade.shared.register(&stream);
         let mut connection = Connection::new(facade, peer);
         let asked = 10_000;
         connection.input.extend_from_slice(&b"CLIENT LIST\r\n".repeat(asked));
         let mut answered = 0;
         loop {
-            assert!(connection.answer());
+            assert!(connection.process_input());
             let replies = connection.reply.take();
             assert!(replies.len() < 2 * REPLIES_BYTES, "{} bytes at once", replies.len());
             answered += replies.windows(4).filter(|bytes| bytes == b" id=" || bytes == b"\nid=").count();
-            if !connection.unanswered {
+            if !connection.has_backlog {
                 break;
             }
         }

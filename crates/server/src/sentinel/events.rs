@@ -43,7 +43,7 @@ impl Changes {
     /// The master is down, or back.
     fn of_health(&mut self, old: &View, new: &View, name: &str) {
         let Some(master) = old.master().or(new.master()) else { return };
-        let master = of_master(name, master);
+        let master = describe_master(name, master);
         match (old.down.is_some(), new.down.is_some()) {
             (false, true) => {
                 self.push("+sdown", master.clone());
@@ -59,20 +59,20 @@ impl Changes {
 
     fn of_master(&mut self, old: &View, new: &View, name: &str) {
         let (Some(before), Some(after)) = (old.master(), new.master()) else { return };
-        if before.data == after.data {
+        if before.address == after.address {
             return;
         }
-        let (was, is) = (of_master(name, before), of_replica(name, before, after));
+        let (was, is) = (describe_master(name, before), describe_replica(name, before, after));
         self.push("+try-failover", was.clone());
         self.push("+elected-leader", was.clone());
         self.push("+selected-slave", is.clone());
         self.push("+promoted-slave", is);
         self.push("+failover-end", was);
-        let (old, new_address) = (&before.data, &after.data);
+        let (old, new_address) = (&before.address, &after.address);
         let switch = format!("{name} {} {} {} {}", old.host, old.port, new_address.host, new_address.port);
         self.push("+switch-master", switch);
         for replica in new.replicas() {
-            self.push("+slave", of_replica(name, after, replica));
+            self.push("+slave", describe_replica(name, after, replica));
         }
     }
 
@@ -84,10 +84,10 @@ impl Changes {
         }
         for replica in new.replicas() {
             match old.member(replica.id) {
-                None => self.push("+slave", of_replica(name, master, replica)),
-                Some(before) if before.open != replica.open => {
-                    let channel = if replica.open { "-sdown" } else { "+sdown" };
-                    self.push(channel, of_replica(name, master, replica));
+                None => self.push("+slave", describe_replica(name, master, replica)),
+                Some(before) if before.accepts_clients != replica.accepts_clients => {
+                    let channel = if replica.accepts_clients { "-sdown" } else { "+sdown" };
+                    self.push(channel, describe_replica(name, master, replica));
                 }
                 Some(_) => {}
             }
@@ -95,7 +95,7 @@ impl Changes {
         for (member, address) in new.sentinels() {
             if old.member(member.id).is_none_or(|before| before.sentinel.is_none()) {
                 let id = new.sentinel_id(member.id);
-                let of = &master.data;
+                let of = &master.address;
                 let text = format!(
                     "sentinel {id} {} {} @ {name} {} {}",
                     address.host, address.port, of.host, of.port
@@ -106,12 +106,12 @@ impl Changes {
     }
 }
 
-fn of_master(name: &str, master: &Member) -> String {
-    format!("master {name} {} {}", master.data.host, master.data.port)
+fn describe_master(name: &str, master: &Member) -> String {
+    format!("master {name} {} {}", master.address.host, master.address.port)
 }
 
-fn of_replica(name: &str, master: &Member, replica: &Member) -> String {
-    let (own, of) = (&replica.data, &master.data);
+fn describe_replica(name: &str, master: &Member, replica: &Member) -> String {
+    let (own, of) = (&replica.address, &master.address);
     format!("slave {0}:{1} {0} {1} @ {name} {2} {3}", own.host, own.port, of.host, of.port)
 }
 
@@ -121,7 +121,7 @@ mod tests {
 
     use quorate::session::{Admission, NodeFacts};
 
-    use super::super::view::DOWN_AFTER;
+    use super::super::view::DOWN_TIMEOUT;
     use super::super::view::tests::facts;
     use super::*;
     use crate::Roles;
@@ -172,14 +172,14 @@ mod tests {
         let facts = facts();
         let up = view(&facts, Roles::Any, Duration::ZERO, None);
         let lost = NodeFacts { leader: None, ..facts.clone() };
-        let down = view(&lost, Roles::Any, DOWN_AFTER, None);
+        let down = view(&lost, Roles::Any, DOWN_TIMEOUT, None);
         let master = "master hsts 10.0.0.2 6379";
         assert_eq!(lines(&up, &down), [format!("+sdown {master}"), format!("+odown {master} #quorum 2/2")]);
         assert_eq!(lines(&down, &up), [format!("-sdown {master}"), format!("-odown {master}")]);
     }
 
     #[test]
-    fn nodes_come_and_fall_silent() {
+    fn nodes_join_and_become_unreachable() {
         let three = facts();
         let mut two = three.clone();
         two.members.pop();

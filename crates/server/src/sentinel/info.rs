@@ -58,7 +58,7 @@ fn server(shared: &Shared, view: &View, text: &mut String) {
 }
 
 fn clients(shared: &Shared, _: &View, text: &mut String) {
-    line(text, format_args!("connected_clients:{}", shared.peers().len()));
+    line(text, format_args!("connected_clients:{}", shared.clients().len()));
     line(text, format_args!("maxclients:{}", super::CLIENTS_MAX));
 }
 
@@ -82,7 +82,7 @@ fn sentinel(shared: &Shared, view: &View, text: &mut String) {
             text,
             format_args!(
                 "master{i}:name={name},status={status},address={}:{},slaves={slaves},sentinels={sentinels}",
-                master.data.host, master.data.port
+                master.address.host, master.address.port
             ),
         );
     }

@@ -18,7 +18,7 @@ mod client;
 mod connection;
 mod events;
 mod info;
-mod lookup;
+mod subcommands;
 #[cfg(test)]
 mod tests;
 pub(crate) mod view;
@@ -42,9 +42,9 @@ use tokio_util::task::TaskTracker;
 use self::events::Event;
 use self::view::View;
 use crate::Roles;
-use crate::descriptors::Places;
-use crate::listening::Listening;
-use crate::resp::secure::TlsAcceptor;
+use crate::descriptors::ConnectionLimit;
+use crate::multi_listener::MultiListener;
+use crate::resp::tls::TlsAcceptor;
 
 /// Most clients at a time.
 const CLIENTS_MAX: usize = 4096;
@@ -53,40 +53,40 @@ const EVENTS_MAX: usize = 1024;
 /// Bytes of replies longer than a client's usual share that are on their way to all clients together.
 const LONG_REPLIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How often the facts are looked at.
-const TICK: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while no client is connected.
-const IDLE_TICK: Duration = Duration::from_secs(1);
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after an accept that failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
 /// How the façade behaves.
 #[derive(Debug, Clone)]
-pub(crate) struct FacadeOptions {
+pub(crate) struct SentinelOptions {
     /// The names of the sets.
     pub(crate) names: Vec<String>,
     /// Which node is the master.
     pub(crate) roles: Roles,
     /// Whether clients have to give the cluster's password, where there is one.
-    pub(crate) asks_password: bool,
+    pub(crate) requires_password: bool,
     /// The connections that there may be, on this and on other ports.
-    pub(crate) places: Places,
+    pub(crate) connection_limit: ConnectionLimit,
 }
 
 /// The sockets of a façade, one of the two at least.
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
-    pub(crate) plain: Listening,
-    pub(crate) tls: Option<(Listening, Arc<Server>)>,
+    pub(crate) plain: MultiListener,
+    pub(crate) tls: Option<(MultiListener, Arc<Server>)>,
 }
 
 /// The façade of one node.
-pub(crate) struct Facade<B> {
+pub(crate) struct Sentinel<B> {
     backend: Arc<B>,
     shared: Arc<Shared>,
     roles: Roles,
-    places: Places,
+    connection_limit: ConnectionLimit,
     /// Bytes of long replies that may be on their way.
     long_replies: Semaphore,
     /// Hands the leadership over, soon.
@@ -96,16 +96,16 @@ pub(crate) struct Facade<B> {
 /// What all clients share.
 struct Shared {
     names: Vec<String>,
-    asks_password: bool,
+    requires_password: bool,
     view: RwLock<Arc<View>>,
     events: broadcast::Sender<Event>,
-    peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
+    clients: Mutex<BTreeMap<u64, Arc<ClientInfo>>>,
     connections: AtomicU64,
     started: Instant,
 }
 
 /// A client as others see it.
-struct Peer {
+struct ClientInfo {
     id: u64,
     addr: String,
     laddr: String,
@@ -116,73 +116,73 @@ struct Peer {
     names: Mutex<Names>,
 }
 
-impl<B: Backend> Facade<B> {
+impl<B: Backend> Sentinel<B> {
     pub(crate) fn new(
         backend: Arc<B>,
-        options: FacadeOptions,
+        options: SentinelOptions,
         failover: impl Fn() + Send + Sync + 'static,
-    ) -> Arc<Facade<B>> {
+    ) -> Arc<Sentinel<B>> {
         let shared = Shared {
             names: options.names,
-            asks_password: options.asks_password,
+            requires_password: options.requires_password,
             view: RwLock::default(),
             events: broadcast::Sender::new(EVENTS_MAX),
-            peers: Mutex::default(),
+            clients: Mutex::default(),
             connections: AtomicU64::new(0),
             started: Instant::now(),
         };
-        let facade = Facade {
+        let sentinel = Sentinel {
             backend,
             shared: Arc::new(shared),
             roles: options.roles,
-            places: options.places,
+            connection_limit: options.connection_limit,
             long_replies: Semaphore::new(LONG_REPLIES_BYTES_MAX),
             failover: Box::new(failover),
         };
-        facade.look(&mut None);
-        Arc::new(facade)
+        sentinel.refresh(&mut None);
+        Arc::new(sentinel)
     }
 
     /// Serves clients until `stop`; then their connections are closed.
     pub(crate) async fn serve(self: Arc<Self>, sockets: Sockets, stop: CancellationToken) {
         let (connections, end) = (TaskTracker::new(), CancellationToken::new());
-        let (mut looked, mut leaderless) = (tokio::time::Instant::now(), None);
-        self.look(&mut leaderless);
+        let (mut refreshed, mut leaderless) = (tokio::time::Instant::now(), None);
+        self.refresh(&mut leaderless);
         let (tls, acceptor) =
             sockets.tls.map(|(port, server)| (port, TlsAcceptor::new(server, "sentinel"))).unzip();
         let tls = tls.unwrap_or_default();
         loop {
-            let pause = if connections.is_empty() { IDLE_TICK } else { TICK };
+            let pause = if connections.is_empty() { IDLE_REFRESH_INTERVAL } else { REFRESH_INTERVAL };
             let accepted = tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                () = tokio::time::sleep_until(looked + pause) => None,
+                () = tokio::time::sleep_until(refreshed + pause) => None,
                 accepted = sockets.plain.accept() => Some((accepted, None)),
                 accepted = tls.accept() => Some((accepted, acceptor.clone())),
             };
             // No client is answered from a view that is older than a tick.
-            if looked.elapsed() >= TICK {
-                looked = tokio::time::Instant::now();
-                self.look(&mut leaderless);
+            if refreshed.elapsed() >= REFRESH_INTERVAL {
+                refreshed = tokio::time::Instant::now();
+                self.refresh(&mut leaderless);
             }
             let Some((accepted, acceptor)) = accepted else { continue };
             match accepted {
-                Ok((stream, from)) => self.take(stream, from, acceptor, &connections, &end),
+                Ok((stream, from)) => self.spawn_connection(stream, from, acceptor, &connections, &end),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection on the Sentinel port");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
         // Subscribers still learn of the drain that led here.
-        self.look(&mut leaderless);
+        self.refresh(&mut leaderless);
         end.cancel();
         connections.close();
         connections.wait().await;
     }
 
     /// Takes a new view, and tells subscribers what has changed.
-    fn look(&self, leaderless: &mut Option<Instant>) {
+    fn refresh(&self, leaderless: &mut Option<Instant>) {
         let feature_level = self.backend.with_state(|state| {
             self.backend.front().refresh(state);
             state.feature_level
@@ -214,7 +214,7 @@ impl<B: Backend> Facade<B> {
         }
     }
 
-    fn take(
+    fn spawn_connection(
         self: &Arc<Self>,
         stream: TcpStream,
         from: SocketAddr,
@@ -222,14 +222,14 @@ impl<B: Backend> Facade<B> {
         connections: &TaskTracker,
         stop: &CancellationToken,
     ) {
-        let is_full = self.shared.peers.lock().len() >= CLIENTS_MAX;
-        let Some(place) = self.places.take().filter(|_| !is_full) else {
+        let is_full = self.shared.clients.lock().len() >= CLIENTS_MAX;
+        let Some(connection_permit) = self.connection_limit.try_acquire().filter(|_| !is_full) else {
             // The client may be gone already; it is refused all the same.
             let _written = stream.try_write(TOO_MANY);
             return;
         };
         let _smaller_delay = stream.set_nodelay(true);
-        let peer = self.shared.enter(&stream);
+        let peer = self.shared.register(&stream);
         let (facade, stop) = (self.clone(), stop.clone());
         connections.spawn(async move {
             let id = peer.id;
@@ -250,8 +250,8 @@ impl<B: Backend> Facade<B> {
                     }
                 }
             }
-            shared.peers.lock().remove(&id);
-            drop(place);
+            shared.clients.lock().remove(&id);
+            drop(connection_permit);
         });
     }
 }
@@ -266,7 +266,7 @@ impl Shared {
     }
 
     /// The set of this name.
-    fn set_named(&self, name: &[u8]) -> Option<&String> {
+    fn find_master_name(&self, name: &[u8]) -> Option<&String> {
         self.names.iter().find(|known| known.as_bytes() == name)
     }
 
@@ -274,16 +274,16 @@ impl Shared {
         self.connections.load(Relaxed)
     }
 
-    fn peers(&self) -> Vec<Arc<Peer>> {
-        self.peers.lock().values().cloned().collect()
+    fn clients(&self) -> Vec<Arc<ClientInfo>> {
+        self.clients.lock().values().cloned().collect()
     }
 
-    fn enter(&self, stream: &TcpStream) -> Arc<Peer> {
+    fn register(&self, stream: &TcpStream) -> Arc<ClientInfo> {
         let id = self.connections.fetch_add(1, Relaxed) + 1;
         let shown =
             |address: io::Result<SocketAddr>| address.map(|address| address.to_string()).unwrap_or_default();
         let now = Instant::now();
-        let peer = Arc::new(Peer {
+        let peer = Arc::new(ClientInfo {
             id,
             addr: shown(stream.peer_addr()),
             laddr: shown(stream.local_addr()),
@@ -293,17 +293,17 @@ impl Shared {
             last: Mutex::new(("NULL", now)),
             names: Mutex::default(),
         });
-        self.peers.lock().insert(id, peer.clone());
+        self.clients.lock().insert(id, peer.clone());
         peer
     }
 }
 
-impl Peer {
-    fn note(&self, command: &'static str) {
+impl ClientInfo {
+    fn record_command(&self, command: &'static str) {
         *self.last.lock() = (command, Instant::now());
     }
 
-    fn id_shown(&self) -> i64 {
+    fn reply_id(&self) -> i64 {
         i64::try_from(self.id).unwrap_or(i64::MAX)
     }
 

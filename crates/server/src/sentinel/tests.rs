@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::BytesMut;
-use quorate::session::{Admission, ClientOrigin, NodeFacts, Session, Solo};
+use quorate::session::{Admission, ClientOrigin, InMemoryBackend, NodeFacts, Session};
 use quorate_commands::Settings;
 use quorate_conformance::golden::render;
 use quorate_resp::{Request, Value, encode_request};
@@ -13,48 +13,53 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::view::tests::facts;
-use super::{Facade, FacadeOptions, Sockets};
-use crate::{Places, Roles};
+use super::{Sentinel, SentinelOptions, Sockets};
+use crate::{ConnectionLimit, Roles};
 
 /// A façade that serves until it is dropped.
-struct Served {
-    solo: Arc<Solo>,
+struct TestServer {
+    backend: Arc<InMemoryBackend>,
     address: std::net::SocketAddr,
     failovers: Arc<AtomicUsize>,
     _stop: DropGuard,
 }
 
-async fn serve(roles: Roles, asks_password: bool) -> Served {
-    let solo = Arc::new(Solo::new(Settings::default()));
-    solo.set_facts(NodeFacts { in_touch: true, ..facts() });
+async fn serve(roles: Roles, asks_password: bool) -> TestServer {
+    let backend = Arc::new(InMemoryBackend::new(Settings::default()));
+    backend.set_facts(NodeFacts { in_touch: true, ..facts() });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let failovers = Arc::new(AtomicUsize::new(0));
     let counted = failovers.clone();
     let names = vec!["mymaster".to_owned(), "myprimary".to_owned()];
-    let options = FacadeOptions { names, roles, asks_password, places: Places::default() };
-    let facade = Facade::new(solo.clone(), options, move || {
+    let options = SentinelOptions {
+        names,
+        roles,
+        requires_password: asks_password,
+        connection_limit: ConnectionLimit::default(),
+    };
+    let facade = Sentinel::new(backend.clone(), options, move || {
         counted.fetch_add(1, SeqCst);
     });
     let stop = CancellationToken::new();
     tokio::spawn(facade.serve(Sockets { plain: listener.into(), tls: None }, stop.clone()));
-    Served { solo, address, failovers, _stop: stop.drop_guard() }
+    TestServer { backend, address, failovers, _stop: stop.drop_guard() }
 }
 
-struct Caller {
+struct TestClient {
     stream: TcpStream,
     buffer: BytesMut,
 }
 
-impl Served {
-    async fn connect(&self) -> Caller {
+impl TestServer {
+    async fn connect(&self) -> TestClient {
         let stream = TcpStream::connect(self.address).await.expect("it listens");
-        Caller { stream, buffer: BytesMut::new() }
+        TestClient { stream, buffer: BytesMut::new() }
     }
 }
 
-impl Caller {
-    async fn ask(&mut self, line: &str) -> String {
+impl TestClient {
+    async fn request(&mut self, line: &str) -> String {
         let mut request = BytesMut::new();
         encode_request(line.split(' ').collect::<Vec<_>>(), &mut request);
         self.stream.write_all(&request).await.expect("it reads");
@@ -73,7 +78,7 @@ impl Caller {
 
     async fn check(&mut self, cases: &[(&str, &str)]) {
         for (line, expected) in cases {
-            assert_eq!(self.ask(line).await, *expected, "{line}");
+            assert_eq!(self.request(line).await, *expected, "{line}");
         }
     }
 }
@@ -81,7 +86,7 @@ impl Caller {
 const NO_SUCH: &str = "(error) ERR No such master with that name";
 
 #[tokio::test]
-async fn every_set_is_this_node_under_its_own_name() {
+async fn every_master_name_resolves_to_this_node() {
     let served = serve(Roles::Any, false).await;
     let mut caller = served.connect().await;
     caller
@@ -121,7 +126,7 @@ async fn every_set_is_this_node_under_its_own_name() {
             ),
         ])
         .await;
-    let hello = caller.ask("HELLO 3 SETNAME you").await;
+    let hello = caller.request("HELLO 3 SETNAME you").await;
     assert!(hello.contains("\"mode\": \"sentinel\"") && !hello.contains("role"), "{hello}");
     for part in [
         "{\"name\": \"mymaster\", \"ip\": \"10.0.0.2\", \"port\": \"6379\"",
@@ -132,22 +137,22 @@ async fn every_set_is_this_node_under_its_own_name() {
         "\"config-epoch\": \"7\"",
         "\"name\": \"myprimary\"",
     ] {
-        let masters = caller.ask("SENTINEL masters").await;
+        let masters = caller.request("SENTINEL masters").await;
         assert!(masters.contains(part), "{part}: {masters}");
     }
-    let replicas = caller.ask("SENTINEL replicas mymaster").await;
+    let replicas = caller.request("SENTINEL replicas mymaster").await;
     assert!(replicas.contains("10.0.0.1:6379") && replicas.contains("10.0.0.3:6379"), "{replicas}");
     assert!(!replicas.contains("10.0.0.2:6379"), "{replicas}");
-    let sentinels = caller.ask("SENTINEL sentinels mymaster").await;
+    let sentinels = caller.request("SENTINEL sentinels mymaster").await;
     assert!(sentinels.contains("\"ip\": \"10.0.0.3\", \"port\": \"26379\""), "{sentinels}");
-    assert_eq!(caller.ask("SENTINEL myid").await.len(), 42);
-    let info = caller.ask("INFO").await;
+    assert_eq!(caller.request("SENTINEL myid").await.len(), 42);
+    let info = caller.request("INFO").await;
     for part in
         ["redis_mode:sentinel", "master1:name=myprimary,status=ok,address=10.0.0.2:6379,slaves=2,sentinels=3"]
     {
         assert!(info.contains(part), "{part}: {info}");
     }
-    assert!(caller.ask("CLIENT LIST").await.contains(" name=you "));
+    assert!(caller.request("CLIENT LIST").await.contains(" name=you "));
     caller.check(&[("RESET", "RESET"), ("QUIT", "OK")]).await;
 }
 
@@ -155,41 +160,47 @@ async fn every_set_is_this_node_under_its_own_name() {
 async fn subscribers_are_told_of_a_new_leader() {
     let served = serve(Roles::Leader, false).await;
     let (mut one, mut two) = (served.connect().await, served.connect().await);
-    assert_eq!(one.ask("SENTINEL get-master-addr-by-name mymaster").await, "[\"10.0.0.1\", \"6379\"]");
-    assert_eq!(one.ask("SUBSCRIBE +switch-master").await, "[\"subscribe\", \"+switch-master\", (integer) 1]");
-    assert!(one.ask("SENTINEL masters").await.starts_with("(error) ERR Can't execute 'sentinel'"));
-    assert_eq!(one.ask("PING").await, "[\"pong\", \"\"]");
-    assert!(two.ask("HELLO 3").await.starts_with('{'));
-    assert_eq!(two.ask("PSUBSCRIBE +switch*").await, "(push) [\"psubscribe\", \"+switch*\", (integer) 1]");
-    served.solo.set_facts(NodeFacts { in_touch: true, leader: Some(3), term: 8, ..facts() });
+    assert_eq!(one.request("SENTINEL get-master-addr-by-name mymaster").await, "[\"10.0.0.1\", \"6379\"]");
+    assert_eq!(
+        one.request("SUBSCRIBE +switch-master").await,
+        "[\"subscribe\", \"+switch-master\", (integer) 1]"
+    );
+    assert!(one.request("SENTINEL masters").await.starts_with("(error) ERR Can't execute 'sentinel'"));
+    assert_eq!(one.request("PING").await, "[\"pong\", \"\"]");
+    assert!(two.request("HELLO 3").await.starts_with('{'));
+    assert_eq!(
+        two.request("PSUBSCRIBE +switch*").await,
+        "(push) [\"psubscribe\", \"+switch*\", (integer) 1]"
+    );
+    served.backend.set_facts(NodeFacts { in_touch: true, leader: Some(3), term: 8, ..facts() });
     for name in ["mymaster", "myprimary"] {
         let text = format!("{name} 10.0.0.1 6379 10.0.0.3 6379");
         assert_eq!(one.next().await, format!("[\"message\", \"+switch-master\", \"{text}\"]"));
         let message = format!("(push) [\"pmessage\", \"+switch*\", \"+switch-master\", \"{text}\"]");
         assert_eq!(two.next().await, message);
     }
-    assert_eq!(two.ask("SENTINEL get-master-addr-by-name mymaster").await, "[\"10.0.0.3\", \"6379\"]");
-    assert_eq!(one.ask("UNSUBSCRIBE").await, "[\"unsubscribe\", \"+switch-master\", (integer) 0]");
-    assert_eq!(one.ask("ROLE").await, "[\"sentinel\", [\"mymaster\", \"myprimary\"]]");
+    assert_eq!(two.request("SENTINEL get-master-addr-by-name mymaster").await, "[\"10.0.0.3\", \"6379\"]");
+    assert_eq!(one.request("UNSUBSCRIBE").await, "[\"unsubscribe\", \"+switch-master\", (integer) 0]");
+    assert_eq!(one.request("ROLE").await, "[\"sentinel\", [\"mymaster\", \"myprimary\"]]");
 }
 
 #[tokio::test]
 async fn a_node_that_is_drained_sends_its_clients_to_another() {
     let served = serve(Roles::Any, false).await;
     let mut caller = served.connect().await;
-    caller.ask("SUBSCRIBE +switch-master").await;
-    served.solo.set_admission(Admission::Draining);
+    caller.request("SUBSCRIBE +switch-master").await;
+    served.backend.set_admission(Admission::Draining);
     let expected = "[\"message\", \"+switch-master\", \"mymaster 10.0.0.2 6379 10.0.0.1 6379\"]";
     assert_eq!(caller.next().await, expected);
 }
 
 #[tokio::test]
-async fn the_password_is_asked_for_where_it_is_wished_and_always_for_a_failover() {
+async fn the_password_is_required_if_configured_and_always_for_a_failover() {
     let open = serve(Roles::Any, false).await;
     let mut caller = open.connect().await;
-    assert_eq!(caller.ask("SENTINEL failover mymaster").await, "OK");
+    assert_eq!(caller.request("SENTINEL failover mymaster").await, "OK");
     assert_eq!(open.failovers.load(SeqCst), 1);
-    open.solo.configure(&[("requirepass", "secret")]);
+    open.backend.configure(&[("requirepass", "secret")]);
     caller
         .check(&[
             ("SENTINEL get-master-addr-by-name mymaster", "[\"10.0.0.2\", \"6379\"]"),
@@ -202,7 +213,7 @@ async fn the_password_is_asked_for_where_it_is_wished_and_always_for_a_failover(
     assert_eq!(open.failovers.load(SeqCst), 2);
 
     let closed = serve(Roles::Any, true).await;
-    closed.solo.configure(&[("requirepass", "secret")]);
+    closed.backend.configure(&[("requirepass", "secret")]);
     let mut caller = closed.connect().await;
     caller
         .check(&[
@@ -216,7 +227,7 @@ async fn the_password_is_asked_for_where_it_is_wished_and_always_for_a_failover(
 #[tokio::test]
 async fn where_the_default_user_is_off_everybody_has_to_log_in() {
     let served = serve(Roles::Any, true).await;
-    let mut admin = Session::new(served.solo.clone(), ClientOrigin::default());
+    let mut admin = Session::new(served.backend.clone(), ClientOrigin::default());
     let requests = ["ACL SETUSER ada on >secret ~* &* +@all", "ACL SETUSER default off"];
     let requests = requests.map(|line| Request::from_args(line.split(' ')));
     let _flow = admin.execute(&mut requests.into()).await;

@@ -13,21 +13,21 @@ use quorate::session::{Admission, MemberFacts, NodeFacts};
 use crate::{HostPort, Roles};
 
 /// A node that has been without a leader for this long calls the master down, for it cannot serve.
-pub(super) const DOWN_AFTER: Duration = Duration::from_secs(5);
+pub(super) const DOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One node of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: u64,
     /// Where clients reach it.
-    pub(crate) data: Address,
+    pub(crate) address: Address,
     /// Where its façade listens, if it has one.
     pub(super) sentinel: Option<Address>,
-    pub(super) votes: bool,
+    pub(super) is_voter: bool,
     /// Whether it was heard of lately.
     pub(crate) alive: bool,
     /// Whether it takes clients.
-    pub(crate) open: bool,
+    pub(crate) accepts_clients: bool,
     pub(crate) offset: u64,
 }
 
@@ -77,14 +77,16 @@ impl View {
         let leader = facts.leader.filter(|id| reachable(*id));
         let last = last.filter(|id| reachable(*id));
         let serves = admission.is_serving() && reachable(facts.node);
-        let other = || members.iter().find(|member| member.id != facts.node && member.votes && member.open);
+        let other = || {
+            members.iter().find(|member| member.id != facts.node && member.is_voter && member.accepts_clients)
+        };
         let master = match roles {
             Roles::Any if serves => Some(facts.node),
             // Clients that ask a node that does not serve are sent to one that does.
             Roles::Any => leader.filter(|id| *id != facts.node).or_else(|| other().map(|member| member.id)),
             Roles::Leader => leader.or(last),
         };
-        let down = (leaderless >= DOWN_AFTER).then_some(leaderless);
+        let down = (leaderless >= DOWN_TIMEOUT).then_some(leaderless);
         View {
             cluster: facts.cluster.clone(),
             me: facts.node,
@@ -101,7 +103,7 @@ impl View {
     pub(crate) fn not_ready(mut self, cause: &NotReady, roles: Roles, leaderless: Duration) -> View {
         let me = self.me;
         // The readiness timeout has passed already.
-        let down = Some(DOWN_AFTER + leaderless);
+        let down = Some(DOWN_TIMEOUT + leaderless);
         match cause {
             // The admission covers these.
             NotReady::Starting(_) | NotReady::Ended(_) | NotReady::Draining => return self,
@@ -109,7 +111,8 @@ impl View {
                 self.down = down
             }
             _ if self.master == Some(me) => {
-                let others = || self.members.iter().filter(|member| member.id != me && member.open);
+                let others =
+                    || self.members.iter().filter(|member| member.id != me && member.accepts_clients);
                 let leader = others().find(|member| Some(member.id) == self.leader);
                 let ready = leader.or_else(|| others().next()).map(|member| member.id);
                 match ready.filter(|_| roles == Roles::Any) {
@@ -123,7 +126,10 @@ impl View {
             }
             _ => {}
         }
-        self.members.iter_mut().filter(|member| member.id == me).for_each(|member| member.open = false);
+        self.members
+            .iter_mut()
+            .filter(|member| member.id == me)
+            .for_each(|member| member.accepts_clients = false);
         self
     }
 
@@ -154,12 +160,12 @@ impl View {
 
     /// Voters that a majority takes.
     pub(super) fn quorum(&self) -> usize {
-        self.members.iter().filter(|member| member.votes).count() / 2 + 1
+        self.members.iter().filter(|member| member.is_voter).count() / 2 + 1
     }
 
     /// Voters that are there.
     pub(super) fn usable(&self) -> usize {
-        self.members.iter().filter(|member| member.votes && member.alive).count()
+        self.members.iter().filter(|member| member.is_voter && member.alive).count()
     }
 
     /// Forty digits that stand for a node's façade, the same on every node.
@@ -177,11 +183,11 @@ fn of_member(facts: &NodeFacts, admission: Admission, member: &MemberFacts) -> O
     let is_me = member.id == facts.node;
     Some(Member {
         id: member.id,
-        data: Address::parse(&member.resp)?,
+        address: Address::parse(&member.resp)?,
         sentinel: Address::parse(&member.sentinel),
-        votes: member.voter,
+        is_voter: member.voter,
         alive: is_me || member.alive,
-        open: if is_me { admission.is_serving() } else { member.alive && !member.closed },
+        accepts_clients: if is_me { admission.is_serving() } else { member.alive && !member.closed },
         offset: if is_me { facts.applied } else { member.durable.unwrap_or(facts.applied) },
     })
 }
@@ -212,7 +218,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_master_is_who_serves() {
+    fn the_master_is_a_node_that_serves() {
         let facts = facts();
         let master = |facts: &NodeFacts, admission, roles, last| {
             View::of(facts, admission, roles, Duration::ZERO, last).master
@@ -236,7 +242,7 @@ pub(crate) mod tests {
         let mut cut_off = leaderless;
         cut_off.members[0].alive = false;
         assert_eq!(master(&cut_off, Admission::Draining, Roles::Any, None), Some(3));
-        assert!(View::of(&cut_off, Admission::Open, Roles::Any, DOWN_AFTER, None).down.is_some());
+        assert!(View::of(&cut_off, Admission::Open, Roles::Any, DOWN_TIMEOUT, None).down.is_some());
     }
 
     #[test]
@@ -257,12 +263,12 @@ pub(crate) mod tests {
             let view = View::of(facts, Admission::Open, roles, Duration::ZERO, None);
             let view = view.not_ready(cause, roles, Duration::ZERO);
             assert_eq!((view.master, view.down.is_some()), (Some(master), is_down), "{cause:?} {roles:?}");
-            assert!(view.member(2).is_some_and(|me| !me.open));
+            assert!(view.member(2).is_some_and(|me| !me.accepts_clients));
         }
     }
 
     #[test]
-    fn ids_have_forty_digits_and_tell_nodes_and_facades_apart() {
+    fn run_ids_and_sentinel_ids_are_distinct_and_have_forty_digits() {
         let view = View::of(&facts(), Admission::Open, Roles::Any, Duration::ZERO, None);
         let ids = [view.sentinel_id(1), view.sentinel_id(2), view.run_id(1), view.run_id(2)];
         for (i, id) in ids.iter().enumerate() {

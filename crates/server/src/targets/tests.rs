@@ -44,7 +44,7 @@ async fn send(connections: &Connections, target: &Target, count: usize) -> Answe
 }
 
 #[tokio::test]
-async fn a_connection_is_used_again_by_who_has_the_same_credentials() {
+async fn a_connection_is_reused_only_with_the_same_credentials() {
     let (port, mut told) = play(vec![
         vec![Some("+OK\r\n+OK\r\n"), Some("+OK\r\n-ERR no\r\n"), Some("-WRONGPASS no\r\n")],
         vec![Some("+OK\r\n"), Some("+OK\r\n")],
@@ -82,7 +82,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
 }
 
 #[tokio::test]
-async fn what_does_not_answer_is_given_up() {
+async fn an_unresponsive_server_is_given_up() {
     let reading = Some(Lost::Reading);
     for (part, replies) in [
         // It hangs up, says what is no reply, or never ends its line.

@@ -26,48 +26,48 @@ use rustix::fs::OFlags;
 /// What devices and file systems take as a whole: no device in use asks for more.
 const BLOCK_BYTES: usize = 4096;
 /// What is larger is written in pieces of this many bytes, so that no large buffer is kept.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
 
 /// The way past the page cache of one file.
 #[derive(Default)]
-pub(super) struct Direct(Mutex<Way>);
+pub(super) struct DirectIo(Mutex<State>);
 
 #[derive(Default)]
-enum Way {
+enum State {
     #[default]
     Untried,
-    Open(Tail),
+    Open(Appender),
     /// The file system does not have it.
-    Closed,
+    Unsupported,
 }
 
 /// The last block written, of which the next write is the continuation.
-struct Tail {
+struct Appender {
     file: fs::File,
     /// Length of the file, which a direct write must not change.
     file_bytes: u64,
     /// Where the block begins that `held` is the front of.
-    block: u64,
-    held: Vec<u8>,
+    block_offset: u64,
+    partial_block: Vec<u8>,
     /// Kept for its memory.
-    area: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
-impl Direct {
+impl DirectIo {
     /// Writes the slices at `offset` of `file` durably; what follows them in their last block becomes zeros. `false`: it
     /// has to be done the usual way, nothing was written.
     ///
     /// # Errors
     /// The device's. What was written then is not known.
     pub(super) fn append(&self, file: &fs::File, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<bool> {
-        let mut way = self.0.lock();
-        if matches!(*way, Way::Untried) {
-            *way = Tail::open(file).map_or(Way::Closed, Way::Open);
+        let mut state = self.0.lock();
+        if matches!(*state, State::Untried) {
+            *state = Appender::open(file).map_or(State::Unsupported, State::Open);
         }
-        let Way::Open(tail) = &mut *way else { return Ok(false) };
+        let State::Open(tail) = &mut *state else { return Ok(false) };
         match tail.append(file, offset, slices) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                *way = Way::Closed;
+                *state = State::Unsupported;
                 Ok(false)
             }
             outcome => outcome,
@@ -76,15 +76,15 @@ impl Direct {
 
     /// Gives back descriptor and memory; another append would take them anew.
     pub(super) fn end(&self) {
-        *self.0.lock() = Way::Untried;
+        *self.0.lock() = State::Untried;
     }
 }
 
 /// Opens the file once more, past the page cache. Its name may have changed since, so it is found by its descriptor.
-fn open(file: &fs::File, more: OFlags) -> io::Result<fs::File> {
+fn open(file: &fs::File, extra_flags: OFlags) -> io::Result<fs::File> {
     fs::OpenOptions::new()
         .write(true)
-        .custom_flags((OFlags::DIRECT | more).bits() as i32)
+        .custom_flags((OFlags::DIRECT | extra_flags).bits() as i32)
         .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
@@ -96,11 +96,11 @@ fn open(file: &fs::File, more: OFlags) -> io::Result<fs::File> {
 pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Result<u64> {
     let bytes = bytes - bytes % BLOCK_BYTES as u64;
     let Ok(direct) = open(file, OFlags::empty()) else { return Ok(0) };
-    let zeros = vec![0; PIECE_BYTES + BLOCK_BYTES];
+    let zeros = vec![0; CHUNK_BYTES + BLOCK_BYTES];
     let start = zeros.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
     let mut written = 0;
     while written < bytes {
-        let piece = (bytes - written).min(PIECE_BYTES as u64);
+        let piece = (bytes - written).min(CHUNK_BYTES as u64);
         let piece = zeros.get(start..start + piece as usize).unwrap_or_default();
         match direct.write_all_at(piece, offset.saturating_add(written)) {
             Ok(()) => written += piece.len() as u64,
@@ -111,11 +111,17 @@ pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Resul
     Ok(written)
 }
 
-impl Tail {
-    fn open(file: &fs::File) -> io::Result<Tail> {
+impl Appender {
+    fn open(file: &fs::File) -> io::Result<Appender> {
         let direct = open(file, OFlags::DSYNC)?;
         let file_bytes = direct.metadata()?.len();
-        Ok(Tail { file: direct, file_bytes, block: 0, held: Vec::new(), area: Vec::new() })
+        Ok(Appender {
+            file: direct,
+            file_bytes,
+            block_offset: 0,
+            partial_block: Vec::new(),
+            buffer: Vec::new(),
+        })
     }
 
     fn append(&mut self, file: &fs::File, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<bool> {
@@ -123,40 +129,40 @@ impl Tail {
         let before = (offset % BLOCK_BYTES as u64) as usize;
         let mut block = offset - before as u64;
         let whole = (before + bytes).next_multiple_of(BLOCK_BYTES);
-        let mut front = std::mem::take(&mut self.held);
+        let mut front = std::mem::take(&mut self.partial_block);
         if block.saturating_add(whole as u64) > self.file_bytes {
             return Ok(false);
         }
-        if self.block != block || front.len() != before {
+        if self.block_offset != block || front.len() != before {
             front.resize(before, 0);
             file.read_exact_at(&mut front, block)?;
         }
         // Direct writes ask for memory that begins at a multiple of the block size.
-        let area = &mut self.area;
-        area.clear();
-        area.reserve(BLOCK_BYTES + whole.min(PIECE_BYTES));
-        let start = area.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
-        area.resize(start, 0);
-        area.extend_from_slice(&front);
+        let buffer = &mut self.buffer;
+        buffer.clear();
+        buffer.reserve(BLOCK_BYTES + whole.min(CHUNK_BYTES));
+        let start = buffer.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
+        buffer.resize(start, 0);
+        buffer.extend_from_slice(&front);
         for mut rest in slices.iter().map(|slice| &**slice) {
             while !rest.is_empty() {
-                let (piece, behind) = rest.split_at(rest.len().min(start + PIECE_BYTES - area.len()));
-                area.extend_from_slice(piece);
+                let (piece, behind) = rest.split_at(rest.len().min(start + CHUNK_BYTES - buffer.len()));
+                buffer.extend_from_slice(piece);
                 rest = behind;
-                if area.len() == start + PIECE_BYTES {
-                    self.file.write_all_at(area.get(start..).unwrap_or_default(), block)?;
-                    block += PIECE_BYTES as u64;
-                    area.truncate(start);
+                if buffer.len() == start + CHUNK_BYTES {
+                    self.file.write_all_at(buffer.get(start..).unwrap_or_default(), block)?;
+                    block += CHUNK_BYTES as u64;
+                    buffer.truncate(start);
                 }
             }
         }
-        let filled = area.len() - start;
-        area.resize(start + filled.next_multiple_of(BLOCK_BYTES), 0);
-        self.file.write_all_at(area.get(start..).unwrap_or_default(), block)?;
+        let filled = buffer.len() - start;
+        buffer.resize(start + filled.next_multiple_of(BLOCK_BYTES), 0);
+        self.file.write_all_at(buffer.get(start..).unwrap_or_default(), block)?;
         let last = filled - filled % BLOCK_BYTES;
         front.clear();
-        front.extend_from_slice(area.get(start + last..start + filled).unwrap_or_default());
-        (self.block, self.held) = (block + last as u64, front);
+        front.extend_from_slice(buffer.get(start + last..start + filled).unwrap_or_default());
+        (self.block_offset, self.partial_block) = (block + last as u64, front);
         Ok(true)
     }
 }
@@ -184,7 +190,7 @@ mod tests {
     #[test]
     fn appends_of_all_sizes_leave_what_was_written() {
         let (file, mut expected) = file(1 << 20);
-        let direct = Direct::default();
+        let direct = DirectIo::default();
         let mut offset = 64;
         for round in 0..300_usize {
             let parts = [vec![round as u8; round % 7], vec![!round as u8; round * round % 9000]];
@@ -208,10 +214,10 @@ mod tests {
     #[test]
     fn large_appends_are_written_in_pieces() {
         for (before, bytes) in
-            [(0, PIECE_BYTES), (100, PIECE_BYTES - 100), (5000, 2 * PIECE_BYTES + 77), (4095, 1)]
+            [(0, CHUNK_BYTES), (100, CHUNK_BYTES - 100), (5000, 2 * CHUNK_BYTES + 77), (4095, 1)]
         {
-            let (file, mut expected) = file(3 * PIECE_BYTES);
-            let direct = Direct::default();
+            let (file, mut expected) = file(3 * CHUNK_BYTES);
+            let direct = DirectIo::default();
             let content_of = |seed: usize| (0..bytes).map(|i| (i * 7 + seed) as u8).collect::<Vec<u8>>();
             let (one, two) = (content_of(1), content_of(2));
             let slices =
@@ -232,10 +238,10 @@ mod tests {
     #[test]
     fn what_follows_in_the_block_becomes_zeros_and_nothing_else_changes() {
         let (file, mut expected) = file(4 * BLOCK_BYTES);
-        let direct = Direct::default();
+        let direct = DirectIo::default();
         assert!(direct.append(file.as_file(), 5000, &[IoSlice::new(&[7; 50])]).unwrap());
         direct.end();
-        assert!(matches!(*direct.0.lock(), Way::Untried));
+        assert!(matches!(*direct.0.lock(), State::Untried));
         assert!(direct.append(file.as_file(), 5050, &[IoSlice::new(&[7; 50])]).unwrap());
         expected[5000..5100].fill(7);
         expected[5100..2 * BLOCK_BYTES].fill(0);
@@ -244,8 +250,8 @@ mod tests {
 
     #[test]
     fn zeros_are_written_in_whole_blocks_and_nothing_else_changes() {
-        let (file, mut expected) = file(PIECE_BYTES + 5 * BLOCK_BYTES);
-        let bytes = PIECE_BYTES + 2 * BLOCK_BYTES;
+        let (file, mut expected) = file(CHUNK_BYTES + 5 * BLOCK_BYTES);
+        let bytes = CHUNK_BYTES + 2 * BLOCK_BYTES;
         let written = write_zeros(file.as_file(), BLOCK_BYTES as u64, bytes as u64 + 7).unwrap();
         assert_eq!(written, bytes as u64);
         expected[BLOCK_BYTES..BLOCK_BYTES + bytes].fill(0);
@@ -253,9 +259,9 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_file_does_not_go_past_the_cache() {
+    fn the_end_of_a_file_falls_back_to_buffered_io() {
         let (file, expected) = file(2 * BLOCK_BYTES + 512);
-        let direct = Direct::default();
+        let direct = DirectIo::default();
         let slices = [IoSlice::new(&[7; 100])];
         assert!(!direct.append(file.as_file(), 2 * BLOCK_BYTES as u64, &slices).unwrap());
         assert_eq!(content(file.as_file()), expected);

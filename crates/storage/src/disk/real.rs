@@ -15,7 +15,7 @@ use rustix::fs::IFlags;
 
 use super::{
     Disk, File, LockGuard,
-    direct::{Direct, PIECE_BYTES, write_zeros},
+    direct::{CHUNK_BYTES, DirectIo, write_zeros},
     private::{self, DIRECTORY_MODE},
 };
 
@@ -32,13 +32,13 @@ impl RealDisk {
     /// Uses `root`, which is created (and made durable in its parent) if it does not exist.
     pub fn new(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
-        make_folder(&root)?;
+        make_dir(&root)?;
         Ok(Self { root })
     }
 
     /// Whether a folder holds nothing, or is not there: a data directory that nobody has begun.
-    pub fn is_blank(folder: &Path) -> io::Result<bool> {
-        match fs::read_dir(folder) {
+    pub fn is_blank(dir: &Path) -> io::Result<bool> {
+        match fs::read_dir(dir) {
             // The root of a file system is never quite empty.
             Ok(mut entries) => {
                 Ok(entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
@@ -65,20 +65,20 @@ pub(crate) fn free_bytes_at(path: &Path) -> io::Result<u64> {
 }
 
 /// Makes a private folder and those above it; each new one is made durable in its parent.
-pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
-    make_folder_with(folder, DIRECTORY_MODE)
+pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
+    make_dir_with_mode(dir, DIRECTORY_MODE)
 }
 
-fn make_folder_with(folder: &Path, mode: u32) -> io::Result<()> {
-    if folder.is_dir() {
+fn make_dir_with_mode(dir: &Path, mode: u32) -> io::Result<()> {
+    if dir.is_dir() {
         return Ok(());
     }
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     if let Some(parent) = parent {
         // It holds no data, and the user who is given the data directory later must be able to pass through it.
-        make_folder_with(parent, 0o755)?;
+        make_dir_with_mode(parent, 0o755)?;
     }
-    match fs::DirBuilder::new().mode(mode).create(folder) {
+    match fs::DirBuilder::new().mode(mode).create(dir) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
@@ -89,7 +89,7 @@ impl Disk for RealDisk {
     fn create(&self, path: &str) -> io::Result<Arc<dyn File>> {
         let path = self.path(path);
         if let Some(folder) = path.parent() {
-            make_folder(folder)?;
+            make_dir(folder)?;
         }
         let file = private::file_options().read(true).write(true).create(true).truncate(true).open(path)?;
         Ok(Arc::new(RealFile::from(file)))
@@ -130,7 +130,7 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, folder: &str) -> io::Result<()> {
         let folder = self.path(folder);
-        make_folder(&folder)?;
+        make_dir(&folder)?;
         fs::File::open(folder)?.sync_all()
     }
 
@@ -179,12 +179,12 @@ impl LockGuard for RealLock {}
 
 struct RealFile {
     file: fs::File,
-    direct: Direct,
+    direct: DirectIo,
 }
 
 impl From<fs::File> for RealFile {
     fn from(file: fs::File) -> Self {
-        Self { file, direct: Direct::default() }
+        Self { file, direct: DirectIo::default() }
     }
 }
 
@@ -264,9 +264,9 @@ impl File for RealFile {
         }
         // Merely allocated extents cost a journal commit per sync, so the zeros are written as well.
         let mut written = write_zeros(&self.file, offset, bytes)?;
-        let zeros = vec![0; if written < bytes { PIECE_BYTES } else { 0 }];
+        let zeros = vec![0; if written < bytes { CHUNK_BYTES } else { 0 }];
         while written < bytes {
-            let piece = (bytes - written).min(PIECE_BYTES as u64);
+            let piece = (bytes - written).min(CHUNK_BYTES as u64);
             let piece = zeros.get(..piece as usize).unwrap_or(&zeros);
             self.file.write_all_at(piece, offset.saturating_add(written))?;
             written += piece.len() as u64;

@@ -50,7 +50,7 @@ pub struct Counters {
     /// Successful syncs of files.
     pub file_syncs: u64,
     /// Successful syncs of folders.
-    pub folder_syncs: u64,
+    pub dir_syncs: u64,
 }
 
 #[derive(Default)]
@@ -99,7 +99,7 @@ impl NameChange {
 
     fn is_in(&self, folder: &str) -> bool {
         let (Self::Set(path, _) | Self::Rename(path, _) | Self::Remove(path)) = self;
-        super::folder_of(path) == folder
+        super::parent_dir(path) == folder
     }
 }
 
@@ -130,7 +130,7 @@ impl SimDisk {
     }
 
     /// Takes back a power cut that was to come, and faults that were to come.
-    pub fn calm(&self) {
+    pub fn clear_faults(&self) {
         let mut inner = self.inner.lock();
         inner.cut_after = None;
         inner.faults.clear();
@@ -178,7 +178,7 @@ impl SimDisk {
     }
 
     /// Flips the bits of `mask` in one byte, as decay would. False if there is no such byte.
-    pub fn damage(&self, path: &str, offset: usize, mask: u8) -> bool {
+    pub fn corrupt(&self, path: &str, offset: usize, mask: u8) -> bool {
         let mut inner = self.inner.lock();
         let Some(inode) = inner.names.get(path).copied() else { return false };
         let Some(inode) = inner.inodes.get_mut(&inode) else { return false };
@@ -199,7 +199,7 @@ impl SimDisk {
     }
 
     /// Puts an image in the place of everything that is there, durably. Nobody may be using the disk.
-    pub fn put_back(&self, image: &BTreeMap<String, Vec<u8>>) {
+    pub fn restore_image(&self, image: &BTreeMap<String, Vec<u8>>) {
         let mut inner = self.inner.lock();
         inner.restart();
         inner.names.clear();
@@ -252,7 +252,7 @@ impl Inner {
         inodes.map(|inode| inode.current.len() as u64).sum()
     }
 
-    fn check_room(&self, more_bytes: u64) -> io::Result<()> {
+    fn check_capacity(&self, more_bytes: u64) -> io::Result<()> {
         match self.capacity_bytes {
             Some(capacity) if more_bytes > 0 && self.used_bytes().saturating_add(more_bytes) > capacity => {
                 Err(io::ErrorKind::StorageFull.into())
@@ -423,7 +423,7 @@ impl Disk for SimDisk {
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
         let inner = self.inner.lock();
         inner.check_power()?;
-        let here = inner.names.keys().filter(|path| super::folder_of(path) == folder);
+        let here = inner.names.keys().filter(|path| super::parent_dir(path) == folder);
         Ok(here.map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect())
     }
 
@@ -441,7 +441,7 @@ impl Disk for SimDisk {
                 inner.name_changes.push(change);
             }
         }
-        inner.counters.folder_syncs += 1;
+        inner.counters.dir_syncs += 1;
         Ok(())
     }
 
@@ -539,7 +539,7 @@ impl File for SimFile {
         self.with(Operation::Write, |inner, id| {
             let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
             let len = inode_mut(inner, id)?.current.len();
-            inner.check_room((offset + bytes).saturating_sub(len) as u64)?;
+            inner.check_capacity((offset + bytes).saturating_sub(len) as u64)?;
             let inode = inode_mut(inner, id)?;
             for slice in slices {
                 inode.write(offset, slice);

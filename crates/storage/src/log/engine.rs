@@ -9,7 +9,7 @@ use super::{
     segments::{self, Segments},
     sled_engine::{self, SledEngine},
     space::Allocator,
-    view::View,
+    view::LogView,
 };
 use crate::{
     disk::Disk,
@@ -56,7 +56,7 @@ pub(crate) trait LogReader: Send + Sync {
 /// What an engine found when it opened.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
-    pub(crate) view: View,
+    pub(crate) view: LogView,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     pub(crate) torn_bytes: u64,
@@ -73,8 +73,8 @@ pub(crate) fn open(
 ) -> Result<(Box<dyn LogEngine>, Recovery), Error> {
     match kind {
         LogEngineKind::Segments => {
-            if disk.folder().is_some_and(|folder| folder.join(sled_engine::FOLDER).exists()) {
-                return Err(Error::OtherEngine { folder: sled_engine::FOLDER });
+            if disk.folder().is_some_and(|folder| folder.join(sled_engine::DIR).exists()) {
+                return Err(Error::OtherEngine { folder: sled_engine::DIR });
             }
             let (engine, recovery) = Segments::open(disk, options, executor)?;
             Ok((Box::new(engine), recovery))
@@ -82,7 +82,7 @@ pub(crate) fn open(
         LogEngineKind::Sled => {
             let folder = disk.folder().ok_or(Error::Unsupported("the sled engine on a simulated disk"))?;
             if segments::exist(disk.as_ref())? {
-                return Err(Error::OtherEngine { folder: segments::FOLDER });
+                return Err(Error::OtherEngine { folder: segments::DIR });
             }
             let (engine, recovery) = SledEngine::open(disk, folder)?;
             Ok((Box::new(engine), recovery))

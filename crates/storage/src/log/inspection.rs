@@ -15,7 +15,7 @@ pub(crate) struct Inspection {
     pub(crate) reader: Arc<dyn LogReader>,
     pub(crate) corrupt_tail: Option<CorruptTail>,
     /// Corruption that would stop a start. `recovery` describes the log before it.
-    pub(crate) damage: Option<Error>,
+    pub(crate) corruption: Option<Error>,
 }
 
 impl Inspection {
@@ -29,6 +29,6 @@ impl Inspection {
         let disk = RealDisk::new(data_dir)
             .map_err(|error| Error::io("open", data_dir.display().to_string(), error))?;
         let (engine, recovery) = SledEngine::open(&(Arc::new(disk) as Arc<dyn Disk>), data_dir)?;
-        Ok(Self { recovery, reader: engine.reader(), corrupt_tail: None, damage: None })
+        Ok(Self { recovery, reader: engine.reader(), corrupt_tail: None, corruption: None })
     }
 }

@@ -21,7 +21,7 @@ use quorate_mutations::Mutation;
 
 mod format;
 mod index;
-mod maker;
+mod pool;
 mod recovery;
 mod scanner;
 mod tail;
@@ -32,7 +32,7 @@ pub(super) use self::recovery::inspect;
 use self::{
     format::{EncodedGroup, SEGMENT_HEADER_BYTES, record_bytes},
     index::{Index, SegmentReader},
-    maker::{Maker, Stock},
+    pool::{PoolShared, SegmentPool},
 };
 use super::{
     Executor, LogEngine, LogOptions, LogReader, LogSpace, Record, engine::Recovery, space::Allocator,
@@ -43,7 +43,7 @@ use crate::{
     id::{LogId, Vote},
 };
 
-pub(super) const FOLDER: &str = "log";
+pub(super) const DIR: &str = "log";
 /// The part of a segment that entries do not use; a small segment keeps an eighth.
 const RESERVE_BYTES_MAX: u64 = 64 << 10;
 /// Smaller segments would have no room between header and reserve.
@@ -54,7 +54,7 @@ const SEGMENT_BYTES_MAX: u64 = 16 << 30;
 /// The write-ahead log in segment files.
 pub(super) struct Segments {
     index: Arc<RwLock<Index>>,
-    maker: Maker,
+    pool: SegmentPool,
     /// Number of the last group.
     group: u64,
     vote: Option<Vote>,
@@ -72,10 +72,10 @@ impl Segments {
         let segment_bytes =
             options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).next_multiple_of(512);
         // The standard library's hash keys are drawn from the operating system.
-        let drawn = || std::hash::RandomState::new().build_hasher().finish();
-        let salt_seed = options.salt_seed.unwrap_or_else(drawn);
+        let random_seed = || std::hash::RandomState::new().build_hasher().finish();
+        let salt_seed = options.salt_seed.unwrap_or_else(random_seed);
         let with_thread = executor.has_threads();
-        let maker = Maker::start(
+        let pool = SegmentPool::start(
             Arc::clone(disk),
             segment_bytes,
             salt_seed,
@@ -83,14 +83,14 @@ impl Segments {
             with_thread,
         )?;
         let mut index = found.index;
-        maker.retire(found.retired)?;
+        pool.retire(found.retired)?;
         match index.segments.back() {
-            Some(last) => maker.prepare(last.number + 1, found.ready),
-            None => index.segments.push_back(maker.take(1, 0, true)?),
+            Some(last) => pool.prepare(last.number + 1, found.ready),
+            None => index.segments.push_back(pool.take(1, 0, true)?),
         }
         let engine = Self {
             index: Arc::new(RwLock::new(index)),
-            maker,
+            pool,
             group: found.group,
             vote: found.recovery.vote,
             committed: found.recovery.committed,
@@ -100,7 +100,7 @@ impl Segments {
     }
 
     /// Makes sure that the last segment takes `bytes` more.
-    fn make_room(&self, bytes: u64, has_entries: bool) -> Result<(), Error> {
+    fn ensure_space(&self, bytes: u64, has_entries: bool) -> Result<(), Error> {
         let reserve = if has_entries { self.reserve_bytes } else { 0 };
         let next = {
             let index = self.index.read();
@@ -113,7 +113,7 @@ impl Segments {
             }
         };
         let needed = SEGMENT_HEADER_BYTES.saturating_add(bytes).saturating_add(self.reserve_bytes);
-        let segment = self.maker.take(next, needed, has_entries)?;
+        let segment = self.pool.take(next, needed, has_entries)?;
         let mut index = self.index.write();
         if let Some(full) = index.segments.back() {
             full.file.end_appends();
@@ -123,7 +123,7 @@ impl Segments {
     }
 
     /// Writes the encoded group at the end of the last segment, and syncs it.
-    fn write_out(&self, records: &[&Record]) -> Result<EncodedGroup, Error> {
+    fn write_and_sync(&self, records: &[&Record]) -> Result<EncodedGroup, Error> {
         let (file, path, end, salt) = {
             let index = self.index.read();
             let last = index.segments.back().ok_or_else(|| Error::NotFound("log segment".into()))?;
@@ -141,7 +141,7 @@ impl Segments {
     }
 
     /// Brings the index up to a group that is durable.
-    fn note(&mut self, records: &[&Record], encoded: &EncodedGroup) -> Result<(), Error> {
+    fn update_index(&mut self, records: &[&Record], encoded: &EncodedGroup) -> Result<(), Error> {
         let mut index = self.index.write();
         let start = index.segments.back().map_or(0, |last| last.end);
         let mut entries = encoded.entries.iter();
@@ -166,7 +166,7 @@ impl Segments {
             }
         }
         drop(index);
-        if retired.is_empty() { Ok(()) } else { self.maker.retire(retired) }
+        if retired.is_empty() { Ok(()) } else { self.pool.retire(retired) }
     }
 }
 
@@ -187,11 +187,11 @@ impl LogEngine for Segments {
         }
         let bytes = records.iter().map(|record| record_bytes(record)).sum();
         let has_entries = group.iter().any(|record| matches!(record, Record::Entry(_)));
-        self.make_room(bytes, has_entries)?;
-        let encoded = self.write_out(&records)?;
+        self.ensure_space(bytes, has_entries)?;
+        let encoded = self.write_and_sync(&records)?;
         self.group += 1;
         (self.vote, self.committed) = (vote, committed);
-        self.note(&records, &encoded)
+        self.update_index(&records, &encoded)
     }
 
     fn reader(&self) -> Arc<dyn LogReader> {
@@ -199,21 +199,21 @@ impl LogEngine for Segments {
     }
 
     fn allocator(&self) -> Arc<dyn Allocator> {
-        let (index, stock) = (Arc::clone(&self.index), self.maker.stock());
-        Arc::new(SegmentAllocator { index, stock, tail_bytes: self.reserve_bytes })
+        let (index, pool) = (Arc::clone(&self.index), self.pool.shared());
+        Arc::new(SegmentAllocator { index, pool, tail_bytes: self.reserve_bytes })
     }
 }
 
 struct SegmentAllocator {
     index: Arc<RwLock<Index>>,
-    stock: Arc<Stock>,
+    pool: Arc<PoolShared>,
     /// The end of a segment that entries do not use.
     tail_bytes: u64,
 }
 
 impl Allocator for SegmentAllocator {
     fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
-        let mut space = self.stock.reserve(bytes)?;
+        let mut space = self.pool.reserve(bytes)?;
         let unused =
             self.index.read().segments.back().map_or(0, |last| last.file_bytes.saturating_sub(last.end));
         space.writable_bytes = space.writable_bytes.saturating_add(unused.saturating_sub(self.tail_bytes));
@@ -223,12 +223,12 @@ impl Allocator for SegmentAllocator {
 
 /// Whether there is a log in segments.
 pub(super) fn exist(disk: &dyn Disk) -> Result<bool, Error> {
-    let names = disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))?;
+    let names = disk.list(DIR).map_err(|error| Error::io("list", DIR, error))?;
     Ok(names.iter().any(|name| segment_number(name).is_some()))
 }
 
 fn segment_path(number: u64) -> String {
-    format!("{FOLDER}/{number:016x}.log")
+    format!("{DIR}/{number:016x}.log")
 }
 
 fn segment_number(name: &str) -> Option<u64> {

@@ -20,12 +20,12 @@ use std::{ops::Range, path::Path, sync::Arc};
 
 use bytes::Bytes;
 
-use self::space::{AMPLIFICATION, Free, SledSpace};
-use super::{LogEngine, LogReader, Record, engine::Recovery, space::Allocator, view::View};
+use self::space::{AMPLIFICATION, FreeSpace, SledSpace};
+use super::{LogEngine, LogReader, Record, engine::Recovery, space::Allocator, view::LogView};
 use crate::{
     crc::crc32c,
     disk::Disk,
-    durable_sled::{Changes, DurableSled, Found},
+    durable_sled::{Changes, DurableSled, Opened},
     error::Error,
     id::{Entry, LeaderId, LogId, Vote},
     sled_store::{OPEN_BYTES, SledStore},
@@ -33,7 +33,7 @@ use crate::{
 
 mod space;
 
-pub(crate) const FOLDER: &str = "log-sled";
+pub(crate) const DIR: &str = "log-sled";
 const KEY_VOTE: &[u8] = b"v";
 const KEY_COMMITTED: &[u8] = b"c";
 const KEY_PURGED: &[u8] = b"p";
@@ -49,7 +49,7 @@ pub(super) struct SledEngine {
     store: Arc<SledStore>,
     space: Arc<SledSpace>,
     /// The entries that were reported as durable.
-    view: View,
+    view: LogView,
     vote: Option<Vote>,
     /// The purged position in the database; behind that of `view` while a purge is deferred.
     stored_purged: Option<LogId>,
@@ -117,8 +117,8 @@ impl SledEngine {
         let space = Arc::new(SledSpace::new(Arc::clone(disk)));
         // Opening may need its space. The first write creates it again.
         space.release_ballast();
-        let (store, found) = SledStore::open(&data_dir.join(FOLDER))?;
-        let recovery = Recovery { is_new: found == Found::New, ..store.read(recover)? };
+        let (store, found) = SledStore::open(&data_dir.join(DIR))?;
+        let recovery = Recovery { is_new: found == Opened::New, ..store.read(recover)? };
         let engine = Self {
             store: Arc::new(store),
             space,
@@ -195,7 +195,7 @@ impl SledEngine {
     }
 
     /// Whether a rewrite fits into the free space and at least halves the file.
-    fn is_worth_rewriting(&self, update: &Update<'_>, free: Free) -> Result<bool, Error> {
+    fn is_worth_rewriting(&self, update: &Update<'_>, free: FreeSpace) -> Result<bool, Error> {
         let live = self.view.bytes_from(index_after(update.purged)) + update.entry_bytes();
         let needed = live * AMPLIFICATION + OPEN_BYTES;
         // An empty database is small enough to come out of the reserve.
@@ -250,11 +250,7 @@ impl SledEngine {
                 == self.view.log_id_at(last))
         })?;
         if !is_complete || self.store.read(stored_vote)? < self.vote {
-            return Err(Error::corrupt(
-                FOLDER,
-                kept_end,
-                "acknowledged writes are missing after an I/O error",
-            ));
+            return Err(Error::corrupt(DIR, kept_end, "acknowledged writes are missing after an I/O error"));
         }
         let mut changes = Changes::new();
         self.remove_entries(self.view.indexes().end..u64::MAX, &mut changes)?;
@@ -276,10 +272,10 @@ impl SledEngine {
 
 impl LogEngine for SledEngine {
     fn write(&mut self, group: &[&Record]) -> Result<(), Error> {
-        let was_sound = self.failed.is_none();
+        let was_healthy = self.failed.is_none();
         match self.try_write(group) {
             // Reopen at once: a failed database may fail reads as well.
-            Err(error) if was_sound && self.failed.is_some() => {
+            Err(error) if was_healthy && self.failed.is_some() => {
                 tracing::warn!(%error, "a write to the sled log failed; reopening the database");
                 self.try_write(group)
             }
@@ -331,7 +327,7 @@ fn recover(db: &DurableSled) -> Result<Recovery, Error> {
         next = index_after(Some(last.id));
         for entry in entries {
             if recovery.view.next_index().is_some_and(|expected| expected != entry.id.index) {
-                return Err(Error::corrupt(FOLDER, entry.id.index, "entries are missing before this index"));
+                return Err(Error::corrupt(DIR, entry.id.index, "entries are missing before this index"));
             }
             recovery.view.push(&entry);
         }
@@ -342,7 +338,7 @@ fn read_entries(store: &DurableSled, range: Range<u64>, bytes_max: usize) -> Res
     let mut entries = Vec::new();
     let mut bytes = 0;
     let mut current: Option<(u64, Vec<u8>)> = None;
-    let mut damaged = None;
+    let mut corrupt_index = None;
     // Takes a whole entry; false once there are enough.
     let mut take = |index: u64, value: Vec<u8>| match decode_entry(index, value) {
         Some(entry) => {
@@ -354,7 +350,7 @@ fn read_entries(store: &DurableSled, range: Range<u64>, bytes_max: usize) -> Res
             fits
         }
         None => {
-            damaged = Some(index);
+            corrupt_index = Some(index);
             false
         }
     };
@@ -380,8 +376,8 @@ fn read_entries(store: &DurableSled, range: Range<u64>, bytes_max: usize) -> Res
     if let Some((index, value)) = current {
         take(index, value);
     }
-    match damaged {
-        Some(index) => Err(Error::corrupt(FOLDER, index, "the entry at this index is corrupt")),
+    match corrupt_index {
+        Some(index) => Err(Error::corrupt(DIR, index, "the entry at this index is corrupt")),
         None => Ok(entries),
     }
 }

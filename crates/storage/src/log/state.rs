@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{Done, LogEngine, LogState, Record, view::View};
+use super::{Done, LogEngine, LogState, Record, view::LogView};
 use crate::{
     error::Error,
     id::{Entry, LogId, Vote},
@@ -23,7 +23,7 @@ pub(super) struct State {
     pub(super) queue: VecDeque<Operation>,
     /// Bytes of queued operations and of the group being written.
     pub(super) unsynced_bytes: u64,
-    pub(super) view: View,
+    pub(super) view: LogView,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     /// The committed position changed since it was last written.
@@ -179,7 +179,7 @@ impl State {
     ///
     /// A purge beyond the durable entries must stay behind the appends that it covers. The durable part of it is purged
     /// now, since that may free the space which those appends wait for.
-    pub(super) fn take_ahead(&mut self) -> Vec<Operation> {
+    pub(super) fn take_overtaking(&mut self) -> Vec<Operation> {
         let (mut ahead, mut is_behind, mut covers_durable) = (Vec::new(), false, false);
         for operation in std::mem::take(&mut self.queue) {
             is_behind |= operation.is_append;

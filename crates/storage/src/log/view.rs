@@ -8,7 +8,7 @@ use crate::id::{Entry, LeaderId, LogId};
 
 /// Positions, leaders and sizes of all entries.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct LogView {
     purged: Option<LogId>,
     /// Index of the first entry, meaningful while there are entries.
     first: u64,
@@ -19,7 +19,7 @@ pub(crate) struct View {
     bytes_before: u64,
 }
 
-impl View {
+impl LogView {
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.purged
     }
@@ -145,8 +145,8 @@ impl View {
 mod tests {
     use super::*;
 
-    fn view(ids: &[(u64, u64)]) -> View {
-        let mut view = View::default();
+    fn view(ids: &[(u64, u64)]) -> LogView {
+        let mut view = LogView::default();
         for &(term, index) in ids {
             view.push_sized(LogId::new(term, 1, index), 10);
         }

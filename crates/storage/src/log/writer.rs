@@ -18,16 +18,16 @@ use super::{
     engine::Recovery,
     space::Allocator,
     state::{Operation, State},
-    view::View,
+    view::LogView,
 };
 use crate::{
     error::Error,
     id::{Entry, LogId, Vote},
-    panics::{self, caught},
+    panics::{self, catch_panic},
 };
 
 /// Between two attempts to find room, when appends wait for it.
-const FULL_RETRY: Duration = Duration::from_millis(25);
+const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
 /// What is said to have panicked.
 const WRITER: &str = "the log writer";
@@ -99,7 +99,7 @@ impl Handle {
             Executor::Thread => {
                 let shared = Arc::clone(&shared);
                 let body = move || {
-                    let ended = caught(WRITER, || {
+                    let ended = catch_panic(WRITER, || {
                         shared.write_until_closed();
                         Ok(())
                     });
@@ -133,7 +133,7 @@ impl Handle {
     }
 
     pub(super) fn save_vote(&self, vote: Vote, done: Done) {
-        self.control(Record::Vote(vote), done, |state| {
+        self.submit_record(Record::Vote(vote), done, |state| {
             state.vote = Some(vote);
             true
         });
@@ -141,14 +141,14 @@ impl Handle {
 
     pub(super) fn truncate_after(&self, last: Option<LogId>, done: Done) {
         let next = last.map_or(0, |last| last.index.saturating_add(1));
-        self.control(Record::Truncate(last), done, |state| {
+        self.submit_record(Record::Truncate(last), done, |state| {
             state.truncate(next);
             true
         });
     }
 
     pub(super) fn purge(&self, upto: LogId, done: Done) {
-        self.control(Record::Purge(upto), done, |state| {
+        self.submit_record(Record::Purge(upto), done, |state| {
             let changes = state.view.purge(upto);
             state.trim_tail_front();
             changes
@@ -156,7 +156,7 @@ impl Handle {
     }
 
     /// Submits an operation of one record, or of none if `change` says that nothing changes.
-    fn control(&self, record: Record, done: Done, change: impl FnOnce(&mut State) -> bool) {
+    fn submit_record(&self, record: Record, done: Done, change: impl FnOnce(&mut State) -> bool) {
         let mut state = self.shared.state.lock();
         if let Err(error) = state.check_open() {
             drop(state);
@@ -219,7 +219,7 @@ impl Handle {
         self.shared.state.lock().view.log_id_at(index)
     }
 
-    pub(super) fn with_view<T>(&self, read: impl FnOnce(&View) -> T) -> T {
+    pub(super) fn with_view<T>(&self, read: impl FnOnce(&LogView) -> T) -> T {
         read(&self.shared.state.lock().view)
     }
 
@@ -311,7 +311,7 @@ impl Shared {
                 self.wake.wait(&mut state);
             } else {
                 // Appends wait for room on the disk.
-                self.wake.wait_for(&mut state, FULL_RETRY);
+                self.wake.wait_for(&mut state, DISK_FULL_RETRY_INTERVAL);
             }
         }
         // The engine's files close here, before the caller of `close` gives the directory's lock back.
@@ -358,11 +358,11 @@ impl Shared {
             return true;
         }
         let started = Instant::now();
-        let result = MutexGuard::unlocked(state, || caught(WRITER, || engine.write(&records)));
+        let result = MutexGuard::unlocked(state, || catch_panic(WRITER, || engine.write(&records)));
         self.metrics.sync_time.record(started.elapsed());
         match result {
             Ok(()) => {
-                self.count(&group, &records);
+                self.record_metrics(&group, &records);
                 state.advance_durable(&records);
                 state.evict(self.options.recent_bytes_max);
                 let has_caught_up = self.waits_for_space() && state.queue.is_empty();
@@ -374,7 +374,7 @@ impl Shared {
             }
             Err(error @ Error::DiskFull { .. }) => {
                 state.committed_unsaved |= committed.is_some();
-                self.no_room(state, engine, group, error)
+                self.on_disk_full(state, engine, group, error)
             }
             Err(error) => {
                 self.poison(state, group, error);
@@ -388,7 +388,7 @@ impl Shared {
     }
 
     /// Nothing of the group was written for lack of room. False if it waits in the queue.
-    fn no_room(
+    fn on_disk_full(
         &self,
         state: &mut MutexGuard<'_, State>,
         engine: &mut dyn LogEngine,
@@ -406,7 +406,7 @@ impl Shared {
             for operation in group.into_iter().rev() {
                 state.queue.push_front(operation);
             }
-            let ahead = if has_appends { state.take_ahead() } else { Vec::new() };
+            let ahead = if has_appends { state.take_overtaking() } else { Vec::new() };
             return !ahead.is_empty() && self.write_group(state, engine, ahead);
         }
         if !has_appends {
@@ -431,7 +431,7 @@ impl Shared {
     }
 
     fn finish_failed(&self, state: &mut MutexGuard<'_, State>, failed: Vec<Operation>, error: &Arc<Error>) {
-        tell(state, failed, &Err(Arc::clone(error)));
+        run_callbacks(state, failed, &Err(Arc::clone(error)));
     }
 
     fn finish(
@@ -442,10 +442,10 @@ impl Shared {
     ) {
         let bytes: usize = group.iter().map(|operation| operation.bytes).sum();
         state.unsynced_bytes = state.unsynced_bytes.saturating_sub(bytes as u64);
-        tell(state, group, &result);
+        run_callbacks(state, group, &result);
     }
 
-    fn count(&self, group: &[Operation], records: &[&Record]) {
+    fn record_metrics(&self, group: &[Operation], records: &[&Record]) {
         let entries = records.iter().filter(|record| matches!(record, Record::Entry(_))).count();
         let bytes: usize = group.iter().map(|operation| operation.bytes).sum();
         self.metrics.syncs.fetch_add(1, Relaxed);
@@ -457,7 +457,7 @@ impl Shared {
 }
 
 /// Tells the callers of operations how they ended.
-fn tell(state: &mut MutexGuard<'_, State>, ended: Vec<Operation>, result: &Result<(), Arc<Error>>) {
+fn run_callbacks(state: &mut MutexGuard<'_, State>, ended: Vec<Operation>, result: &Result<(), Arc<Error>>) {
     let dones = ended.into_iter().filter_map(|operation| operation.done);
     MutexGuard::unlocked(state, || panics::run_all(dones.map(|done| || done(result.clone()))));
 }

@@ -119,12 +119,12 @@ pub(super) fn encode_trailer(manifest_offset: u64, manifest_bytes: u32) -> Vec<u
 
 /// Offset and length of the manifest.
 pub(super) fn decode_trailer(file: &str, at: u64, bytes: &[u8]) -> Result<(u64, u32), Error> {
-    let damaged = || Error::corrupt(file, at, "the trailer is corrupt");
-    let offset = bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes)).ok_or_else(damaged)?;
-    let length = u32_at(bytes, 8).ok_or_else(damaged)?;
-    let head = bytes.get(..12).ok_or_else(damaged)?;
+    let corrupt = || Error::corrupt(file, at, "the trailer is corrupt");
+    let offset = bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes)).ok_or_else(corrupt)?;
+    let length = u32_at(bytes, 8).ok_or_else(corrupt)?;
+    let head = bytes.get(..12).ok_or_else(corrupt)?;
     if u32_at(bytes, 12) != Some(crc32c(head)) || bytes.get(16..) != Some(TRAILER_MAGIC) {
-        return Err(damaged());
+        return Err(corrupt());
     }
     Ok((offset, length))
 }
@@ -145,7 +145,7 @@ pub(super) fn decode_block_header(bytes: &[u8]) -> Option<(usize, u32)> {
     Some((length, u32_at(bytes, 4)?))
 }
 
-pub(super) fn is_block_right(data: &[u8], crc: u32) -> bool {
+pub(super) fn is_block_valid(data: &[u8], crc: u32) -> bool {
     block_crc((data.len() as u32).to_le_bytes(), data) == crc
 }
 

@@ -45,7 +45,7 @@ impl SnapshotReader {
         if format::is_foreign(&head, &tail) {
             return Err(Error::Foreign { file: name, expected: "snapshot" });
         }
-        let (info, _) = read_ends(file.as_ref(), &name)?;
+        let (info, _) = read_metadata(file.as_ref(), &name)?;
         Ok(Self { info, path: name, file, offset: HEADER_BYTES })
     }
 
@@ -92,7 +92,7 @@ impl SnapshotReader {
 pub(super) fn load_info(disk: &dyn Disk, id: &SnapshotId) -> Result<SnapshotInfo, Error> {
     let path = id.path();
     let file = disk.open(&path).map_err(|error| Error::io("open", path.as_str(), error))?;
-    let (info, _) = read_ends(file.as_ref(), &path)?;
+    let (info, _) = read_metadata(file.as_ref(), &path)?;
     if info.id != *id {
         return Err(Error::corrupt(path, 0, "the snapshot ID does not match the file name"));
     }
@@ -100,7 +100,7 @@ pub(super) fn load_info(disk: &dyn Disk, id: &SnapshotId) -> Result<SnapshotInfo
 }
 
 /// What header, manifest and trailer say, and where the manifest begins.
-fn read_ends(file: &dyn File, path: &str) -> Result<(SnapshotInfo, u64), Error> {
+fn read_metadata(file: &dyn File, path: &str) -> Result<(SnapshotInfo, u64), Error> {
     let io = |error| Error::io("read", path, error);
     let file_bytes = file.len().map_err(io)?;
     let trailer_at = file_bytes
@@ -122,7 +122,7 @@ fn read_ends(file: &dyn File, path: &str) -> Result<(SnapshotInfo, u64), Error> 
 
 /// Checks a whole file.
 pub(crate) fn verify(file: &dyn File, path: &str) -> Result<SnapshotInfo, Error> {
-    let (info, manifest_offset) = read_ends(file, path)?;
+    let (info, manifest_offset) = read_metadata(file, path)?;
     let (mut offset, mut blocks, mut bytes, mut crc) = (HEADER_BYTES, 0, 0, Crc::new());
     while let Some(block) = next_block(file, path, offset)? {
         crc.update(&block);
@@ -144,17 +144,17 @@ pub(super) fn next_block(file: &dyn File, path: &str, offset: u64) -> Result<Opt
         std::io::ErrorKind::UnexpectedEof => Error::corrupt(path, offset, "the file is truncated"),
         _ => Error::io("read", path, error),
     };
-    let damaged = || Error::corrupt(path, offset, "the block has a wrong checksum");
+    let corrupt = || Error::corrupt(path, offset, "the block has a wrong checksum");
     let header = read_exact_at(file, offset, BLOCK_HEADER_BYTES).map_err(io)?;
-    let (length, crc) = format::decode_block_header(&header).ok_or_else(damaged)?;
+    let (length, crc) = format::decode_block_header(&header).ok_or_else(corrupt)?;
     // The length is not trusted yet: no more than the file has is read.
     let left = file.len().map_err(io)?.saturating_sub(offset);
     if length as u64 > left {
-        return Err(damaged());
+        return Err(corrupt());
     }
     let data = read_exact_at(file, offset + BLOCK_HEADER_BYTES as u64, length).map_err(io)?;
-    if !format::is_block_right(&data, crc) {
-        return Err(damaged());
+    if !format::is_block_valid(&data, crc) {
+        return Err(corrupt());
     }
     Ok((length > 0).then(|| Bytes::from(data)))
 }

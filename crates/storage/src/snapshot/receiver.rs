@@ -37,7 +37,7 @@ impl SnapshotReceiver {
         let (file, offset) = match disk.open(&path) {
             Ok(file) if known.is_some() => (file, total_bytes),
             Ok(file) => {
-                let offset = sure_bytes(file.as_ref()).map_err(io)?.min(total_bytes);
+                let offset = verified_prefix_bytes(file.as_ref()).map_err(io)?.min(total_bytes);
                 file.set_len(offset).map_err(io)?;
                 (file, offset)
             }
@@ -136,7 +136,7 @@ impl SnapshotReceiver {
 }
 
 /// How much of an interrupted file is right for sure: up to the end of its last whole block.
-fn sure_bytes(file: &dyn File) -> io::Result<u64> {
+fn verified_prefix_bytes(file: &dyn File) -> io::Result<u64> {
     let file_bytes = file.len()?;
     if file_bytes < HEADER_BYTES {
         return Ok(0);

@@ -3,7 +3,7 @@
 //! they see a node that is behind.
 //!
 //! To add a kind of operation: an `Action` and its checker in `quorate-history`, its command in `commands.rs` of
-//! `quorate-chaos`, and who asks it in `mind.rs` there. Then live clusters are tested with it as well.
+//! `quorate-chaos`, and who asks it in `generator.rs` there. Then live clusters are tested with it as well.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use quorate_chaos::{Asker, Common, Line, Load, Mind, Trouble, carry_out, message, read_all};
+use quorate_chaos::{
+    Generator, RecordingClient, RequestError, SharedState, Transport, Workload, execute, message_payload,
+    read_all,
+};
 use quorate_history::{Action, Outcome, Reply};
 use quorate_resp::{Value, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -44,10 +47,10 @@ const WEIGHT_MAX: u64 = 3_000;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// What the clients share, with each other and with the run.
-pub(crate) struct Workload {
+pub(crate) struct Clients {
     pub(crate) record: SharedRecord,
     pub(crate) seeds: Arc<Seeds>,
-    pub(crate) common: Common,
+    pub(crate) common: SharedState,
     pub(crate) nodes: u32,
     /// The longest pause between two requests of a client, in milliseconds.
     pub(crate) pause_max: u64,
@@ -75,7 +78,7 @@ pub(crate) struct Workload {
     pub(crate) is_read: AtomicBool,
 }
 
-impl Workload {
+impl Clients {
     /// Between two requests of a client.
     async fn pause(&self, lively_max: u64) {
         if !self.is_lively.load(Ordering::Relaxed) && !self.enough.load(Ordering::Relaxed) {
@@ -89,7 +92,7 @@ impl Workload {
 }
 
 /// All that happens on the clients' host.
-pub(crate) async fn run(load: Arc<Workload>, clients: Vec<Load>) {
+pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
     for kind in clients {
         load.running.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(work(Arc::clone(&load), kind));
@@ -110,19 +113,19 @@ pub(crate) async fn run(load: Arc<Workload>, clients: Vec<Load>) {
     read_all(&mut reader, &operations).await;
     // Whoever hears this one should have heard all before it.
     let (channel, message) = (load.common.channel(), load.common.unique());
-    reader.ask(Action::Publish { channel, message }).await;
+    reader.perform(Action::Publish { channel, message }).await;
     sleep(Duration::from_millis(50)).await;
     load.is_read.store(true, Ordering::Relaxed);
 }
 
 /// Asks until it is enough.
-async fn work(load: Arc<Workload>, kind: Load) {
+async fn work(load: Arc<Clients>, kind: Workload) {
     let mut client = Client::new(&load);
-    let mut mind = Mind::new(kind, load.seeds.draw(), &load.common);
+    let mut mind = Generator::new(kind, load.seeds.draw(), &load.common);
     while !load.enough.load(Ordering::Relaxed) {
-        if let Some(action) = mind.choose() {
-            let reply = client.ask(action.clone()).await;
-            mind.hear(&action, reply.as_ref());
+        if let Some(action) = mind.next_action() {
+            let reply = client.perform(action.clone()).await;
+            mind.observe(&action, reply.as_ref());
             if client.roams && reply.is_some() && mind.below(2) > 0 {
                 client.wish += 1;
                 continue;
@@ -135,7 +138,7 @@ async fn work(load: Arc<Workload>, kind: Load) {
 
 /// Writes values of many sectors, so that records are torn and logs grow. Nobody reads them but the nodes, whose states are
 /// compared.
-async fn weigh(load: Arc<Workload>) {
+async fn weigh(load: Arc<Clients>) {
     let seeds = Arc::clone(&load.seeds);
     let mut line = None;
     while !load.enough.load(Ordering::Relaxed) {
@@ -160,7 +163,7 @@ async fn weigh(load: Arc<Workload>) {
 }
 
 /// Asks one node until it has answered a read and a write.
-async fn probe(load: Arc<Workload>, node: u32) {
+async fn probe(load: Arc<Clients>, node: u32) {
     loop {
         let answer = async {
             let mut line = connect(node).await?;
@@ -177,14 +180,14 @@ async fn probe(load: Arc<Workload>, node: u32) {
 }
 
 /// Listens to the channel until all is read, and subscribes again whenever it hears nothing.
-async fn listen(load: Arc<Workload>) {
+async fn listen(load: Arc<Clients>) {
     let mut client = Client::new(&load);
     let channel = load.common.channel();
     while !load.is_read.load(Ordering::Relaxed) {
-        client.ask(Action::Subscribe { channel: channel.clone() }).await;
+        client.perform(Action::Subscribe { channel: channel.clone() }).await;
         let Some((_, mut open)) = client.open.pop_first() else { continue };
         while let Ok(Ok(value)) = timeout(SILENCE_MAX, open.line.value()).await {
-            if let Some(text) = message(&value) {
+            if let Some(text) = message_payload(&value) {
                 let action = Action::Receive { channel: channel.clone() };
                 let mut record = load.record.lock();
                 let number = record.called(client.number, open.connection, open.server, action);
@@ -229,7 +232,7 @@ impl SimLine {
     }
 }
 
-impl Line for SimLine {
+impl Transport for SimLine {
     async fn send(&mut self, requests: &[&[&str]]) -> io::Result<()> {
         let mut out = BytesMut::new();
         for words in requests {
@@ -238,10 +241,10 @@ impl Line for SimLine {
         self.stream.writer.write_all(&out).await
     }
 
-    async fn reply(&mut self) -> Result<Value, Trouble> {
+    async fn reply(&mut self) -> Result<Value, RequestError> {
         let value = self.value().await?;
         match value.as_error() {
-            Some(text) => Err(Trouble::Refused(String::from_utf8_lossy(text).into_owned())),
+            Some(text) => Err(RequestError::Rejected(String::from_utf8_lossy(text).into_owned())),
             None => Ok(value),
         }
     }
@@ -254,7 +257,7 @@ struct Open {
 }
 
 struct Client {
-    load: Arc<Workload>,
+    load: Arc<Clients>,
     number: u32,
     /// Which node is next.
     wish: u32,
@@ -267,7 +270,7 @@ struct Client {
 }
 
 impl Client {
-    fn new(load: &Arc<Workload>) -> Client {
+    fn new(load: &Arc<Clients>) -> Client {
         let number = load.next_client.fetch_add(1, Ordering::Relaxed);
         let (roams, wants_leases) = (load.seeds.below(3) == 0, load.has_leases && load.seeds.below(2) == 0);
         Client { load: Arc::clone(load), number, wish: number, roams, wants_leases, open: BTreeMap::new() }
@@ -290,8 +293,8 @@ impl Client {
     }
 }
 
-impl Asker for Client {
-    async fn ask(&mut self, action: Action) -> Option<Reply> {
+impl RecordingClient for Client {
+    async fn perform(&mut self, action: Action) -> Option<Reply> {
         let seeds = Arc::clone(&self.load.seeds);
         // Some leave between two requests, some in the middle of one.
         if seeds.below(30) == 0 {
@@ -305,15 +308,15 @@ impl Asker for Client {
         };
         let (connection, server) = (open.connection, open.server);
         let number = self.load.record.lock().called(self.number, connection, server, action.clone());
-        let result = timeout(patience, carry_out(&mut open.line, &action)).await;
+        let result = timeout(patience, execute(&mut open.line, &action)).await;
         let mut reply = None;
         self.load.record.lock().ended(number, |at| match result {
             Ok(Ok(answer)) => {
                 reply = Some(answer.clone());
                 Outcome::Answered(at, answer)
             }
-            Ok(Err(Trouble::Refused(text))) => Outcome::Refused(at, text),
-            Ok(Err(Trouble::Lost(_))) | Err(_) => Outcome::Unknown(at),
+            Ok(Err(RequestError::Rejected(text))) => Outcome::Refused(at, text),
+            Ok(Err(RequestError::Lost(_))) | Err(_) => Outcome::Unknown(at),
         });
         if reply.is_some() {
             self.open.insert(server, open);

@@ -356,7 +356,7 @@ impl Run {
         let host = self.host_mut(number);
         let decays = std::mem::take(&mut host.decays) && is_remembered;
         if let Some(image) = host.image.take().filter(|image| is_remembered || image.is_empty()) {
-            host.disk.put_back(&image);
+            host.disk.restore_image(&image);
             host.has_forgotten = true;
         }
         if decays {
@@ -415,7 +415,7 @@ impl Run {
         });
         let count = written.clone().count() as u64;
         if let Some((path, offset)) = written.clone().nth(self.seeds.below(count) as usize) {
-            disk.damage(path, offset, 1 + self.seeds.below(255) as u8);
+            disk.corrupt(path, offset, 1 + self.seeds.below(255) as u8);
             self.note(format_args!("byte {offset} of {path} on node {number} has changed"));
         }
     }
@@ -426,7 +426,7 @@ impl Run {
         self.sim.start(number);
         let host = self.host_mut(number);
         // What was to fail while nobody used the disk.
-        host.disk.calm();
+        host.disk.clear_faults();
         host.up = true;
         // One that finds its disk put back ends, and joins anew at its next start.
         host.disk_is_sound = !(host.is_full | std::mem::take(&mut host.has_forgotten));

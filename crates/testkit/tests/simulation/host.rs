@@ -123,7 +123,7 @@ impl Host {
                                 .trace
                                 .note(now, format_args!("node {number} does not start: {error}"));
                             if is_decayed.swap(false, Ordering::Relaxed) {
-                                disk.put_back(&BTreeMap::new());
+                                disk.restore_image(&BTreeMap::new());
                             }
                             // As a supervisor does.
                             tokio::time::sleep(Duration::from_millis(300)).await;

@@ -23,7 +23,7 @@ pub(crate) async fn listen(node: Node, record: SharedRecord, drain: Cancellation
     let backend = Arc::new(node);
     let listener = Listener::bind(CLIENT_PORT);
     let messages = Arc::clone(&backend);
-    tokio::spawn(async move { messages.front().carry_messages().await });
+    tokio::spawn(async move { messages.front().deliver_pushes().await });
     let settings = Arc::clone(&backend);
     tokio::spawn(async move {
         loop {

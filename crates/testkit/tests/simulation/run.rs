@@ -16,10 +16,10 @@ use std::time::Duration;
 use quorate::admin::NodeReport;
 use quorate::session::{Backend, ReadMode};
 use quorate::{Error, Node, Phase};
-use quorate_chaos::{Common, Load};
+use quorate_chaos::{SharedState, Workload};
 use quorate_history::History;
 
-use crate::clients::{self, Workload};
+use crate::clients::{self, Clients};
 use crate::faults::Repair;
 use crate::history::{Record, SharedRecord};
 use crate::host::{Host, Nature};
@@ -100,7 +100,7 @@ pub(crate) struct Run {
     pub(crate) liar: u32,
     /// No further fault begins.
     pub(crate) is_over: bool,
-    pub(crate) load: Arc<Workload>,
+    pub(crate) load: Arc<Clients>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
     lively_until: Duration,
@@ -142,10 +142,10 @@ impl Run {
             (number, Host::new(&mut sim, nature, &seeds, &record))
         });
         let hosts = hosts.collect();
-        let load = Arc::new(Workload {
+        let load = Arc::new(Clients {
             record: record.clone(),
             seeds: seeds.clone(),
-            common: Common::default(),
+            common: SharedState::default(),
             nodes,
             pause_max: if seeds.below(4) == 0 { clients::PAUSE_BUSY } else { 20 + seeds.below(100) },
             is_lively: Default::default(),
@@ -203,7 +203,7 @@ impl Run {
             self.step()?;
         }
         self.is_over = true;
-        self.hosts.values().for_each(|host| host.disk.calm());
+        self.hosts.values().for_each(|host| host.disk.clear_faults());
         *self.load.asked.lock() = (1..=self.nodes).collect();
         self.until("all nodes serve again, and answer", SERVES_WITHIN, |run| {
             run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
@@ -230,13 +230,13 @@ impl Run {
 
     /// A client of each kind of load and some more, or all of two kinds, which then see more of each other.
     fn add_clients(&mut self) {
-        let mut kinds: Vec<Load> = Load::ALL.iter().map(|(_, load)| *load).collect();
+        let mut kinds: Vec<Workload> = Workload::ALL.iter().map(|(_, load)| *load).collect();
         let drawn = || kinds[self.seeds.below(kinds.len() as u64) as usize];
         if self.seeds.below(3) > 0 {
             let pair = [drawn(), drawn()];
             kinds = pair.into_iter().cycle().take(CLIENTS).collect();
         } else {
-            let more: Vec<Load> = (kinds.len()..CLIENTS).map(|_| drawn()).collect();
+            let more: Vec<Workload> = (kinds.len()..CLIENTS).map(|_| drawn()).collect();
             kinds.extend(more);
         }
         let load = self.load.clone();

@@ -26,13 +26,13 @@ fn fake_node() {
     let file = PathBuf::from(file);
     let listen = |port: &str| TcpListener::bind(format!("127.0.0.1:{port}")).expect("a free port");
     let (resp, admin) = (listen(resp), listen(admin));
-    std::thread::spawn(move || each(&admin, answer_http));
-    std::thread::spawn(move || each(&resp, move |stream| answer_resp(stream, &file)));
+    std::thread::spawn(move || accept_loop(&admin, answer_http));
+    std::thread::spawn(move || accept_loop(&resp, move |stream| answer_resp(stream, &file)));
     // The end of the parent is the end of this.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
 }
 
-fn each(listener: &TcpListener, serve: impl Fn(TcpStream) + Clone + Send + 'static) {
+fn accept_loop(listener: &TcpListener, serve: impl Fn(TcpStream) + Clone + Send + 'static) {
     for stream in listener.incoming().flatten() {
         let serve = serve.clone();
         std::thread::spawn(move || serve(stream));
@@ -88,9 +88,9 @@ fn status() -> Value {
 
 /// What was told, as JSON.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<u8>>>);
+struct Captured(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Told {
+impl Write for Captured {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().expect("no panic holds it").extend_from_slice(bytes);
         Ok(bytes.len())
@@ -100,7 +100,7 @@ impl Write for Told {
     }
 }
 
-impl Told {
+impl Captured {
     fn events(&self) -> Vec<Value> {
         let bytes = self.0.lock().expect("no panic holds it").clone();
         String::from_utf8(bytes)
@@ -150,8 +150,8 @@ fn shell(script: &str) -> Vec<OsString> {
     ["/bin/sh", "-c", script].map(Into::into).to_vec()
 }
 
-fn rules(kill_leader_every: Option<Duration>, start_max: Duration) -> Rules {
-    Rules { kill_leader_every, start_max }
+fn options(kill_leader_every: Option<Duration>, start_max: Duration) -> RunOptions {
+    RunOptions { kill_leader_every, start_timeout: start_max }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,10 +165,10 @@ async fn a_cluster_comes_up_survives_kills_and_stops() {
             program.display()
         ))
     });
-    let told = Told::default();
-    let mut screen = Screen::to(Box::new(told.clone()), true, false);
+    let captured = Captured::default();
+    let mut screen = Screen::to(Box::new(captured.clone()), true, false);
     let (stop, stops) = mpsc::channel(2);
-    let witness = told.clone();
+    let witness = captured.clone();
     let end = tokio::spawn(async move {
         witness.wait("leader-killed", 2).await;
         // The three of the start, and the leader again.
@@ -176,12 +176,12 @@ async fn a_cluster_comes_up_survives_kills_and_stops() {
         stop.send(()).await.expect("the cluster runs");
         stop
     });
-    let rules = rules(Some(Duration::from_millis(1500)), Duration::from_secs(30));
+    let rules = options(Some(Duration::from_millis(1500)), Duration::from_secs(30));
     let result = run(&plan, &rules, &mut screen, stops).await;
     drop(end.await.expect("no panic"));
     assert!(result.is_ok(), "{result:?}");
 
-    let events = told.events();
+    let events = captured.events();
     let first = |name: &str| events.iter().position(|event| event["event"] == name).expect(name);
     assert!(first("starting") < first("node-started") && first("node-ready") < first("checked"));
     assert!(first("checked") < first("up") && first("up") < first("leader-killed"));
@@ -194,7 +194,7 @@ async fn a_cluster_comes_up_survives_kills_and_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_does_not_come_up_says_why() {
+async fn failed_startup_reports_the_cause() {
     let cases = [
         // Nodes that fail at once are not waited for.
         (
@@ -211,14 +211,14 @@ async fn a_cluster_that_does_not_come_up_says_why() {
     for (script, start_max, expected) in cases {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let plan = plan(dir.path(), |_, _, _| shell(script));
-        let told = Told::default();
-        let mut screen = Screen::to(Box::new(told.clone()), true, false);
+        let captured = Captured::default();
+        let mut screen = Screen::to(Box::new(captured.clone()), true, false);
         let (_stop, stops) = mpsc::channel(2);
         let failure =
-            run(&plan, &rules(None, start_max), &mut screen, stops).await.expect_err("fails").to_string();
+            run(&plan, &options(None, start_max), &mut screen, stops).await.expect_err("fails").to_string();
         for part in expected {
             assert!(failure.contains(part), "{failure} should contain {part}");
         }
-        assert_eq!(told.count("stopped"), 1, "its processes are gone");
+        assert_eq!(captured.count("stopped"), 1, "its processes are gone");
     }
 }

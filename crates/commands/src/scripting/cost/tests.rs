@@ -18,7 +18,7 @@ fn run(machine: &mut Machine, line: &str) {
 }
 
 #[test]
-fn what_passes_over_values_costs_as_much_as_they_are_large() {
+fn scanning_commands_cost_in_proportion_to_their_values() {
     let mut machine = machine();
     run(&mut machine, "SETBIT bits 100000000 1");
     run(&mut machine, "RPUSH small 1 2 3");
@@ -109,7 +109,7 @@ const FORMS: [&str; 17] = [
 /// Nodes of two versions run the same script, and must agree on when it has had its budget. So a line of the table stays
 /// as it is for as long as there is the command. `QUORATE_BLESS=1` adds the lines of new ones, and changes none.
 #[test]
-fn each_command_costs_scripts_what_it_always_has() {
+fn script_costs_never_change() {
     let mut machine = machine();
     for (key, steps) in [("a", 3), ("b", 5), ("c", 7)] {
         run(&mut machine, &format!("SET {key} {}", ".".repeat(steps * STRING_BYTES_PER_STEP)));

@@ -90,8 +90,8 @@ fn values_that_are_created_and_removed_again_do_not_count() {
 fn listeners_see_earlier_changes_and_committed_ones_in_order() {
     for (commits, expected) in [(true, &["a", "b"][..]), (false, &["a"][..])] {
         let mut keyspace = Keyspace::new(SEED);
-        keyspace.note_changes(true);
-        keyspace.follow_changes(true);
+        keyspace.track_changes(true);
+        keyspace.feed_changes(true);
         for key in [b"a", b"b"] {
             keyspace.db_mut(DB).await_key(key);
         }
@@ -105,9 +105,9 @@ fn listeners_see_earlier_changes_and_committed_ones_in_order() {
         }
         let expected = || expected.iter().map(|key| key.as_bytes());
         assert!(keyspace.take_changes().keys.iter().map(|key| &**key).eq(expected()));
-        assert!(keyspace.take_followed()[0].1.keys.iter().map(|key| &**key).eq(expected()));
-        assert!(keyspace.db_mut(DB).take_changed().iter().map(|key| &**key).eq(expected()));
+        assert!(keyspace.take_feed_changes()[0].1.keys.iter().map(|key| &**key).eq(expected()));
+        assert!(keyspace.db_mut(DB).take_ready_keys().iter().map(|key| &**key).eq(expected()));
         keyspace.db_mut(DB).set(b"b", Value::integer(2), None, Version(2));
-        assert!(keyspace.has_changed(), "a later change still wakes blocked clients");
+        assert!(keyspace.has_ready_keys(), "a later change still wakes blocked clients");
     }
 }

@@ -16,11 +16,11 @@
 //! - Apply never waits for subscribers: it leaves its effects in the queue, and looks after them itself only where
 //!   more than [`QUEUE_MAX`] wait.
 //!
-//! Called by: the apply task (`deliver`), `Front::carry_messages` (`work`), sessions (their own subscriptions).
+//! Called by: the apply task (`deliver`), `ServerContext::carry_messages` (`work`), sessions (their own subscriptions).
 
+pub(crate) mod counts;
 pub(crate) mod monitors;
 pub(crate) mod outbox;
-pub(crate) mod report;
 mod subscribers;
 pub(crate) mod tracking;
 
@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_commands::{Event, EventClasses, Message, Notice, SubscriptionKind};
+use quorate_commands::{Event, EventClasses, Message, PubsubEvent, SubscriptionKind};
 use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
 use tokio::sync::Notify;
@@ -40,23 +40,23 @@ use tokio::sync::Notify;
 use self::monitors::Monitors;
 pub(crate) use self::subscribers::Subscribers;
 pub(crate) use self::tracking::{Tracker, Tracking};
-use crate::clients::mailbox::OutputLimits;
+use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
 /// Effects that wait before apply looks after them itself.
 const QUEUE_MAX: usize = 64 * 1024;
 
 /// Effects that are looked after before other tasks may run.
-const ROUND: usize = 256;
+const DELIVERY_BATCH_MAX: usize = 256;
 
 /// A change of who listens to what.
 pub(crate) type SubscribersChange = Box<dyn FnOnce(&mut Subscribers, &OutputLimits) + Send>;
 
 /// What an [`Action`] does.
-type Run = Box<dyn FnOnce(&mut Vec<Effect>) + Send + Sync>;
+type Run = Box<dyn FnOnce(&mut Vec<Notification>) + Send + Sync>;
 
 /// What apply leaves to be done on this node alone.
-pub(crate) enum Effect {
+pub(crate) enum Notification {
     /// A client has sent a message.
     Message(Message),
     /// A key was changed; its subscribers are told on these channels.
@@ -72,19 +72,19 @@ pub(crate) enum Effect {
     /// The subscribers change, at this place among the notices.
     Subscribers(SubscribersChange),
     /// What the log has this node's subscriptions down as.
-    Counted(Vec<(SubscriptionKind, Bytes, i64)>),
+    LoggedCounts(Vec<(SubscriptionKind, Bytes, i64)>),
     /// What the log counts for this node may differ from what there is.
-    Doubt,
+    Recount,
     /// Entries were skipped, so messages may have been missed.
     Gap,
 }
 
-impl Effect {
+impl Notification {
     /// The effect of a notice while these classes of events are wanted.
-    pub(crate) fn of(notice: Notice, wanted: EventClasses) -> Effect {
+    pub(crate) fn from_notice(notice: PubsubEvent, wanted: EventClasses) -> Notification {
         match notice {
-            Notice::Message(message) => Effect::Message(message),
-            Notice::Event(event) => Effect::Event(event, wanted),
+            PubsubEvent::Message(message) => Notification::Message(message),
+            PubsubEvent::Event(event) => Notification::Event(event, wanted),
         }
     }
 }
@@ -93,12 +93,12 @@ impl Effect {
 pub(crate) struct Action(Option<Run>);
 
 impl Action {
-    pub(crate) fn new(run: impl FnOnce(&mut Vec<Effect>) + Send + Sync + 'static) -> Action {
+    pub(crate) fn new(run: impl FnOnce(&mut Vec<Notification>) + Send + Sync + 'static) -> Action {
         Action(Some(Box::new(run)))
     }
 
     /// Does it, once.
-    pub(crate) fn run(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn run(&mut self, effects: &mut Vec<Notification>) {
         if let Some(run) = self.0.take() {
             run(effects);
         }
@@ -118,16 +118,16 @@ pub(crate) struct Notifications {
     pub(crate) tracking: Tracking,
     /// Who watches commands.
     pub(crate) monitors: Monitors,
-    queue: Mutex<VecDeque<Effect>>,
+    queue: Mutex<VecDeque<Notification>>,
     /// Effects that have not taken place.
-    open: AtomicUsize,
+    undelivered: AtomicUsize,
     subscribers: Mutex<Subscribers>,
     /// Connections that are subscribed or about to be.
     listeners: AtomicUsize,
     arrived: Notify,
-    owes: Notify,
+    counts_changed: Notify,
     /// The log's counts may differ from what there is.
-    is_doubtful: AtomicBool,
+    needs_recount: AtomicBool,
 }
 
 impl fmt::Debug for Notifications {
@@ -148,20 +148,20 @@ impl Notifications {
     }
 
     /// A connection is about to subscribe for the first time.
-    pub(crate) fn enter(&self) {
+    pub(crate) fn add_listener(&self) {
         self.listeners.fetch_add(1, Ordering::AcqRel);
     }
 
     /// A connection that has entered is gone, or is subscribed to nothing any more.
-    pub(crate) fn leave(&self, client: u64) {
+    pub(crate) fn remove_listener(&self, client: u64) {
         let owes = {
             let mut subscribers = self.subscribers.lock();
-            subscribers.leave(client);
-            subscribers.owes()
+            subscribers.remove_client(client);
+            subscribers.has_unlogged()
         };
         self.listeners.fetch_sub(1, Ordering::AcqRel);
         if owes {
-            self.owes.notify_one();
+            self.counts_changed.notify_one();
         }
     }
 
@@ -169,28 +169,32 @@ impl Notifications {
     pub(crate) fn any_subscription(
         &self,
         client: u64,
-        fits: impl FnMut(SubscriptionKind, &[u8]) -> bool,
+        predicate: impl FnMut(SubscriptionKind, &[u8]) -> bool,
     ) -> bool {
-        self.subscribers.lock().any_subscription(client, fits)
+        self.subscribers.lock().any_subscription(client, predicate)
     }
 
     /// Takes over what apply has left. Never waits for anybody to read.
-    pub(crate) fn deliver(&self, mut effects: Vec<Effect>, limits: impl FnOnce() -> OutputLimits) {
+    pub(crate) fn enqueue(
+        &self,
+        mut notifications: Vec<Notification>,
+        limits: impl FnOnce() -> OutputLimits,
+    ) {
         if Mutation::MessagesReversed.is_on() {
-            effects.reverse();
+            notifications.reverse();
         }
-        if effects.is_empty() {
+        if notifications.is_empty() {
             return;
         }
         let waiting = {
             let mut queue = self.queue.lock();
-            self.open.fetch_add(effects.len(), Ordering::AcqRel);
-            queue.extend(effects);
+            self.undelivered.fetch_add(notifications.len(), Ordering::AcqRel);
+            queue.extend(notifications);
             queue.len()
         };
         if waiting > QUEUE_MAX {
             let limits = limits();
-            while self.work(&limits) {}
+            while self.deliver_batch(&limits) {}
         } else {
             self.arrived.notify_one();
         }
@@ -202,58 +206,58 @@ impl Notifications {
     }
 
     /// Whether effects have not taken place yet, those that somebody else is at included.
-    pub(crate) fn has_work(&self) -> bool {
-        self.open.load(Ordering::Acquire) > 0
+    pub(crate) fn has_undelivered(&self) -> bool {
+        self.undelivered.load(Ordering::Acquire) > 0
     }
 
     /// Sees to it that all that apply has left by now has taken place.
     pub(crate) fn catch_up(&self, limits: &OutputLimits) {
         // The task that is at an effect holds the subscribers until it has taken place.
-        while self.has_work() && self.work(limits) {}
+        while self.has_undelivered() && self.deliver_batch(limits) {}
     }
 
     /// Looks after some effects, in order, on any task; whether there are more.
-    pub(crate) fn work(&self, limits: &OutputLimits) -> bool {
+    pub(crate) fn deliver_batch(&self, limits: &OutputLimits) -> bool {
         let mut subscribers = self.subscribers.lock();
-        for _ in 0..ROUND {
+        for _ in 0..DELIVERY_BATCH_MAX {
             // The task that holds the subscribers takes the next effect, so that the order is kept.
             let Some(effect) = self.queue.lock().pop_front() else { break };
-            subscribers.take(effect, &self.tracking, limits);
-            self.open.fetch_sub(1, Ordering::AcqRel);
+            subscribers.deliver(effect, &self.tracking, limits);
+            self.undelivered.fetch_sub(1, Ordering::AcqRel);
         }
-        let (owes, doubtful) = (subscribers.owes(), subscribers.take_doubt());
+        let (owes, doubtful) = (subscribers.has_unlogged(), subscribers.take_recount());
         drop(subscribers);
         if doubtful {
-            self.doubt();
+            self.request_recount();
         } else if owes {
-            self.owes.notify_one();
+            self.counts_changed.notify_one();
         }
         !self.queue.lock().is_empty()
     }
 
     /// What the log is told of next: changes of counts, as they are to be added.
-    pub(crate) fn take_owed(&self, max: usize) -> Vec<(SubscriptionKind, Bytes, i64)> {
-        self.subscribers.lock().take_owed(max)
+    pub(crate) fn take_unlogged(&self, max: usize) -> Vec<(SubscriptionKind, Bytes, i64)> {
+        self.subscribers.lock().take_unlogged(max)
     }
 
     /// The log could not be told.
-    pub(crate) fn give_back(&self, owed: Vec<(SubscriptionKind, Bytes, i64)>) {
-        self.subscribers.lock().owe(owed);
+    pub(crate) fn restore_unlogged(&self, owed: Vec<(SubscriptionKind, Bytes, i64)>) {
+        self.subscribers.lock().add_unlogged(owed);
     }
 
     /// Nobody knows whether the log has been told of some change.
-    pub(crate) fn doubt(&self) {
-        self.is_doubtful.store(true, Ordering::Release);
-        self.owes.notify_one();
+    pub(crate) fn request_recount(&self) {
+        self.needs_recount.store(true, Ordering::Release);
+        self.counts_changed.notify_one();
     }
 
     /// Whether the log is to be asked what it has; once.
-    pub(crate) fn take_doubt(&self) -> bool {
-        self.is_doubtful.swap(false, Ordering::AcqRel)
+    pub(crate) fn take_recount(&self) -> bool {
+        self.needs_recount.swap(false, Ordering::AcqRel)
     }
 
     /// Waits until nothing is left to be done.
-    pub(crate) async fn settled(&self) {
+    pub(crate) async fn drained(&self) {
         loop {
             {
                 // The task that has taken the last effect holds the subscribers until it is done.
@@ -267,7 +271,7 @@ impl Notifications {
     }
 
     /// Waits until the log may have to be told something.
-    pub(crate) async fn owes(&self) {
-        self.owes.notified().await;
+    pub(crate) async fn counts_changed(&self) {
+        self.counts_changed.notified().await;
     }
 }

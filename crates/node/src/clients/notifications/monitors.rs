@@ -17,12 +17,12 @@ use quorate_commands::{Args, Command, Flag};
 use quorate_keyspace::DbIndex;
 
 use super::outbox::Outgoing;
-use crate::clients::mailbox::OutputLimits;
+use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 use crate::host::clock::unix_time;
 
 /// For how long a node that has said so counts as one where somebody watches.
-const WATCHES: Duration = Duration::from_secs(5);
+const REMOTE_MONITOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connections that watch, and the nodes that have some.
 #[derive(Debug, Default)]
@@ -34,9 +34,9 @@ pub(crate) struct Monitors {
 
 #[derive(Debug, Default)]
 struct Watchers {
-    here: BTreeMap<u64, Arc<ConnectedClient>>,
+    local: BTreeMap<u64, Arc<ConnectedClient>>,
     /// By the number of the node, until when.
-    elsewhere: BTreeMap<u32, Instant>,
+    remote: BTreeMap<u32, Instant>,
 }
 
 impl Monitors {
@@ -50,61 +50,61 @@ impl Monitors {
     }
 
     /// Whether anybody watches on this node.
-    pub(crate) fn has_own(&self) -> bool {
-        !self.is_empty() && !self.watchers.lock().here.is_empty()
+    pub(crate) fn has_local(&self) -> bool {
+        !self.is_empty() && !self.watchers.lock().local.is_empty()
     }
 
-    pub(crate) fn enter(&self, client: Arc<ConnectedClient>) {
-        self.change(|watchers| drop(watchers.here.insert(client.id, client)));
+    pub(crate) fn add(&self, client: Arc<ConnectedClient>) {
+        self.change(|watchers| drop(watchers.local.insert(client.id, client)));
     }
 
-    pub(crate) fn leave(&self, id: u64) {
-        self.change(|watchers| drop(watchers.here.remove(&id)));
+    pub(crate) fn remove(&self, id: u64) {
+        self.change(|watchers| drop(watchers.local.remove(&id)));
     }
 
     /// Somebody watches on another node, for a while.
-    pub(crate) fn enter_elsewhere(&self, number: u32) {
+    pub(crate) fn add_remote(&self, number: u32) {
         self.change(|watchers| {
-            let _before = watchers.elsewhere.insert(number, Instant::now() + WATCHES);
+            let _before = watchers.remote.insert(number, Instant::now() + REMOTE_MONITOR_TIMEOUT);
         });
     }
 
     fn change(&self, change: impl FnOnce(&mut Watchers)) {
         let mut watchers = self.watchers.lock();
         change(&mut watchers);
-        self.len.store(watchers.here.len() + watchers.elsewhere.len(), Ordering::Release);
+        self.len.store(watchers.local.len() + watchers.remote.len(), Ordering::Release);
     }
 
     /// Tells everybody of a command of this node.
-    pub(crate) fn tell(&self, line: &Bytes, limits: &OutputLimits) {
-        self.tell_here(line, limits);
+    pub(crate) fn feed(&self, line: &Bytes, limits: &OutputLimits) {
+        self.feed_local(line, limits);
         let now = Instant::now();
-        let mut is_over = false;
-        for (number, until) in &self.watchers.lock().elsewhere {
-            is_over |= *until < now;
-            self.clients.relay.send(*number, Outgoing::Ran(line.clone()));
+        let mut any_expired = false;
+        for (number, until) in &self.watchers.lock().remote {
+            any_expired |= *until < now;
+            self.clients.relay.send(*number, Outgoing::MonitorLine(line.clone()));
         }
-        if is_over {
-            self.change(|watchers| watchers.elsewhere.retain(|_, until| *until >= now));
+        if any_expired {
+            self.change(|watchers| watchers.remote.retain(|_, until| *until >= now));
         }
     }
 
     /// Tells those who watch here.
-    pub(crate) fn tell_here(&self, line: &Bytes, limits: &OutputLimits) {
-        for client in self.watchers.lock().here.values() {
+    pub(crate) fn feed_local(&self, line: &Bytes, limits: &OutputLimits) {
+        for client in self.watchers.lock().local.values() {
             // One that is cut off, or is gone, leaves by itself.
             let _sent = client.send(line.clone(), limits);
         }
     }
 
     /// Disconnects those who watch here, as they have missed something.
-    pub(crate) fn cut_off(&self) {
-        self.watchers.lock().here.values().for_each(|client| client.kill());
+    pub(crate) fn disconnect_all(&self) {
+        self.watchers.lock().local.values().for_each(|client| client.kill());
     }
 }
 
 /// Who has asked for a command.
-pub(crate) enum Speaker<'a> {
+pub(crate) enum Issuer<'a> {
     Client(&'a ConnectedClient),
     Script,
 }
@@ -115,17 +115,17 @@ pub(crate) fn may_show(command: &Command) -> bool {
 }
 
 /// What monitors are told of a request.
-pub(crate) fn line(db: DbIndex, speaker: Speaker<'_>, command: &Command, args: &[&[u8]]) -> Bytes {
+pub(crate) fn line(db: DbIndex, issuer: Issuer<'_>, command: &Command, args: &[&[u8]]) -> Bytes {
     let now = unix_time();
-    let addr = match speaker {
-        Speaker::Script => "lua".to_owned(),
-        Speaker::Client(client) => match client.origin.addr.strip_suffix(":0") {
+    let addr = match issuer {
+        Issuer::Script => "lua".to_owned(),
+        Issuer::Client(client) => match client.origin.addr.strip_suffix(":0") {
             Some(path) if client.origin.unix => format!("unix:{path}"),
             _ => client.origin.addr.clone(),
         },
     };
     let mut line = format!("+{}.{:06} [{db} {addr}]", now.as_secs(), now.subsec_micros());
-    for arg in command.hidden.shown(Args::new(args)) {
+    for arg in command.hidden.apply(Args::new(args)) {
         line.push(' ');
         write_quoted(&mut line, arg);
     }

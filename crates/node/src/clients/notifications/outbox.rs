@@ -27,24 +27,24 @@ const CALL_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// Keys have changed, or all may have.
-    Changed {
+    Invalidation {
         /// Who keeps them: a client of this node, which wants another one to be told.
-        keeper: Arc<ConnectedClient>,
+        tracker: Arc<ConnectedClient>,
         to: u64,
         keys: Option<Vec<Box<[u8]>>>,
     },
     /// A command has run: the line for those who watch.
-    Ran(Bytes),
+    MonitorLine(Bytes),
     /// Those who watch have missed some.
-    Missed,
+    MonitorGap,
 }
 
 impl Outgoing {
     fn bytes(&self) -> usize {
         let content = match self {
-            Outgoing::Changed { keys, .. } => keys.iter().flatten().map(|key| key.len() + 16).sum(),
-            Outgoing::Ran(line) => line.len(),
-            Outgoing::Missed => 0,
+            Outgoing::Invalidation { keys, .. } => keys.iter().flatten().map(|key| key.len() + 16).sum(),
+            Outgoing::MonitorLine(line) => line.len(),
+            Outgoing::MonitorGap => 0,
         };
         content + size_of::<Outgoing>()
     }
@@ -62,7 +62,7 @@ struct Outbox {
     messages: Vec<Outgoing>,
     bytes: usize,
     /// A call is under way.
-    is_out: bool,
+    in_flight: bool,
 }
 
 impl Relay {
@@ -73,9 +73,9 @@ impl Relay {
         outbox.bytes += message.bytes();
         outbox.messages.push(message);
         if outbox.bytes > OUTBOX_BYTES_MAX {
-            outbox.shorten();
+            outbox.collapse();
         }
-        if !outbox.is_out {
+        if !outbox.in_flight {
             self.arrived.notify_one();
         }
     }
@@ -88,9 +88,9 @@ impl Relay {
     /// What is to be sent next, to each node that nothing is on its way to.
     pub(crate) fn take(&self) -> Vec<(u32, Vec<Outgoing>)> {
         let mut outboxes = self.outboxes.lock();
-        let idle = outboxes.iter_mut().filter(|(_, outbox)| !outbox.is_out);
+        let idle = outboxes.iter_mut().filter(|(_, outbox)| !outbox.in_flight);
         idle.map(|(number, outbox)| {
-            outbox.is_out = true;
+            outbox.in_flight = true;
             (*number, outbox.take())
         })
         .collect()
@@ -123,17 +123,23 @@ impl Outbox {
     }
 
     /// Says the same in fewer words.
-    fn shorten(&mut self) {
+    fn collapse(&mut self) {
         let mut keepers = BTreeMap::new();
         let mut has_missed = false;
         for message in std::mem::take(&mut self.messages) {
             match message {
-                Outgoing::Changed { keeper, to, .. } => drop(keepers.insert((keeper.id, to), keeper)),
-                Outgoing::Ran(_) | Outgoing::Missed => has_missed = true,
+                Outgoing::Invalidation { tracker: keeper, to, .. } => {
+                    drop(keepers.insert((keeper.id, to), keeper))
+                }
+                Outgoing::MonitorLine(_) | Outgoing::MonitorGap => has_missed = true,
             }
         }
-        let all = keepers.into_iter().map(|((_, to), keeper)| Outgoing::Changed { keeper, to, keys: None });
-        self.messages = all.chain(has_missed.then_some(Outgoing::Missed)).collect();
+        let all = keepers.into_iter().map(|((_, to), keeper)| Outgoing::Invalidation {
+            tracker: keeper,
+            to,
+            keys: None,
+        });
+        self.messages = all.chain(has_missed.then_some(Outgoing::MonitorGap)).collect();
         self.bytes = self.messages.iter().map(Outgoing::bytes).sum();
     }
 }
@@ -144,18 +150,18 @@ mod tests {
     use crate::clients::registry::{ClientOrigin, ClientRegistry};
 
     fn changed(keeper: &Arc<ConnectedClient>, key: &[u8]) -> Outgoing {
-        Outgoing::Changed { keeper: Arc::clone(keeper), to: 9, keys: Some(vec![key.into()]) }
+        Outgoing::Invalidation { tracker: Arc::clone(keeper), to: 9, keys: Some(vec![key.into()]) }
     }
 
     #[test]
-    fn one_call_is_under_way_per_node_and_the_order_stays() {
+    fn one_rpc_is_in_flight_per_node_and_order_is_kept() {
         let relay = Relay::default();
         for (number, line) in [(1, "a"), (2, "b"), (1, "c")] {
-            relay.send(number, Outgoing::Ran(Bytes::from(line)));
+            relay.send(number, Outgoing::MonitorLine(Bytes::from(line)));
         }
         let said = |messages: &[Outgoing]| {
             let line = |message: &Outgoing| match message {
-                Outgoing::Ran(line) => String::from_utf8_lossy(line).into_owned(),
+                Outgoing::MonitorLine(line) => String::from_utf8_lossy(line).into_owned(),
                 other => panic!("{other:?}"),
             };
             messages.iter().map(line).collect::<String>()
@@ -163,26 +169,26 @@ mod tests {
         let taken = relay.take();
         let taken: Vec<_> = taken.iter().map(|(number, messages)| (*number, said(messages))).collect();
         assert_eq!(taken, [(1, "ac".to_owned()), (2, "b".to_owned())]);
-        relay.send(1, Outgoing::Ran(Bytes::from("d")));
+        relay.send(1, Outgoing::MonitorLine(Bytes::from("d")));
         assert!(relay.take().is_empty());
         assert_eq!(relay.next(1).as_deref().map(said).as_deref(), Some("d"));
         assert!(relay.next(1).is_none() && relay.next(2).is_none() && relay.take().is_empty());
     }
 
     #[test]
-    fn what_has_no_room_is_said_in_fewer_words() {
+    fn a_full_outbox_is_collapsed() {
         let (relay, registry) = (Relay::default(), Arc::new(ClientRegistry::default()));
         let keeper = registry.register(ClientOrigin::default()).handle();
         let key = vec![b'k'; OUTBOX_BYTES_MAX / 4];
         for _ in 0..3 {
             relay.send(1, changed(&keeper, &key));
-            relay.send(1, Outgoing::Ran(Bytes::from("a line")));
+            relay.send(1, Outgoing::MonitorLine(Bytes::from("a line")));
         }
         relay.send(1, changed(&keeper, &key));
         let taken = relay.take();
         let [(1, messages)] = &taken[..] else { panic!("{taken:?}") };
         assert!(
-            matches!(&messages[..], [Outgoing::Changed { keys: None, to: 9, .. }, Outgoing::Missed]),
+            matches!(&messages[..], [Outgoing::Invalidation { keys: None, to: 9, .. }, Outgoing::MonitorGap]),
             "{messages:?}"
         );
     }

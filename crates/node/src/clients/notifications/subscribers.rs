@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Event, EventClasses, Message, SubscriptionKind, is_pattern_of};
+use quorate_commands::{Event, EventClasses, Message, SubscriptionKind, pattern_matches};
 use quorate_keyspace::Changes;
 use quorate_mutations::Mutation;
 use quorate_resp::{Protocol, Reply};
 
-use super::{Effect, Tracking};
-use crate::clients::mailbox::OutputLimits;
+use super::{Notification, Tracking};
+use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::ConnectedClient;
 
 /// The connections that listen to a name, by id.
@@ -27,9 +27,9 @@ pub(crate) struct Subscribers {
     names: [HashMap<Bytes, Listeners>; 3],
     clients: HashMap<u64, [BTreeSet<Bytes>; 3]>,
     /// What is to be added to the counts in the log.
-    owed: BTreeMap<(SubscriptionKind, Bytes), i64>,
+    unlogged: BTreeMap<(SubscriptionKind, Bytes), i64>,
     /// The counts in the log may differ from what is here.
-    is_doubtful: bool,
+    needs_recount: bool,
     /// The client whose work the next changes are, where it matters.
     author: Option<u64>,
 }
@@ -48,25 +48,25 @@ impl Subscribers {
         kind: SubscriptionKind,
         added: bool,
         names: Vec<Bytes>,
-        answer: Bytes,
+        confirmation: Bytes,
         limits: &OutputLimits,
     ) {
         // It has gone since: what the log has just counted is to be taken back, where it is not what is here now.
-        let is_gone = client.is_deaf();
+        let is_gone = client.is_push_queue_closed();
         let mut owed = Vec::new();
         for name in names {
             if added && is_gone {
                 owed.push((kind, name, -1));
             } else if added {
-                self.names[kind.place()]
+                self.names[kind.index()]
                     .entry(name.clone())
                     .or_default()
                     .insert(client.id, Arc::clone(client));
-                self.clients.entry(client.id).or_default()[kind.place()].insert(name);
+                self.clients.entry(client.id).or_default()[kind.index()].insert(name);
             } else {
                 self.unlink(client.id, kind, &name);
                 let own = self.clients.get_mut(&client.id);
-                let was_here = own.is_some_and(|own| own[kind.place()].remove(&name));
+                let was_here = own.is_some_and(|own| own[kind.index()].remove(&name));
                 // Taken off a second time: when the connection left.
                 if is_gone && !was_here {
                     owed.push((kind, name, 1));
@@ -74,13 +74,13 @@ impl Subscribers {
             }
         }
         if is_gone {
-            return self.owe(owed);
+            return self.add_unlogged(owed);
         }
         let own = self.clients.get(&client.id);
-        client.show_subscriptions(own.map_or([0; 3], |own| own.each_ref().map(BTreeSet::len)));
-        if !answer.is_empty() {
+        client.set_subscription_counts(own.map_or([0; 3], |own| own.each_ref().map(BTreeSet::len)));
+        if !confirmation.is_empty() {
             // Who is disconnected for what it leaves unread is told nothing any more.
-            let _sent = client.send(answer, limits);
+            let _sent = client.send(confirmation, limits);
         }
     }
 
@@ -88,28 +88,28 @@ impl Subscribers {
     pub(super) fn any_subscription(
         &self,
         client: u64,
-        mut fits: impl FnMut(SubscriptionKind, &[u8]) -> bool,
+        mut predicate: impl FnMut(SubscriptionKind, &[u8]) -> bool,
     ) -> bool {
         let Some(own) = self.clients.get(&client) else { return false };
         SubscriptionKind::ALL
             .into_iter()
             .zip(own)
-            .any(|(kind, names)| names.iter().any(|name| fits(kind, name)))
+            .any(|(kind, names)| names.iter().any(|name| predicate(kind, name)))
     }
 
     /// Forgets a connection.
-    pub(super) fn leave(&mut self, client: u64) {
+    pub(super) fn remove_client(&mut self, client: u64) {
         let Some(own) = self.clients.remove(&client) else { return };
         for (kind, names) in SubscriptionKind::ALL.into_iter().zip(own) {
             for name in names {
                 self.unlink(client, kind, &name);
-                self.owe(vec![(kind, name, -1)]);
+                self.add_unlogged(vec![(kind, name, -1)]);
             }
         }
     }
 
     fn unlink(&mut self, client: u64, kind: SubscriptionKind, name: &Bytes) {
-        let names = &mut self.names[kind.place()];
+        let names = &mut self.names[kind.index()];
         if let Some(listeners) = names.get_mut(name) {
             listeners.remove(&client);
             if listeners.is_empty() {
@@ -118,26 +118,26 @@ impl Subscribers {
         }
     }
 
-    pub(super) fn take(&mut self, effect: Effect, tracking: &Tracking, limits: &OutputLimits) {
-        match effect {
-            Effect::Message(message) => {
+    pub(super) fn deliver(&mut self, notification: Notification, tracking: &Tracking, limits: &OutputLimits) {
+        match notification {
+            Notification::Message(message) => {
                 if Mutation::MessageTwice.is_on() {
                     self.send(&message, limits);
                 }
                 self.send(&message, limits);
             }
-            Effect::Event(event, to) => self.announce(&event, to, limits),
-            Effect::Changed(changes) => tracking.changed(&changes, self.author, limits),
-            Effect::Evicted(changes) => tracking.changed(&changes, None, limits),
-            Effect::Author(author) => self.author = author,
-            Effect::Reply(client) => client.mark_reply(),
-            Effect::Subscribers(change) => change(self, limits),
-            Effect::Counted(counted) => self.compare(counted),
-            Effect::Doubt => self.is_doubtful = true,
-            Effect::Gap => {
-                self.cut();
+            Notification::Event(event, to) => self.announce(&event, to, limits),
+            Notification::Changed(changes) => tracking.changed(&changes, self.author, limits),
+            Notification::Evicted(changes) => tracking.changed(&changes, None, limits),
+            Notification::Author(author) => self.author = author,
+            Notification::Reply(client) => client.mark_reply(),
+            Notification::Subscribers(change) => change(self, limits),
+            Notification::LoggedCounts(counted) => self.recount(counted),
+            Notification::Recount => self.needs_recount = true,
+            Notification::Gap => {
+                self.disconnect_all();
                 tracking.changed(&Changes { all: true, keys: Vec::new() }, None, limits);
-                self.is_doubtful = true;
+                self.needs_recount = true;
             }
         }
     }
@@ -148,14 +148,14 @@ impl Subscribers {
             true => (SubscriptionKind::Shard, b"smessage"),
             false => (SubscriptionKind::Channel, b"message"),
         };
-        if let Some(listeners) = self.names[kind.place()].get(channel) {
+        if let Some(listeners) = self.names[kind.index()].get(channel) {
             Encoded::new(&[word, channel, payload]).send(listeners, limits);
         }
         if *shard {
             return;
         }
-        for (pattern, listeners) in &self.names[SubscriptionKind::Pattern.place()] {
-            if is_pattern_of(pattern, channel) {
+        for (pattern, listeners) in &self.names[SubscriptionKind::Pattern.index()] {
+            if pattern_matches(pattern, channel) {
                 Encoded::new(&[b"pmessage", pattern, channel, payload]).send(listeners, limits);
             }
         }
@@ -177,7 +177,7 @@ impl Subscribers {
     }
 
     /// Messages have been missed: their listeners are cut off, which is how they learn of it.
-    fn cut(&mut self) {
+    fn disconnect_all(&mut self) {
         let listeners: BTreeMap<_, _> = self.names.iter().flat_map(HashMap::values).flatten().collect();
         if !listeners.is_empty() {
             tracing::warn!(
@@ -189,8 +189,8 @@ impl Subscribers {
     }
 
     /// The log has these counts for this node at this place: what they lack is owed.
-    fn compare(&mut self, counted: Vec<(SubscriptionKind, Bytes, i64)>) {
-        self.owed.clear();
+    fn recount(&mut self, counted: Vec<(SubscriptionKind, Bytes, i64)>) {
+        self.unlogged.clear();
         let mut lacking: BTreeMap<(SubscriptionKind, Bytes), i64> = BTreeMap::new();
         for (kind, names) in SubscriptionKind::ALL.into_iter().zip(&self.names) {
             for (name, listeners) in names {
@@ -201,34 +201,34 @@ impl Subscribers {
         for (kind, name, count) in counted {
             *lacking.entry((kind, name)).or_default() -= count;
         }
-        self.owe(lacking.into_iter().map(|((kind, name), count)| (kind, name, count)).collect());
+        self.add_unlogged(lacking.into_iter().map(|((kind, name), count)| (kind, name, count)).collect());
     }
 
     /// Whether the counts in the log have become doubtful since this was last asked.
-    pub(super) fn take_doubt(&mut self) -> bool {
-        std::mem::take(&mut self.is_doubtful)
+    pub(super) fn take_recount(&mut self) -> bool {
+        std::mem::take(&mut self.needs_recount)
     }
 
-    pub(super) fn owes(&self) -> bool {
-        !self.owed.is_empty()
+    pub(super) fn has_unlogged(&self) -> bool {
+        !self.unlogged.is_empty()
     }
 
-    pub(super) fn owe(&mut self, changes: Vec<(SubscriptionKind, Bytes, i64)>) {
+    pub(super) fn add_unlogged(&mut self, changes: Vec<(SubscriptionKind, Bytes, i64)>) {
         for (kind, name, by) in changes {
             let key = (kind, name);
-            let owed = self.owed.get(&key).copied().unwrap_or(0) + by;
+            let owed = self.unlogged.get(&key).copied().unwrap_or(0) + by;
             if owed == 0 {
-                self.owed.remove(&key);
+                self.unlogged.remove(&key);
             } else {
-                self.owed.insert(key, owed);
+                self.unlogged.insert(key, owed);
             }
         }
     }
 
-    pub(super) fn take_owed(&mut self, max: usize) -> Vec<(SubscriptionKind, Bytes, i64)> {
+    pub(super) fn take_unlogged(&mut self, max: usize) -> Vec<(SubscriptionKind, Bytes, i64)> {
         let mut taken = Vec::new();
         while taken.len() < max
-            && let Some(((kind, name), by)) = self.owed.pop_first()
+            && let Some(((kind, name), by)) = self.unlogged.pop_first()
         {
             taken.push((kind, name, by));
         }

@@ -21,7 +21,7 @@ use quorate_keyspace::Changes;
 use quorate_resp::{Protocol, Reply};
 
 use super::outbox::Outgoing;
-use crate::clients::mailbox::OutputLimits;
+use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
 /// Where invalidations go for clients that speak RESP2.
@@ -59,7 +59,7 @@ pub(crate) struct Tracker {
 
 /// What `INFO` tells of tracking.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct TrackingFigures {
+pub(crate) struct TrackingStats {
     pub(crate) clients: usize,
     pub(crate) keys: usize,
     pub(crate) items: usize,
@@ -77,7 +77,7 @@ impl Tracking {
     }
 
     /// A client tracks from now on, or tracks otherwise; these prefixes are added to those that it has.
-    pub(crate) fn enter(&self, tracker: Tracker, prefixes: impl IntoIterator<Item = Bytes>) {
+    pub(crate) fn enable(&self, tracker: Tracker, prefixes: impl IntoIterator<Item = Bytes>) {
         let mut table = self.table.lock();
         let id = tracker.client.id;
         for prefix in prefixes {
@@ -89,7 +89,7 @@ impl Tracking {
     }
 
     /// A client tracks no more. Keys that it has read are forgotten when they change.
-    pub(crate) fn leave(&self, id: u64) {
+    pub(crate) fn disable(&self, id: u64) {
         let mut table = self.table.lock();
         if table.trackers.remove(&id).is_none() {
             return;
@@ -139,9 +139,9 @@ impl Tracking {
     }
 
     /// What `INFO` tells.
-    pub(crate) fn figures(&self) -> TrackingFigures {
+    pub(crate) fn stats(&self) -> TrackingStats {
         let table = self.table.lock();
-        TrackingFigures {
+        TrackingStats {
             clients: table.trackers.len(),
             keys: table.keys.len(),
             items: table.items,
@@ -172,7 +172,7 @@ impl Table {
         for id in readers {
             let Some(tracker) = self.trackers.get(&id).filter(|tracker| !tracker.bcast) else { continue };
             if !(tracker.noloop && author == Some(id)) {
-                tracker.tell(Some(&[key]), clients, limits);
+                tracker.notify(Some(&[key]), clients, limits);
             }
         }
     }
@@ -194,7 +194,7 @@ impl Table {
             for id in readers {
                 let Some(tracker) = self.trackers.get(id) else { continue };
                 if !(tracker.noloop && author == Some(*id)) {
-                    tracker.tell(Some(&found), clients, limits);
+                    tracker.notify(Some(&found), clients, limits);
                 }
             }
         }
@@ -203,58 +203,58 @@ impl Table {
     fn invalidate_all(&mut self, clients: &ClientRegistry, limits: &OutputLimits) {
         self.keys = HashMap::new();
         self.items = 0;
-        self.trackers.values().for_each(|tracker| tracker.tell(None, clients, limits));
+        self.trackers.values().for_each(|tracker| tracker.notify(None, clients, limits));
     }
 }
 
 impl Tracker {
     /// Says that these keys have changed, or that all may have.
-    fn tell(&self, keys: Option<&[&[u8]]>, clients: &ClientRegistry, limits: &OutputLimits) {
+    fn notify(&self, keys: Option<&[&[u8]]>, clients: &ClientRegistry, limits: &OutputLimits) {
         if self.redirect == 0 {
             invalidate(&self.client, keys, false, limits);
-        } else if let Some(number) = clients.elsewhere(self.redirect) {
+        } else if let Some(number) = clients.remote_node_of(self.redirect) {
             let keys = keys.map(|keys| keys.iter().copied().map(Box::from).collect());
             let keeper = Arc::clone(&self.client);
-            clients.relay.send(number, Outgoing::Changed { keeper, to: self.redirect, keys });
-        } else if !tell_other(clients, self.redirect, keys, limits) {
+            clients.relay.send(number, Outgoing::Invalidation { tracker: keeper, to: self.redirect, keys });
+        } else if !notify_redirect_target(clients, self.redirect, keys, limits) {
             redirect_broke(&self.client, self.redirect, limits);
         }
     }
 }
 
 /// Tells a client of this node of keys that another one keeps; false if it is gone.
-pub(crate) fn tell_other(
+pub(crate) fn notify_redirect_target(
     clients: &ClientRegistry,
     id: u64,
     keys: Option<&[&[u8]]>,
     limits: &OutputLimits,
 ) -> bool {
     // One that says goodbye is still there for a moment, and hears nothing any more.
-    let Some(other) = clients.get(id).filter(|other| !other.is_deaf()) else { return false };
+    let Some(other) = clients.get(id).filter(|other| !other.is_push_queue_closed()) else { return false };
     invalidate(&other, keys, true, limits);
     true
 }
 
 /// Says to who keeps keys that the client which was to be told of them is gone.
-pub(crate) fn redirect_broke(keeper: &ConnectedClient, redirect: u64, limits: &OutputLimits) {
-    keeper.set_broken_redirect();
-    if keeper.protocol() == Protocol::Resp3 {
+pub(crate) fn redirect_broke(tracker: &ConnectedClient, redirect: u64, limits: &OutputLimits) {
+    tracker.set_broken_redirect();
+    if tracker.protocol() == Protocol::Resp3 {
         let mut push = Reply::new(Protocol::Resp3);
         push.push(2);
         push.bulk(b"tracking-redir-broken");
         push.integer(i64::try_from(redirect).unwrap_or(i64::MAX));
-        let _sent = keeper.send(push.take(), limits);
+        let _sent = tracker.send(push.take(), limits);
     }
 }
 
 /// Says to a client that keys have changed, or that all may have: its own, or another one's.
-fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_other: bool, limits: &OutputLimits) {
+fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_redirected: bool, limits: &OutputLimits) {
     let protocol = target.protocol();
     let mut message = Reply::new(protocol);
     if protocol == Protocol::Resp3 {
         message.push(2);
         message.bulk(b"invalidate");
-    } else if is_other && target.is_subscribed() {
+    } else if is_redirected && target.is_subscribed() {
         message.array(3);
         message.bulk(b"message");
         message.bulk(CHANNEL);

@@ -17,12 +17,12 @@
 //! socket.
 //! Invariant: after any round of changes a replica holds exactly what the state held at one position of the log.
 
-pub(crate) mod copy;
-pub(crate) mod followers;
-mod places;
+pub(crate) mod changes;
+pub(crate) mod rdb_encoder;
 pub(crate) mod replica;
 pub(crate) mod stream;
+mod stream_table;
 
-pub(crate) use self::copy::{Copier, Moment, Parts};
-pub(crate) use self::followers::Followers;
+pub(crate) use self::changes::RedisReplicas;
+pub(crate) use self::rdb_encoder::{RdbEncoder, RdbParts, RdbSource};
 pub(crate) use self::replica::Replica;

@@ -12,13 +12,13 @@ use tokio::sync::Notify;
 /// How far a replica is, in Redis' words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Progress {
+pub(crate) enum ReplicaState {
     /// Its copy has not begun.
-    Waits,
+    WaitBgsave,
     /// It is sent a copy.
-    Copies,
+    SendBulk,
     /// It is told what changes.
-    Follows,
+    Online,
 }
 
 /// A stock replica.
@@ -28,9 +28,9 @@ pub(crate) struct Replica {
     pub(crate) host: String,
     /// The port that it serves clients on; 0 if it has not said.
     pub(crate) port: u16,
-    progress: AtomicU8,
+    state: AtomicU8,
     /// Bytes of its stream that were made, and those that it has.
-    made_bytes: AtomicU64,
+    produced_bytes: AtomicU64,
     acknowledged_bytes: AtomicU64,
     acknowledged: Mutex<Instant>,
     arrived: Notify,
@@ -41,8 +41,8 @@ impl Replica {
         Replica {
             host,
             port,
-            progress: AtomicU8::new(Progress::Waits as u8),
-            made_bytes: AtomicU64::new(0),
+            state: AtomicU8::new(ReplicaState::WaitBgsave as u8),
+            produced_bytes: AtomicU64::new(0),
             acknowledged_bytes: AtomicU64::new(0),
             acknowledged: Mutex::new(Instant::now()),
             arrived: Notify::new(),
@@ -55,8 +55,8 @@ impl Replica {
     }
 
     /// As `INFO` calls its progress.
-    pub(crate) fn progress_name(&self) -> &'static str {
-        match self.progress.load(Relaxed) {
+    pub(crate) fn state_name(&self) -> &'static str {
+        match self.state.load(Relaxed) {
             0 => "wait_bgsave",
             1 => "send_bulk",
             _ => "online",
@@ -64,8 +64,8 @@ impl Replica {
     }
 
     /// Bytes that were made for it and that it has not acknowledged.
-    pub(crate) fn behind_bytes(&self) -> u64 {
-        self.made_bytes.load(Relaxed).saturating_sub(self.acknowledged_bytes.load(Relaxed))
+    pub(crate) fn lag_bytes(&self) -> u64 {
+        self.produced_bytes.load(Relaxed).saturating_sub(self.acknowledged_bytes.load(Relaxed))
     }
 
     /// Seconds since it last said how far it is.
@@ -85,12 +85,12 @@ impl Replica {
         self.arrived.notified().await;
     }
 
-    pub(crate) fn set_progress(&self, progress: Progress) {
-        self.progress.store(progress as u8, Relaxed);
+    pub(crate) fn set_state(&self, state: ReplicaState) {
+        self.state.store(state as u8, Relaxed);
     }
 
     /// Notes the bytes of its stream.
-    pub(crate) fn set_made(&self, bytes: u64) {
-        self.made_bytes.store(bytes, Relaxed);
+    pub(crate) fn set_produced_bytes(&self, bytes: u64) {
+        self.produced_bytes.store(bytes, Relaxed);
     }
 }

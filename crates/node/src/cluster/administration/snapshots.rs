@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_raft::LogId;
 
-use super::{CALL_MAX, Cluster, STAMP_MAX, done, failed, list};
+use super::{CALL_TIMEOUT, Cluster, TIMESTAMP_TIMEOUT, done, failed, list};
 use crate::membership::admin::{Call, Done, Refusal, RefusalKind};
-use crate::membership::level::STAMPS_DECIDE;
-use crate::membership::rules::refuse;
-use crate::requests::upkeep;
+use crate::membership::level::EXPIRY_BY_LOG;
+use crate::membership::rules::reject;
+use crate::requests::internal_requests;
 
 /// How much older than the question a snapshot may say that it is.
 const AGE_MAX: Duration = Duration::from_millis(250);
@@ -23,8 +23,10 @@ impl Cluster {
     /// that has stood still is stamped first, if there is a leader.
     pub(crate) async fn take_snapshot(&self) -> Result<LogId, quorate_raft::Error> {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
-        if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= STAMPS_DECIDE {
-            let _as_it_is = tokio::time::timeout(STAMP_MAX, upkeep::stamp(&self.pipeline)).await;
+        if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= EXPIRY_BY_LOG {
+            let _as_it_is =
+                tokio::time::timeout(TIMESTAMP_TIMEOUT, internal_requests::refresh_timestamp(&self.pipeline))
+                    .await;
         }
         self.raft.snapshot().await
     }
@@ -53,23 +55,23 @@ impl Cluster {
             if *node == self.me {
                 self.snapshot().await
             } else {
-                self.peers.call(*node, &call, CALL_MAX).await
+                self.peers.call(*node, &call, CALL_TIMEOUT).await
             }
         });
         let mut taken = Vec::new();
-        let mut trouble = Vec::new();
+        let mut errors = Vec::new();
         for (node, result) in nodes.iter().zip(join_all(calls).await) {
             match result {
                 Ok(_) => taken.push(node.0),
-                Err(refusal) => trouble.push(format!("node {}: {refusal}", node.0)),
+                Err(refusal) => errors.push(format!("node {}: {refusal}", node.0)),
             }
         }
         if taken.is_empty() {
-            return Err(refuse(RefusalKind::Unavailable, trouble.join("; ")));
+            return Err(reject(RefusalKind::Unavailable, errors.join("; ")));
         }
         let mut message = format!("snapshots taken by {}", list(&taken));
-        if !trouble.is_empty() {
-            message = format!("{message}; {}", trouble.join("; "));
+        if !errors.is_empty() {
+            message = format!("{message}; {}", errors.join("; "));
         }
         Ok(done(message, taken))
     }

@@ -13,10 +13,10 @@ use super::{DecodeError, FORMAT_VERSION, HEADER_BYTES, KIND_BATCH, Origin, u64_a
 const REQUEST_HEADER_BYTES: usize = 4;
 const FLAGS_PLAIN: u8 = 0;
 const FLAGS_TRANSACTION: u8 = 1;
-const FLAGS_ANEW: u8 = 2;
+const FLAGS_REBLOCK: u8 = 2;
 const FLAGS_UNBLOCK: u8 = 4;
 const FLAGS_INTERNAL: u8 = 8;
-const FLAGS_AS: u8 = 16;
+const FLAGS_AS_USER: u8 = 16;
 
 /// A watched key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl BatchBuilder {
     }
 
     /// Adds a request of a user who may not do everything.
-    pub(crate) fn push_as<'a>(
+    pub(crate) fn push_as_user<'a>(
         &mut self,
         db: DbIndex,
         user: &[u8],
@@ -70,7 +70,7 @@ impl BatchBuilder {
         user: &[u8],
         args: impl ExactSizeIterator<Item = &'a [u8]>,
     ) {
-        let start = self.begin_request(db, FLAGS_AS);
+        let start = self.begin_request(db, FLAGS_AS_USER);
         self.put_len(user.len());
         self.buffer.put_slice(user);
         self.put_args(args);
@@ -112,13 +112,13 @@ impl BatchBuilder {
     }
 
     /// Adds a request that waited before, until this deadline.
-    pub(crate) fn push_anew<'a>(
+    pub(crate) fn push_reblock<'a>(
         &mut self,
         db: DbIndex,
         deadline: Option<Millis>,
         args: impl ExactSizeIterator<Item = &'a [u8]>,
     ) {
-        let start = self.begin_request(db, FLAGS_ANEW);
+        let start = self.begin_request(db, FLAGS_REBLOCK);
         self.buffer.put_i64_le(deadline.map_or(i64::MIN, |deadline| deadline.0));
         self.put_args(args);
         self.end_request(start);
@@ -241,10 +241,10 @@ impl BatchBuilder {
     pub(crate) fn push_item(&mut self, item: &BatchItem<'_>) {
         match item {
             BatchItem::Request(request, Some(deadline)) => {
-                self.push_anew(request.db, *deadline, request.args.iter().copied());
+                self.push_reblock(request.db, *deadline, request.args.iter().copied());
             }
             BatchItem::Request(request, None) => match request.user {
-                Some(user) => self.push_as(request.db, user, request.args.iter().copied()),
+                Some(user) => self.push_as_user(request.db, user, request.args.iter().copied()),
                 None => self.push(request.db, request.args.iter().copied()),
             },
             BatchItem::Internal(args) => self.push_internal(args.iter().copied()),
@@ -293,7 +293,7 @@ fn read_item<'a>(from: &mut &'a [u8]) -> Option<BatchItem<'a>> {
     match flags {
         FLAGS_INTERNAL => return read_args(body).map(BatchItem::Internal),
         FLAGS_TRANSACTION => {}
-        FLAGS_ANEW => {
+        FLAGS_REBLOCK => {
             let deadline = u64_at(take(&mut body, 8)?, 0) as i64;
             let deadline = (deadline != i64::MIN).then_some(Millis(deadline));
             let args = read_args(body)?;
@@ -327,7 +327,7 @@ fn read_item<'a>(from: &mut &'a [u8]) -> Option<BatchItem<'a>> {
 fn read_request(db: DbIndex, flags: u8, mut body: &[u8]) -> Option<BatchRequest<'_>> {
     let user = match flags {
         FLAGS_PLAIN => None,
-        FLAGS_AS => {
+        FLAGS_AS_USER => {
             let len = take_u32(&mut body)?;
             Some(take(&mut body, len)?)
         }

@@ -6,7 +6,7 @@ use quorate_keyspace::{DbIndex, Version};
 use super::*;
 
 const ORIGIN: Origin = Origin { node: NodeId(3), incarnation: 7 };
-const STAMP: Stamp = Stamp { time: Millis(1_700_000_000_123), seed: 0xfeed };
+const STAMP: Timestamp = Timestamp { time: Millis(1_700_000_000_123), seed: 0xfeed };
 
 fn sealed() -> BytesMut {
     let mut builder = BatchBuilder::with_capacity(64);
@@ -21,18 +21,18 @@ fn sealed() -> BytesMut {
         (DbIndex::ZERO, Some(&b"ann"[..]), [&b"FCALL"[..], b"f"].into_iter()),
     ];
     builder.push_transaction(&watched, requests.into_iter());
-    builder.push_anew(DbIndex::ZERO, Some(Millis(5)), [&b"BLPOP"[..], b"k", b"0"].into_iter());
+    builder.push_reblock(DbIndex::ZERO, Some(Millis(5)), [&b"BLPOP"[..], b"k", b"0"].into_iter());
     builder.push_unblock(Ticket(8), Unblock::Gone);
-    builder.push_as(DbIndex::ZERO, b"bob", [&b"EVAL"[..], b"", b"0"].into_iter());
+    builder.push_as_user(DbIndex::ZERO, b"bob", [&b"EVAL"[..], b"", b"0"].into_iter());
     BytesMut::from(&builder.seal(ORIGIN, 42)[..])
 }
 
 #[test]
 fn a_stamped_batch_reads_back() {
     let mut data = sealed();
-    stamp(&mut data, STAMP).unwrap();
+    set_timestamp(&mut data, STAMP).unwrap();
     assert_eq!(sequence_of(&data), Some(42));
-    let Data::Batch { stamp, origin, sequence, requests } = Data::decode(&data).unwrap() else {
+    let EntryData::Batch { stamp, origin, sequence, requests } = EntryData::decode(&data).unwrap() else {
         panic!("a batch reads back as a batch")
     };
     assert_eq!((stamp, origin, sequence), (STAMP, ORIGIN, 42));
@@ -61,17 +61,17 @@ fn a_stamped_batch_reads_back() {
 }
 
 /// What format version 1 wrote; a program that cannot read it breaks rolling upgrades.
-fn kept(fixture: &str) -> Vec<u8> {
+fn fixture_bytes(fixture: &str) -> Vec<u8> {
     let digits: Vec<u8> = fixture.bytes().filter(u8::is_ascii_hexdigit).collect();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     digits.chunks(2).map(byte).collect()
 }
 
-fn check_kept<'a>(bytes: &'a [u8], expected: &[BatchItem<'a>]) {
-    let Data::Batch { stamp, origin, sequence, requests } = Data::decode(bytes).unwrap() else {
+fn check_fixture<'a>(bytes: &'a [u8], expected: &[BatchItem<'a>]) {
+    let EntryData::Batch { stamp, origin, sequence, requests } = EntryData::decode(bytes).unwrap() else {
         panic!("the fixture is a batch")
     };
-    assert_eq!(stamp, Stamp { time: Millis(1000), seed: 7 });
+    assert_eq!(stamp, Timestamp { time: Millis(1000), seed: 7 });
     assert_eq!((origin.node, origin.incarnation, sequence), (NodeId(1), 2, 3));
     assert_eq!(requests.map(Result::unwrap).collect::<Vec<_>>().as_slice(), expected);
 }
@@ -82,52 +82,52 @@ fn the_first_format_stays_readable() {
         BatchRequest::new(DbIndex::new(db).unwrap(), user, RequestArgs::from_slice(args))
     };
     let del = |db| request(db, None, &[b"DEL", b"k"]);
-    let batch = kept(include_str!("../../../fixtures/v1/batch.hex"));
-    check_kept(&batch, &[BatchItem::Request(del(0), None)]);
-    let batch = kept(include_str!("../../../fixtures/v1/transaction.hex"));
+    let batch = fixture_bytes(include_str!("../../../fixtures/v1/batch.hex"));
+    check_fixture(&batch, &[BatchItem::Request(del(0), None)]);
+    let batch = fixture_bytes(include_str!("../../../fixtures/v1/transaction.hex"));
     let watched = vec![(DbIndex::new(1).unwrap(), Version(9), b"w".as_slice())];
     let transaction = BatchItem::Transaction { watched, requests: vec![del(2)] };
-    check_kept(&batch, &[transaction]);
-    let batch = kept(include_str!("../../../fixtures/v1/waits.hex"));
+    check_fixture(&batch, &[transaction]);
+    let batch = fixture_bytes(include_str!("../../../fixtures/v1/waits.hex"));
     let anew = |deadline| BatchItem::Request(request(1, None, &[b"BLPOP", b"k", b"0"]), Some(deadline));
     let unblock = BatchItem::Unblock { ticket: Ticket(9), how: Unblock::Error };
-    check_kept(&batch, &[anew(Some(Millis(5000))), anew(None), unblock]);
-    let batch = kept(include_str!("../../../fixtures/v1/users.hex"));
+    check_fixture(&batch, &[anew(Some(Millis(5000))), anew(None), unblock]);
+    let batch = fixture_bytes(include_str!("../../../fixtures/v1/users.hex"));
     let eval = request(3, Some(b"ann"), &[b"EVAL", b"", b"0"]);
     let transaction = BatchItem::Transaction { watched: Vec::new(), requests: vec![del(2), eval.clone()] };
-    check_kept(&batch, &[BatchItem::Request(eval, None), transaction]);
+    check_fixture(&batch, &[BatchItem::Request(eval, None), transaction]);
 }
 
 #[test]
-fn ticks_checks_and_silences_carry_little_more_than_time() {
-    assert!(matches!(Data::decode(&tick(STAMP)), Ok(Data::Tick(read)) if read == STAMP));
-    assert!(matches!(Data::decode(&check(STAMP)), Ok(Data::Check(read)) if read == STAMP));
+fn the_leaders_own_entries_round_trip() {
+    assert!(matches!(EntryData::decode(&tick(STAMP)), Ok(EntryData::Tick(read)) if read == STAMP));
+    assert!(matches!(EntryData::decode(&check(STAMP)), Ok(EntryData::Check(read)) if read == STAMP));
     let mut raise = level(7);
-    stamp(&mut raise, STAMP).unwrap();
-    assert!(matches!(Data::decode(&raise), Ok(Data::Level(read, 7)) if read == STAMP));
-    let mut silent = silence(ORIGIN);
-    stamp(&mut silent, STAMP).unwrap();
-    let Ok(Data::Silence(read, origin)) = Data::decode(&silent) else {
+    set_timestamp(&mut raise, STAMP).unwrap();
+    assert!(matches!(EntryData::decode(&raise), Ok(EntryData::Level(read, 7)) if read == STAMP));
+    let mut silent = node_timeout(ORIGIN);
+    set_timestamp(&mut silent, STAMP).unwrap();
+    let Ok(EntryData::NodeTimedOut(read, origin)) = EntryData::decode(&silent) else {
         panic!("a silence reads back as one")
     };
     assert_eq!((read, origin), (STAMP, ORIGIN));
-    assert!(matches!(Data::decode(&silent[..40]), Err(DecodeError::Malformed(_))));
+    assert!(matches!(EntryData::decode(&silent[..40]), Err(DecodeError::Malformed(_))));
 }
 
 #[test]
-fn damaged_bytes_are_errors_and_never_panic() {
+fn corrupt_bytes_are_errors_and_never_panic() {
     let whole = sealed();
     for cut in 0..whole.len() {
-        if let Ok(Data::Batch { requests, .. }) = Data::decode(&whole[..cut]) {
+        if let Ok(EntryData::Batch { requests, .. }) = EntryData::decode(&whole[..cut]) {
             assert!(requests.into_iter().any(|request| request.is_err()), "cut at {cut}");
         }
     }
     for position in 0..whole.len() {
         let mut damaged = whole.clone();
         damaged[position] ^= 0xff;
-        if let Ok(Data::Batch { requests, .. }) = Data::decode(&damaged) {
+        if let Ok(EntryData::Batch { requests, .. }) = EntryData::decode(&damaged) {
             assert!(requests.count() <= whole.len());
         }
     }
-    assert!(matches!(stamp(&mut [9; 48], STAMP), Err(DecodeError::Version(9))));
+    assert!(matches!(set_timestamp(&mut [9; 48], STAMP), Err(DecodeError::Version(9))));
 }

@@ -16,10 +16,10 @@ use quorate_raft::{
 use quorate_storage::{RealDisk, SnapshotReader, SnapshotStore, Step, StoppedDir};
 
 use super::{Contents, contents};
-use crate::clients::front::Front;
+use crate::clients::context::ServerContext;
 use crate::log::batch::Origin;
 use crate::membership::level;
-use crate::requests::pipeline::{Limits, Pipeline};
+use crate::requests::batcher::{Batcher, Limits};
 use crate::state::machine::{Machine, SharedState};
 use crate::state::reclaim::Reclaimer;
 
@@ -129,7 +129,7 @@ impl Recovery {
     /// See [`RecoverError`].
     pub fn write(mut self, before: Option<u64>) -> Result<Recovered, RecoverError> {
         let (log, before) = (self.directory.indexes(), before.unwrap_or(u64::MAX));
-        let damage = self.directory.damage.take();
+        let damage = self.directory.corruption.take();
         let has_corrupt_end = damage.is_some() || self.directory.corrupt_tail.is_some();
         let snapshots = self.directory.snapshots().map_err(RecoverError::storage)?;
         let newest = snapshots.first().and_then(position).map_or(0, |id| id.index);
@@ -202,7 +202,7 @@ impl Recovery {
         while let Some(block) = capture.next_block() {
             writer.write_block(&block)?;
         }
-        writer.finish(Some(last), membership.into(), capture.agreed_ms())
+        writer.finish(Some(last), membership.into(), capture.cluster_time_ms())
     }
 }
 
@@ -212,8 +212,8 @@ fn position(snapshot: &SnapshotReader) -> Option<LogId> {
 
 /// A state machine without clients. No batch is its own, since no node has the id 0.
 fn machine(shared: &Arc<SharedState>) -> Machine {
-    let pipeline = Pipeline::new(Origin { node: NodeId(0), incarnation: 0 }, Limits::default());
-    let front = Arc::new(Front::new(Settings::default()));
+    let pipeline = Batcher::new(Origin { node: NodeId(0), incarnation: 0 }, Limits::default());
+    let front = Arc::new(ServerContext::new(Settings::default()));
     Machine::new(
         shared.clone(),
         pipeline,

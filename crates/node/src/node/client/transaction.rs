@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use quorate_resp::{Request, Value};
 use tokio::sync::MutexGuard;
 
-use super::{Client, ClientError, ask};
+use super::{Client, ClientError, round_trip};
 use crate::node::Node;
 use crate::session::Session;
 
@@ -20,7 +20,7 @@ pub struct Watch<'a> {
     /// `None` once its outcome is unknown.
     session: MutexGuard<'a, Option<Session<Node>>>,
     /// The session has forgotten the keys.
-    is_over: bool,
+    is_committed: bool,
 }
 
 impl std::fmt::Debug for Watch<'_> {
@@ -57,7 +57,7 @@ impl Client {
         if session.is_none() {
             *session = Some(self.open().await);
         }
-        let mut watch = Watch { session, is_over: false };
+        let mut watch = Watch { session, is_committed: false };
         let args: Vec<&[u8]> =
             std::iter::once(b"WATCH".as_slice()).chain(keys.iter().map(AsRef::as_ref)).collect();
         watch.execute(&args).await?;
@@ -72,7 +72,7 @@ impl Watch<'_> {
     /// See [`ClientError`]. An error reply is returned as [`ClientError::Reply`].
     pub async fn execute<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
         let request = Request::from_args(args.iter().map(AsRef::as_ref));
-        let mut replies = ask(&mut self.session, VecDeque::from([request])).await?;
+        let mut replies = round_trip(&mut self.session, VecDeque::from([request])).await?;
         match replies.pop() {
             Some(Value::Error(text)) => Err(ClientError::reply(&text)),
             Some(reply) => Ok(reply),
@@ -90,14 +90,14 @@ impl Watch<'_> {
         A: AsRef<[u8]>,
     {
         let result = run(&mut self.session, commands).await;
-        self.is_over = true;
+        self.is_committed = true;
         result
     }
 }
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        if !self.is_over {
+        if !self.is_committed {
             *self.session = None;
         }
     }
@@ -114,13 +114,13 @@ where
     let mut requests = VecDeque::from([Request::from_args(["MULTI"])]);
     requests.extend(commands.into_iter().map(Request::from_args));
     requests.push_back(Request::from_args(["EXEC"]));
-    let replies = ask(session, requests).await?;
+    let replies = round_trip(session, requests).await?;
     // The first error says why nothing has run; that of EXEC only says that there was one.
-    let errors = replies.iter().find_map(|reply| match reply {
+    let first_error = replies.iter().find_map(|reply| match reply {
         Value::Error(text) => Some(ClientError::reply(text)),
         _ => None,
     });
-    match (errors, replies.into_iter().last()) {
+    match (first_error, replies.into_iter().last()) {
         (Some(error), _) => Err(error),
         (None, Some(Value::Array(replies))) => Ok(Some(replies)),
         (None, _) => Ok(None),

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Facts, line};
+use super::{InfoSource, line};
 use crate::session::stats::percentile;
 
-pub(super) fn commandstats(facts: &Facts<'_>, text: &mut String) {
-    for stats in facts.front.stats.used() {
+pub(super) fn commandstats(facts: &InfoSource<'_>, text: &mut String) {
+    for stats in facts.context.stats.used() {
         let calls = stats.calls.load(Relaxed);
         let micros = stats.micros.load(Relaxed);
         let each = if calls == 0 { 0.0 } else { micros as f64 / calls as f64 };
@@ -20,8 +20,8 @@ pub(super) fn commandstats(facts: &Facts<'_>, text: &mut String) {
     }
 }
 
-pub(super) fn errorstats(facts: &Facts<'_>, text: &mut String) {
-    for (code, count) in facts.front.stats.errors() {
+pub(super) fn errorstats(facts: &InfoSource<'_>, text: &mut String) {
+    for (code, count) in facts.context.stats.errors() {
         // A code is shown as part of a line of its own, whatever a client made it up of.
         let code: String =
             code.chars().map(|c| if matches!(c, '#' | ':' | '\n' | '\r') { '_' } else { c }).collect();
@@ -29,12 +29,12 @@ pub(super) fn errorstats(facts: &Facts<'_>, text: &mut String) {
     }
 }
 
-pub(super) fn latencystats(facts: &Facts<'_>, text: &mut String) {
-    let tunables = facts.front.tunables();
+pub(super) fn latencystats(facts: &InfoSource<'_>, text: &mut String) {
+    let tunables = facts.context.tunables();
     if !tunables.tracks_latency {
         return;
     }
-    for stats in facts.front.stats.used() {
+    for stats in facts.context.stats.used() {
         let histogram = stats.histogram();
         if histogram.iter().all(|count| *count == 0) {
             continue;

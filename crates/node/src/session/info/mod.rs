@@ -13,11 +13,11 @@ use quorate_commands::{Args, Scripts, SubscriptionKind};
 use quorate_keyspace::DbIndex;
 
 use super::backend::{Backend, NodeFacts};
-use super::{Front, Session, Tunables};
+use super::{ServerContext, Session, Tunables};
 
 /// What the sections are made from, gathered at one moment.
-struct Facts<'a> {
-    front: &'a Front,
+struct InfoSource<'a> {
+    context: &'a ServerContext,
     tunables: &'a Tunables,
     node: NodeFacts,
     redis_version: &'static str,
@@ -25,8 +25,8 @@ struct Facts<'a> {
     /// The cluster's memory ceiling, once one is replicated.
     ceiling_bytes: Option<usize>,
     /// Requests that wait, of all nodes' clients.
-    waiters: usize,
-    hand_overs: usize,
+    blocked_clients: usize,
+    pending_deliveries: usize,
     /// Keys that they wait for, and those that clients of this node wait to read.
     awaited_keys: usize,
     /// Keys, keys that expire, and hashes with a field that expires, by database.
@@ -37,7 +37,7 @@ struct Facts<'a> {
     loading: bool,
 }
 
-type Section = fn(&Facts<'_>, &mut String);
+type Section = fn(&InfoSource<'_>, &mut String);
 
 /// The sections in Redis' order: name, whether `INFO` without arguments shows it, and its lines.
 const SECTIONS: [(&str, bool, Section); 14] = [
@@ -59,15 +59,15 @@ const SECTIONS: [(&str, bool, Section); 14] = [
 
 impl<B: Backend> Session<B> {
     pub(super) fn info(&mut self, args: Args<'_>) {
-        let wanted = Wanted::of(args.from(1));
-        if self.refusal_of_early().is_some() {
-            let text = starting(&wanted, self.redis_version(), self.backend.front().redis_mode());
+        let wanted = RequestedSections::of(args.from(1));
+        if self.startup_rejection().is_some() {
+            let text = loading_info(&wanted, self.redis_version(), self.backend.front().redis_mode());
             return self.reply.verbatim("txt", text.as_bytes());
         }
         let front = self.backend.front();
         if front.notifications.tracking.is_on() {
             // What has been changed before is to be known in the figures.
-            while front.notifications.work(&self.tunables.output_limits) {}
+            while front.notifications.deliver_batch(&self.tunables.output_limits) {}
         }
         let databases = |state: &quorate_commands::State| {
             let sizes = |index| {
@@ -88,16 +88,16 @@ impl<B: Backend> Session<B> {
             databases,
             subscriptions,
             scripts,
-        ) = self.take_settings(databases);
-        let facts = Facts {
-            front: self.backend.front(),
+        ) = self.reload_settings(databases);
+        let facts = InfoSource {
+            context: self.backend.front(),
             tunables: &self.tunables,
             node: self.backend.facts(),
             redis_version: self.redis_version(),
             data_bytes,
             ceiling_bytes,
-            waiters,
-            hand_overs,
+            blocked_clients: waiters,
+            pending_deliveries: hand_overs,
             awaited_keys,
             databases,
             subscriptions,
@@ -125,7 +125,7 @@ fn heading(name: &str) -> String {
 }
 
 /// All that is told to clients whose rights are not known yet: that they have to wait.
-fn starting(wanted: &Wanted<'_>, version: &str, mode: &str) -> String {
+fn loading_info(wanted: &RequestedSections<'_>, version: &str, mode: &str) -> String {
     let mut text = String::new();
     if wanted.has("server", true) {
         text.push_str("# Server\r\n");
@@ -143,22 +143,22 @@ fn starting(wanted: &Wanted<'_>, version: &str, mode: &str) -> String {
 }
 
 /// Which sections were asked for.
-struct Wanted<'a> {
+struct RequestedSections<'a> {
     names: &'a [&'a [u8]],
 }
 
-impl<'a> Wanted<'a> {
-    fn of(names: &'a [&'a [u8]]) -> Wanted<'a> {
-        Wanted { names }
+impl<'a> RequestedSections<'a> {
+    fn of(names: &'a [&'a [u8]]) -> RequestedSections<'a> {
+        RequestedSections { names }
     }
 
     fn has(&self, section: &str, default: bool) -> bool {
-        let asked = |word: &str| self.names.iter().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
-        (default && (self.names.is_empty() || asked("default")))
-            || asked("all")
-            || asked("everything")
-            || asked(section)
-            || (section == "modules" && asked("module_list"))
+        let is_named = |word: &str| self.names.iter().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
+        (default && (self.names.is_empty() || is_named("default")))
+            || is_named("all")
+            || is_named("everything")
+            || is_named(section)
+            || (section == "modules" && is_named("module_list"))
     }
 }
 
@@ -190,13 +190,13 @@ fn human(bytes: u64) -> String {
     format!("{value:.2}{}", UNITS[unit])
 }
 
-fn modules(_: &Facts<'_>, _: &mut String) {}
+fn modules(_: &InfoSource<'_>, _: &mut String) {}
 
-fn cluster(facts: &Facts<'_>, text: &mut String) {
-    line(text, "cluster_enabled", u8::from(facts.front.cluster_emulation().is_some()));
+fn cluster(facts: &InfoSource<'_>, text: &mut String) {
+    line(text, "cluster_enabled", u8::from(facts.context.cluster_emulation().is_some()));
 }
 
-fn keyspace(facts: &Facts<'_>, text: &mut String) {
+fn keyspace(facts: &InfoSource<'_>, text: &mut String) {
     for (db, [keys, expires, hashes]) in &facts.databases {
         // Omitted when 0, so that the line stays as it was for parsers that expect three values.
         let subexpiry = if *hashes > 0 { format!(",subexpiry={hashes}") } else { String::new() };
@@ -212,7 +212,7 @@ mod tests {
     fn sections_are_chosen_as_in_redis() {
         let check = |names: &[&str], section, default, expected| {
             let names: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
-            assert_eq!(Wanted::of(&names).has(section, default), expected, "{names:?} {section}");
+            assert_eq!(RequestedSections::of(&names).has(section, default), expected, "{names:?} {section}");
         };
         check(&[], "server", true, true);
         check(&[], "commandstats", false, false);
@@ -226,10 +226,11 @@ mod tests {
     }
 
     #[test]
-    fn who_must_wait_is_told_so_in_the_sections_that_were_asked_for() {
+    fn a_starting_node_reports_loading_in_the_requested_sections() {
         let check = |names: &[&str], expected: &str| {
             let names: Vec<_> = names.iter().map(|name| name.as_bytes()).collect();
-            let lines = starting(&Wanted::of(&names), "VERSION", "standalone").replace("\r\n", "|");
+            let lines =
+                loading_info(&RequestedSections::of(&names), "VERSION", "standalone").replace("\r\n", "|");
             assert_eq!(lines, expected, "{names:?}");
         };
         let server = "# Server|redis_version:VERSION|redis_mode:standalone|";

@@ -1,6 +1,6 @@
 //! Sections about the node and its cluster: server, persistence, replication, and our own.
 
-use super::{Facts, line};
+use super::{InfoSource, line};
 use crate::clients::replicas::Replica;
 use crate::host::clock::unix_time;
 use crate::session::process;
@@ -9,14 +9,14 @@ use crate::session::server::host_and_port;
 /// How often Redis' background work runs; tools expect the fields.
 const HZ: u32 = 10;
 
-pub(super) fn server(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn server(facts: &InfoSource<'_>, text: &mut String) {
     let now = unix_time();
     let uptime = facts.node.uptime.as_secs();
     line(text, "redis_version", facts.redis_version);
     line(text, "redis_git_sha1", "00000000");
     line(text, "redis_git_dirty", 0);
     line(text, "redis_build_id", 0);
-    line(text, "redis_mode", facts.front.redis_mode());
+    line(text, "redis_mode", facts.context.redis_mode());
     // Clients tell Redis from Valkey by it, and what they can do; who looks for Quorate finds its version.
     line(text, "server_name", "redis");
     line(text, "quorate_version", env!("CARGO_PKG_VERSION"));
@@ -40,9 +40,9 @@ pub(super) fn server(facts: &Facts<'_>, text: &mut String) {
     line(text, "io_threads_active", 0);
 }
 
-pub(super) fn persistence(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn persistence(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
-    let saves = &facts.front.saves;
+    let saves = &facts.context.saves;
     let status = |has_failed| if has_failed { "err" } else { "ok" };
     line(text, "loading", u8::from(facts.loading));
     line(text, "async_loading", 0);
@@ -83,15 +83,15 @@ pub(super) fn persistence(facts: &Facts<'_>, text: &mut String) {
     line(text, "aof_delayed_fsync", 0);
 }
 
-pub(super) fn replication(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
     // Stock replicas stand behind the nodes of the cluster. They count bytes of their own streams, and we count entries
     // of the log: where one is, is as far before us as it has bytes to take.
-    let replicas = facts.front.followers.places.replicas();
+    let replicas = facts.context.replicas.streams.replicas();
     let replica = |replica: &Replica| {
         let Replica { host, port, .. } = replica;
-        let (state, lag) = (replica.progress_name(), replica.lag_seconds());
-        let offset = node.applied.saturating_sub(replica.behind_bytes());
+        let (state, lag) = (replica.state_name(), replica.lag_seconds());
+        let offset = node.applied.saturating_sub(replica.lag_bytes());
         format!("ip={host},port={port},state={state},offset={offset},lag={lag}")
     };
     match node.shown_master() {
@@ -101,9 +101,9 @@ pub(super) fn replication(facts: &Facts<'_>, text: &mut String) {
             line(text, "master_host", host);
             line(text, "master_port", port);
             // Clients that are to read from a replica wait for one that has its master.
-            let is_led = node.leader.is_some();
-            line(text, "master_link_status", if is_led { "up" } else { "down" });
-            line(text, "master_last_io_seconds_ago", if is_led { 0 } else { -1 });
+            let has_leader = node.leader.is_some();
+            line(text, "master_link_status", if has_leader { "up" } else { "down" });
+            line(text, "master_last_io_seconds_ago", if has_leader { 0 } else { -1 });
             line(text, "master_sync_in_progress", 0);
             line(text, "slave_read_repl_offset", node.applied);
             line(text, "slave_repl_offset", node.applied);
@@ -140,7 +140,7 @@ pub(super) fn replication(facts: &Facts<'_>, text: &mut String) {
 }
 
 /// The cluster behind the façade of one Redis.
-pub(super) fn quorate(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn quorate(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
     let role = node.role.map_or_else(|| "unknown".to_owned(), |role| format!("{role:?}").to_lowercase());
     line(text, "quorate_cluster", &node.cluster);
@@ -157,6 +157,6 @@ pub(super) fn quorate(facts: &Facts<'_>, text: &mut String) {
     line(text, "quorate_applied", node.applied);
     line(text, "quorate_snapshot", node.snapshot);
     line(text, "quorate_memory_ceiling", facts.ceiling_bytes.unwrap_or(0));
-    line(text, "quorate_waiters", facts.waiters);
-    line(text, "quorate_hand_overs", facts.hand_overs);
+    line(text, "quorate_waiters", facts.blocked_clients);
+    line(text, "quorate_hand_overs", facts.pending_deliveries);
 }

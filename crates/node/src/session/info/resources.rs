@@ -4,21 +4,21 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorate_commands::State;
 
-use super::{Facts, human, line, memory as amount};
+use super::{InfoSource, human, line, memory as amount};
 use crate::session::diagnosis::client_bytes;
 use crate::session::process;
 
-pub(super) fn clients(facts: &Facts<'_>, text: &mut String) {
-    let stats = &facts.front.stats;
-    line(text, "connected_clients", facts.front.clients.len());
+pub(super) fn clients(facts: &InfoSource<'_>, text: &mut String) {
+    let stats = &facts.context.stats;
+    line(text, "connected_clients", facts.context.clients.len());
     line(text, "cluster_connections", 0);
-    line(text, "maxclients", facts.front.clients_max(facts.tunables));
+    line(text, "maxclients", facts.context.clients_max(facts.tunables));
     line(text, "client_recent_max_input_buffer", stats.input_buffer_bytes_peak.load(Relaxed));
     line(text, "client_recent_max_output_buffer", stats.output_buffer_bytes_peak.load(Relaxed));
-    let clients = facts.front.clients.all();
+    let clients = facts.context.clients.all();
     let watched = || clients.iter().map(|client| client.watched_keys.load(Relaxed));
     line(text, "blocked_clients", clients.iter().filter(|c| c.is_blocked()).count());
-    line(text, "tracking_clients", facts.front.notifications.tracking.figures().clients);
+    line(text, "tracking_clients", facts.context.notifications.tracking.stats().clients);
     line(text, "pubsub_clients", clients.iter().filter(|client| client.is_subscribed()).count());
     line(text, "watching_clients", watched().filter(|keys| *keys > 0).count());
     line(text, "clients_in_timeout_table", 0);
@@ -26,7 +26,7 @@ pub(super) fn clients(facts: &Facts<'_>, text: &mut String) {
     line(text, "total_blocking_keys", facts.awaited_keys);
 }
 
-pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
+pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
     // The data as accounted, and what an empty state counts as: the same on every node, and what the memory limit
     // goes by. Programs compare the two.
     let base = State::BASE_BYTES as u64;
@@ -34,7 +34,7 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
     // Without an allocator that can tell, it is the nearest.
     let allocated = facts.node.allocated_bytes.unwrap_or(used);
     let resident = process::resident_bytes();
-    let peak = facts.front.peak_bytes(used);
+    let peak = facts.context.peak_bytes(used);
     let maxmemory = facts.tunables.maxmemory() as u64;
     let share = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 * 100.0 / whole as f64 };
     let ratio = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
@@ -78,7 +78,7 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
     line(text, "mem_replication_backlog", 0);
     line(text, "mem_total_replication_buffers", 0);
     line(text, "mem_clients_slaves", 0);
-    line(text, "mem_clients_normal", client_bytes(facts.front));
+    line(text, "mem_clients_normal", client_bytes(facts.context));
     line(text, "mem_cluster_links", 0);
     line(text, "mem_aof_buffer", 0);
     line(text, "mem_allocator", if facts.node.allocated_bytes.is_some() { "jemalloc" } else { "libc" });
@@ -88,8 +88,8 @@ pub(super) fn memory(facts: &Facts<'_>, text: &mut String) {
     line(text, "lazyfreed_objects", 0);
 }
 
-pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
-    let stats = &facts.front.stats;
+pub(super) fn stats(facts: &InfoSource<'_>, text: &mut String) {
+    let stats = &facts.context.stats;
     let rate = stats.rate();
     line(text, "total_connections_received", stats.connections.load(Relaxed));
     line(text, "total_commands_processed", stats.commands_processed.load(Relaxed));
@@ -103,10 +103,10 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     line(text, "instantaneous_input_repl_kbps", "0.00");
     line(text, "instantaneous_output_repl_kbps", "0.00");
     line(text, "rejected_connections", stats.connections_rejected.load(Relaxed));
-    let syncs = &facts.front.followers.places.syncs;
-    line(text, "sync_full", syncs.whole.load(Relaxed));
-    line(text, "sync_partial_ok", syncs.gone_on.load(Relaxed));
-    line(text, "sync_partial_err", syncs.refused.load(Relaxed));
+    let syncs = &facts.context.replicas.streams.syncs;
+    line(text, "sync_full", syncs.full.load(Relaxed));
+    line(text, "sync_partial_ok", syncs.partial_ok.load(Relaxed));
+    line(text, "sync_partial_err", syncs.partial_err.load(Relaxed));
     line(text, "expired_subkeys", stats.expired_fields.load(Relaxed));
     line(text, "expired_keys", facts.node.expired_keys);
     line(text, "expired_stale_perc", "0.00");
@@ -126,7 +126,7 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     for name in ["latest_fork_usec", "total_forks"] {
         line(text, name, 0);
     }
-    line(text, "migrate_cached_sockets", facts.front.targets().map_or(0, |targets| targets.idle()));
+    line(text, "migrate_cached_sockets", facts.context.targets().map_or(0, |targets| targets.idle()));
     for name in [
         "slave_expires_tracked_keys",
         "active_defrag_hits",
@@ -138,7 +138,7 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     ] {
         line(text, name, 0);
     }
-    let tracking = facts.front.notifications.tracking.figures();
+    let tracking = facts.context.notifications.tracking.stats();
     line(text, "tracking_total_keys", tracking.keys);
     line(text, "tracking_total_items", tracking.items);
     line(text, "tracking_total_prefixes", tracking.prefixes);
@@ -155,17 +155,17 @@ pub(super) fn stats(facts: &Facts<'_>, text: &mut String) {
     ] {
         line(text, name, 0);
     }
-    let disconnections = &facts.front.clients.limit_disconnections;
+    let disconnections = &facts.context.clients.limit_disconnections;
     line(text, "client_query_buffer_limit_disconnections", disconnections.input.load(Relaxed));
     line(text, "client_output_buffer_limit_disconnections", disconnections.output.load(Relaxed));
-    let [auth, command, key, channel] = facts.front.denials.counts();
+    let [auth, command, key, channel] = facts.context.denials.counts();
     line(text, "acl_access_denied_auth", auth);
     line(text, "acl_access_denied_cmd", command);
     line(text, "acl_access_denied_key", key);
     line(text, "acl_access_denied_channel", channel);
 }
 
-pub(super) fn cpu(_: &Facts<'_>, text: &mut String) {
+pub(super) fn cpu(_: &InfoSource<'_>, text: &mut String) {
     let (cpu, main_thread) = (process::cpu_time(), process::main_thread_cpu_time());
     for (name, micros) in [
         ("used_cpu_sys", cpu.system),

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{Solo, Talk, check};
+use super::{InMemoryBackend, TestClient, check};
 use crate::session::Backend;
 
 /// A connection of a user with these rules.
-async fn user(solo: &Arc<Solo>, name: &str, rules: &str) -> Talk {
-    let mut admin = Talk::to(solo);
-    assert_eq!(admin.say(&format!("ACL SETUSER {name} on nopass {rules}")).await, "+OK|");
-    let mut talk = Talk::to(solo);
+async fn user(solo: &Arc<InMemoryBackend>, name: &str, rules: &str) -> TestClient {
+    let mut admin = TestClient::to(solo);
+    assert_eq!(admin.run(&format!("ACL SETUSER {name} on nopass {rules}")).await, "+OK|");
+    let mut talk = TestClient::to(solo);
     check(&mut talk, &[(&format!("AUTH {name} x"), "+OK|")]).await;
     talk
 }
@@ -23,7 +23,7 @@ const NO_CHANNEL: &str = "-NOPERM No permissions to access a channel|";
 
 #[tokio::test]
 async fn requests_are_checked_before_they_run() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk =
         user(&solo, "ann", "~a:* %R~r:* &news +@all -flushall -config|set -select +select|1").await;
     let cases = [
@@ -47,18 +47,18 @@ async fn requests_are_checked_before_they_run() {
         ("HELLO 2 AUTH default x\nFLUSHALL", "*14|"),
     ];
     for (request, expected) in &cases[..cases.len() - 1] {
-        assert_eq!(talk.say(request).await, *expected, "{request}");
+        assert_eq!(talk.run(request).await, *expected, "{request}");
     }
-    let greeted = talk.say(cases[cases.len() - 1].0).await;
+    let greeted = talk.run(cases[cases.len() - 1].0).await;
     assert!(greeted.starts_with("*14|") && greeted.ends_with("+OK|"), "{greeted}");
     check(&mut talk, &[("RESET", "+RESET|"), ("ACL WHOAMI", "$7|default|")]).await;
 }
 
 #[tokio::test]
 async fn a_change_holds_for_the_next_request_of_every_connection() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "allkeys +@all").await;
-    let mut other = Talk::to(&solo);
+    let mut other = TestClient::to(&solo);
     check(&mut talk, &[("SET k v", "+OK|")]).await;
     check(&mut other, &[("ACL SETUSER ann -set", "+OK|")]).await;
     check(&mut talk, &[("SET k v", &no_command("ann", "set"))]).await;
@@ -78,13 +78,13 @@ async fn a_change_holds_for_the_next_request_of_every_connection() {
 
 #[tokio::test]
 async fn the_default_user_can_be_closed() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut admin = user(&solo, "admin", "allkeys allchannels +@all").await;
     check(&mut admin, &[("ACL SETUSER default off", "+OK|")]).await;
-    let mut talk = Talk::to(&solo);
+    let mut talk = TestClient::to(&solo);
     check(&mut talk, &[("PING", "-NOAUTH Authentication required.|")]).await;
     check(&mut admin, &[("ACL SETUSER default on -@all", "+OK|")]).await;
-    let mut talk = Talk::to(&solo);
+    let mut talk = TestClient::to(&solo);
     check(
         &mut talk,
         &[("PING", &no_command("default", "ping")), ("AUTH admin x", "+OK|"), ("PING", "+PONG|")],
@@ -92,16 +92,16 @@ async fn the_default_user_can_be_closed() {
     .await;
     // A password is that of the default user, whatever else it may do.
     check(&mut admin, &[("CONFIG SET requirepass secret", "+OK|")]).await;
-    assert!(admin.say("ACL LIST").await.contains(
+    assert!(admin.run("ACL LIST").await.contains(
         "user default on sanitize-payload #2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b ~* &* -@all|"
     ));
 }
 
 #[tokio::test]
 async fn transactions_are_checked_when_they_are_queued_and_when_they_run() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "~a:* +@all -incr").await;
-    let mut other = Talk::to(&solo);
+    let mut other = TestClient::to(&solo);
     let queued = format!(
         "+OK|+QUEUED|{}-EXECABORT Transaction discarded because of previous errors.|",
         no_command("ann", "incr")
@@ -113,13 +113,13 @@ async fn transactions_are_checked_when_they_are_queued_and_when_they_run() {
                    command is no longer allowed for the following reason: no permission to execute the command or \
                    subcommand|";
     check(&mut talk, &[("EXEC", &format!("*3|{changed}$-1|{changed}"))]).await;
-    let log = other.say("ACL LOG 1").await;
+    let log = other.run("ACL LOG 1").await;
     assert!(log.contains("|$7|context|$5|multi|") && log.contains("|$6|object|$4|ping|"), "{log}");
 }
 
 #[tokio::test]
 async fn scripts_are_checked_call_by_call() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "~a:* +@all -incr").await;
     let mut raw = async |args: &[&str]| {
         let request = quorate_resp::Request::from_args(args.iter().copied());
@@ -148,8 +148,8 @@ async fn scripts_are_checked_call_by_call() {
             .await
             .contains("GET option of SORT denied")
     );
-    let mut other = Talk::to(&solo);
-    let log = other.say("ACL LOG").await;
+    let mut other = TestClient::to(&solo);
+    let log = other.run("ACL LOG").await;
     assert!(log.contains("|$7|context|$3|lua|") && log.contains("|$6|object|$4|incr|"), "{log}");
     assert!(log.contains("user=ann"), "the client is known: {log}");
     let stats = other.text("INFO stats").await;
@@ -158,13 +158,13 @@ async fn scripts_are_checked_call_by_call() {
 
 #[tokio::test]
 async fn connections_of_a_deleted_user_end() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "allkeys +@all").await;
     let mut bob = user(&solo, "bob", "+@all").await;
-    let mut other = Talk::to(&solo);
+    let mut other = TestClient::to(&solo);
     check(&mut other, &[("ACL DELUSER ann", ":1|")]).await;
     assert!(talk.session.client().is_killed());
-    assert!(!other.say("CLIENT LIST").await.contains("user=ann"));
+    assert!(!other.run("CLIENT LIST").await.contains("user=ann"));
     // One that deletes itself is answered first; a user who comes after it is another.
     check(&mut bob, &[("ACL DELUSER bob\nPING", ":1|")]).await;
     assert!(bob.closed);
@@ -172,14 +172,14 @@ async fn connections_of_a_deleted_user_end() {
     check(&mut again, &[("PING", "+PONG|")]).await;
     check(&mut other, &[("ACL DELUSER ann\nACL SETUSER ann on nopass +@all", ":1|+OK|")]).await;
     assert!(again.session.client().is_killed());
-    talk.say("PING").await;
+    talk.run("PING").await;
     assert!(talk.closed);
 }
 
 #[tokio::test]
-async fn who_may_not_listen_any_more_is_cut_off() {
-    let solo: Arc<Solo> = Arc::default();
-    let mut other = Talk::to(&solo);
+async fn a_subscriber_that_loses_channel_access_is_disconnected() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let mut other = TestClient::to(&solo);
     for (rules, request, next, ends) in [
         ("&foo:1", "SUBSCRIBE foo:1", "resetchannels", true),
         ("&bar:*", "PSUBSCRIBE bar:*", "resetchannels", true),
@@ -190,21 +190,21 @@ async fn who_may_not_listen_any_more_is_cut_off() {
         ("&foo:1", "SUBSCRIBE foo:1", "allchannels", false),
     ] {
         let mut talk = user(&solo, "ann", &format!("reset on nopass +@all {rules}")).await;
-        talk.say(request).await;
+        talk.run(request).await;
         check(&mut other, &[(&format!("ACL SETUSER ann {next}"), "+OK|")]).await;
         assert_eq!(talk.session.client().is_killed(), ends, "{rules} {next}");
     }
 }
 
 #[tokio::test]
-async fn what_is_denied_is_logged_and_counted() {
-    let solo: Arc<Solo> = Arc::default();
+async fn denials_are_logged_and_counted() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "~a +get &c +publish +auth").await;
     for request in ["SET a x", "SET a x", "GET b", "PUBLISH d x", "AUTH ann x y", "AUTH nobody secret"] {
-        assert!(talk.say(request).await.starts_with('-'), "{request}");
+        assert!(talk.run(request).await.starts_with('-'), "{request}");
     }
-    let mut other = Talk::to(&solo);
-    let log = other.say("ACL LOG").await;
+    let mut other = TestClient::to(&solo);
+    let log = other.run("ACL LOG").await;
     for part in [
         "|$6|reason|$4|auth|$7|context|$8|toplevel|$6|object|$4|AUTH|$8|username|$6|nobody|",
         "|$6|reason|$7|channel|$7|context|$8|toplevel|$6|object|$1|d|$8|username|$3|ann|",
@@ -240,10 +240,10 @@ async fn what_is_denied_is_logged_and_counted() {
 
 #[tokio::test]
 async fn clients_are_known_by_their_users() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut talk = user(&solo, "ann", "+@all").await;
     assert!(talk.text("CLIENT INFO").await.contains(" user=ann "));
-    let mut other = Talk::to(&solo);
+    let mut other = TestClient::to(&solo);
     check(
         &mut other,
         &[("CLIENT KILL USER nobody", "-ERR No such user 'nobody'|"), ("CLIENT KILL USER ann", ":1|")],
@@ -254,7 +254,7 @@ async fn clients_are_known_by_their_users() {
 
 #[tokio::test]
 async fn hashed_passwords_work_and_errors_quote_them_as_typed() {
-    let mut talk = Talk::to(&Arc::default());
+    let mut talk = TestClient::to(&Arc::default());
     let missing = "-ERR Error in ACL SETUSER modifier '<three': The password you are trying to remove from the user \
                    does not exist|";
     let cases = [

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{Talk, check};
-use crate::session::Solo;
+use super::{TestClient, check};
+use crate::session::InMemoryBackend;
 
 #[tokio::test]
 async fn names() {
     let bad = "-ERR Client names cannot contain spaces, newlines or special characters.|";
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let cases = [
         ("CLIENT GETNAME", "$-1|"),
         ("CLIENT SETNAME me", "+OK|"),
@@ -34,8 +34,8 @@ async fn names() {
 
 #[tokio::test]
 async fn list() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, _two, _three) = (Talk::to(&solo), Talk::to(&solo), Talk::to(&solo));
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, _two, _three) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
     let ids = |list: String| -> Vec<u64> {
         let id = |line: &str| line.strip_prefix("id=")?.split(' ').next()?.parse().ok();
         list.lines().filter_map(id).collect()
@@ -55,8 +55,8 @@ async fn list() {
 
 #[tokio::test]
 async fn kill() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, two, three) = (Talk::to(&solo), Talk::to(&solo), Talk::to(&solo));
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, two, three) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
     let cases = [
         ("CLIENT KILL", "-ERR wrong number of arguments for 'client|kill' command|"),
         ("CLIENT KILL 1.2.3.4:5", "-ERR No such client|"),
@@ -75,20 +75,20 @@ async fn kill() {
     ];
     check(&mut one, &cases).await;
     assert!(two.session.client().is_killed() && !three.session.client().is_killed());
-    assert_eq!(one.say("CLIENT KILL USER default").await, ":2|");
+    assert_eq!(one.run("CLIENT KILL USER default").await, ":2|");
     assert!(three.session.client().is_killed() && !one.closed);
     drop((two, three));
-    assert_eq!(one.say("CLIENT KILL SKIPME no\nPING").await, ":1|");
+    assert_eq!(one.run("CLIENT KILL SKIPME no\nPING").await, ":1|");
     assert!(one.closed);
-    let mut four = Talk::to(&solo);
+    let mut four = TestClient::to(&solo);
     drop(one);
-    assert_eq!(four.say("CLIENT KILL 127.0.0.1:5000").await, "+OK|");
+    assert_eq!(four.run("CLIENT KILL 127.0.0.1:5000").await, "+OK|");
     assert!(four.closed);
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_told_truthfully() {
-    let mut talk = Talk::new();
+async fn connection_flags_and_modes() {
+    let mut talk = TestClient::new();
     let cases = [
         ("CLIENT GETREDIR", ":-1|"),
         ("CLIENT TRACKINGINFO", "*6|$5|flags|*1|$3|off|$8|redirect|:-1|$8|prefixes|*0|"),
@@ -109,13 +109,13 @@ async fn what_is_not_there_is_told_truthfully() {
 
 #[tokio::test]
 async fn info_has_the_fields_of_redis_7_4() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
-    let (mut subscriber, mut greedy) = (Talk::to(&solo), Talk::to(&solo));
-    subscriber.say("SUBSCRIBE news").await;
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
+    let (mut subscriber, mut greedy) = (TestClient::to(&solo), TestClient::to(&solo));
+    subscriber.run("SUBSCRIBE news").await;
     greedy.session.protocol_error(&quorate_resp::ProtocolError::RequestTooBig);
     drop(greedy);
-    talk.say("HSET h f v\nHEXPIRE h 100 FIELDS 1 f\nWATCH a b a").await;
+    talk.run("HSET h f v\nHEXPIRE h 100 FIELDS 1 f\nWATCH a b a").await;
     let info = talk.text("INFO").await;
     for line in [
         "pubsub_clients:1",
@@ -128,7 +128,7 @@ async fn info_has_the_fields_of_redis_7_4() {
         assert!(info.lines().any(|found| found == line), "{line}: {info}");
     }
     assert!(talk.text("CLIENT INFO").await.contains(" watch=2 "));
-    talk.say("UNWATCH\nCONFIG RESETSTAT").await;
+    talk.run("UNWATCH\nCONFIG RESETSTAT").await;
     let info = talk.text("INFO").await;
     assert!(info.contains("watching_clients:0") && info.contains("query_buffer_limit_disconnections:0"));
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Talk, check};
+use super::{TestClient, check};
 use crate::membership::admin::Role;
-use crate::session::{Admission, MemberFacts, NodeFacts, Solo};
+use crate::session::{Admission, InMemoryBackend, MemberFacts, NodeFacts};
 
 #[tokio::test]
 async fn simple_commands() {
@@ -25,14 +25,14 @@ async fn simple_commands() {
         ("CLUSTER INFO", "-ERR This instance has cluster support disabled|"),
         ("QUIT", "+OK|"),
     ];
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     check(&mut talk, &cases).await;
     assert!(talk.closed);
 }
 
 #[tokio::test]
 async fn hello_chooses_the_protocol() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let resp2 = "*14|$6|server|$5|redis|$7|version|$5|7.4.0|$5|proto|:2|$2|id|:1|$4|mode|$10|standalone|\
                  $4|role|$6|master|$7|modules|*0|";
     let resp3 = resp2.replace("*14|", "%7|").replace(":2|", ":3|");
@@ -54,8 +54,8 @@ async fn hello_chooses_the_protocol() {
 
 #[tokio::test]
 async fn a_password_is_asked_for() {
-    let solo: Arc<Solo> = Arc::default();
-    let mut early = Talk::to(&solo);
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let mut early = TestClient::to(&solo);
     let no_password = "-ERR AUTH <password> called without any password configured for the default user. Are you \
                        sure your configuration is correct?|";
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.|";
@@ -63,7 +63,7 @@ async fn a_password_is_asked_for() {
     // A connection that was open before the password was set stays as it is.
     check(&mut early, &[("CONFIG SET requirepass secret", "+OK|"), ("GET a", "$-1|")]).await;
 
-    let mut talk = Talk::to(&solo);
+    let mut talk = TestClient::to(&solo);
     let no_auth = "-NOAUTH Authentication required.|";
     let hello = "-NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> \
                  <pass> option can be used to authenticate the client and select the RESP protocol version at the \
@@ -88,41 +88,41 @@ async fn a_password_is_asked_for() {
     ];
     check(&mut talk, &cases).await;
     assert!(!talk.session.limits().unauthenticated);
-    let mut late = Talk::to(&solo);
-    assert!(late.say("HELLO 3 AUTH default other SETNAME x").await.starts_with("%7|"));
+    let mut late = TestClient::to(&solo);
+    assert!(late.run("HELLO 3 AUTH default other SETNAME x").await.starts_with("%7|"));
     check(&mut late, &[("CLIENT GETNAME", "$1|x|")]).await;
     // Without a password, nobody has to authenticate, connections from before included.
-    let mut waiting = Talk::to(&solo);
+    let mut waiting = TestClient::to(&solo);
     check(&mut waiting, &[("GET a", no_auth)]).await;
-    late.say("CONFIG SET requirepass ").await;
+    late.run("CONFIG SET requirepass ").await;
     solo.configure(&[("requirepass", "")]);
     check(&mut waiting, &[("GET a", "_|")].map(|(request, _)| (request, "$-1|"))).await;
 }
 
 #[tokio::test]
 async fn secrets_never_get_into_the_slow_log() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     solo.configure(&[("requirepass", "secret"), ("slowlog-log-slower-than", "0")]);
-    let mut talk = Talk::to(&solo);
-    talk.say("AUTH secret").await;
-    talk.say("HELLO 3 AUTH default secret").await;
-    talk.say("GET a").await;
-    let log = talk.say("SLOWLOG GET").await;
+    let mut talk = TestClient::to(&solo);
+    talk.run("AUTH secret").await;
+    talk.run("HELLO 3 AUTH default secret").await;
+    talk.run("GET a").await;
+    let log = talk.run("SLOWLOG GET").await;
     assert!(log.contains("GET") && !log.contains("secret"), "{log}");
     assert!(log.contains("|AUTH|$10|(redacted)|"), "{log}");
 }
 
 #[tokio::test]
 async fn reset_forgets_the_connection_state() {
-    let mut talk = Talk::new();
-    talk.say("HELLO 3 SETNAME me\nSELECT 5\nSET a 1\nCLIENT NO-EVICT ON").await;
+    let mut talk = TestClient::new();
+    talk.run("HELLO 3 SETNAME me\nSELECT 5\nSET a 1\nCLIENT NO-EVICT ON").await;
     check(&mut talk, &[("RESET", "+RESET|"), ("GET a", "$-1|"), ("CLIENT GETNAME", "$-1|")]).await;
     assert!(talk.text("CLIENT INFO").await.contains(" flags=N db=0 "));
 }
 
 #[tokio::test]
 async fn the_role_is_master_everywhere_unless_roles_are_shown() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let member = |id, resp: &str| MemberFacts {
         id,
         resp: resp.to_owned(),
@@ -139,7 +139,7 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
         ..NodeFacts::default()
     };
     solo.set_facts(facts.clone());
-    let mut talk = Talk::to(&solo);
+    let mut talk = TestClient::to(&solo);
     let master = "*3|$6|master|:0|*2|*3|$1|b|$4|7002|$1|7|*3|$3|::1|$4|7003|$1|7|";
     check(
         &mut talk,
@@ -155,7 +155,7 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
     check(&mut talk, &[("ROLE", "*5|$5|slave|$1|b|:7002|$9|connected|:0|")]).await;
     let info = talk.text("INFO replication").await;
     assert!(info.contains("role:slave\nmaster_host:b\nmaster_port:7002\nmaster_link_status:up\n"), "{info}");
-    assert!(talk.say("HELLO").await.contains("$4|role|$7|replica|"));
+    assert!(talk.run("HELLO").await.contains("$4|role|$7|replica|"));
 
     // Between two leaders nobody is the master: a client that asks all nodes would find several.
     for (last_leader, host, port) in [(Some(2), "b", "7002"), (Some(1), "", "0"), (None, "", "0")] {
@@ -165,15 +165,15 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
         let info = talk.text("INFO replication").await;
         let lines = format!("role:slave\nmaster_host:{host}\nmaster_port:{port}\nmaster_link_status:down\n");
         assert!(info.contains(&lines), "{info}");
-        assert!(talk.say("HELLO").await.contains("$4|role|$7|replica|"));
+        assert!(talk.run("HELLO").await.contains("$4|role|$7|replica|"));
     }
     solo.set_facts(NodeFacts { show_roles: true, leader: Some(1), ..facts });
-    assert!(talk.say("ROLE").await.starts_with("*3|$6|master|"));
+    assert!(talk.run("ROLE").await.starts_with("*3|$6|master|"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
-    let solo: Arc<Solo> = Arc::default();
+async fn a_client_that_connects_during_startup_is_checked_against_the_later_users() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
     for (admission, refusal) in [
         (Admission::Loading, "-LOADING Redis is loading the dataset in memory|"),
         (
@@ -187,7 +187,7 @@ async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
     ] {
         solo.configure(&[("requirepass", "")]);
         solo.set_admission(admission);
-        let (mut early, mut reset) = (Talk::to(&solo), Talk::to(&solo));
+        let (mut early, mut reset) = (TestClient::to(&solo), TestClient::to(&solo));
         let cases = [
             ("GET a", refusal),
             ("CONFIG GET *", refusal),
@@ -211,7 +211,7 @@ async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
     // Clients ask whether they have to wait, and say who they are before they begin.
     solo.configure(&[("requirepass", "")]);
     solo.set_admission(Admission::Loading);
-    let mut polite = Talk::to(&solo);
+    let mut polite = TestClient::to(&solo);
     check(&mut polite, &[("CLIENT SETNAME a", "+OK|"), ("SELECT 1", "+OK|"), ("ECHO a", "$1|a|")]).await;
     let info = polite.text("INFO").await;
     assert!(info.contains("\nloading:1\n") && !info.contains("Keyspace"), "{info}");
@@ -225,7 +225,7 @@ async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
     // In an open cluster it is as if it had come later: a password that is set afterwards does not concern it.
     solo.configure(&[("requirepass", "")]);
     solo.set_admission(Admission::Loading);
-    let mut early = Talk::to(&solo);
+    let mut early = TestClient::to(&solo);
     solo.set_admission(Admission::Open);
     check(&mut early, &[("GET a", "$-1|")]).await;
     solo.configure(&[("requirepass", "later")]);
@@ -233,17 +233,17 @@ async fn who_comes_before_the_node_is_settled_is_let_in_by_what_holds_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_logs_in_while_the_node_starts_waits_for_it() {
-    let solo: Arc<Solo> = Arc::default();
+async fn a_login_during_startup_waits_for_the_node() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
     solo.configure(&[("requirepass", "old")]);
     solo.set_admission(Admission::Loading);
-    let (mut right, mut wrong) = (Talk::to(&solo), Talk::to(&solo));
+    let (mut right, mut wrong) = (TestClient::to(&solo), TestClient::to(&solo));
     let settled = async {
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
         solo.configure(&[("requirepass", "new")]);
         solo.set_admission(Admission::Open);
     };
-    let (new, old, ()) = tokio::join!(right.say("HELLO 2 AUTH default new"), wrong.say("AUTH old"), settled);
+    let (new, old, ()) = tokio::join!(right.run("HELLO 2 AUTH default new"), wrong.run("AUTH old"), settled);
     assert!(new.contains("|$5|redis|"), "{new}");
     assert!(old.starts_with("-WRONGPASS "), "{old}");
 }
@@ -251,10 +251,10 @@ async fn who_logs_in_while_the_node_starts_waits_for_it() {
 #[tokio::test]
 async fn select_follows_the_setting_databases() {
     const OUT_OF_RANGE: &str = "-ERR DB index is out of range|";
-    let mut talk = Talk::new();
-    let mut admin = Talk::to(&talk.solo());
+    let mut talk = TestClient::new();
+    let mut admin = TestClient::to(&talk.backend());
     // The commands of a transaction run in the database that its reply says.
-    let reply = talk.say("MULTI\nCONFIG SET databases 32\nSELECT 20\nSET a 1\nEXEC\nGET a").await;
+    let reply = talk.run("MULTI\nCONFIG SET databases 32\nSELECT 20\nSET a 1\nEXEC\nGET a").await;
     assert!(reply.ends_with(&format!("*3|+OK|{OUT_OF_RANGE}+OK|$1|1|")), "{reply}");
     check(&mut talk, &[("SELECT 32", OUT_OF_RANGE), ("SELECT 31\nSET b 1", "+OK|+OK|")]).await;
     assert!(admin.text("INFO keyspace").await.contains("db31:keys=1,"));

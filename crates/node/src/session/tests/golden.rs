@@ -11,11 +11,11 @@ use quorate_conformance::golden::{Server, Target, replay};
 use quorate_resp::{Protocol, Request, Value};
 use tokio::runtime::Runtime;
 
-use super::{Flow, Session, Solo, Talk};
+use super::{Flow, InMemoryBackend, Session, TestClient};
 
 struct Client {
     runtime: Runtime,
-    session: Session<Solo>,
+    session: Session<InMemoryBackend>,
 }
 
 impl Client {
@@ -64,14 +64,14 @@ impl Target for Client {
 
 #[test]
 fn scripts_of_the_connection_group() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/tests/golden/connection");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../commands/tests/golden/connection");
     let mut scripts = 0;
-    for script in fs::read_dir(folder).expect("the group's folder") {
+    for script in fs::read_dir(dir).expect("the group's folder") {
         let path = script.expect("a script").path();
         let script = fs::read_to_string(&path).expect("a readable script");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let solo: Arc<Solo> = Arc::default();
-        let mut client = Client { runtime, session: Talk::to(&solo).session };
+        let solo: Arc<InMemoryBackend> = Arc::default();
+        let mut client = Client { runtime, session: TestClient::to(&solo).session };
         client.must(&["hello", "3"]);
         let answered = replay(&script, &mut client).expect("a valid script");
         let (mut request, mut differences) = ("", Vec::new());

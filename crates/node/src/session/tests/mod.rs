@@ -1,12 +1,12 @@
-//! Sessions over [`Solo`]: what clients see of connection commands, and how requests are grouped.
+//! Sessions over [`InMemoryBackend`]: what clients see of connection commands, and how requests are grouped.
 
 mod acl;
 mod blocking;
 mod client;
 mod connection;
 mod golden;
+mod host_hooks;
 mod node;
-mod outside;
 mod pipeline;
 mod pubsub;
 mod tracking;
@@ -18,20 +18,20 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use quorate_resp::Request;
 
-use super::{Backend, ClientOrigin, Flow, Session, Solo};
+use super::{Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
 /// A connection to a node in memory; requests and replies as text.
-struct Talk {
-    session: Session<Solo>,
+struct TestClient {
+    session: Session<InMemoryBackend>,
     closed: bool,
 }
 
-impl Talk {
-    fn new() -> Talk {
-        Talk::to(&Arc::default())
+impl TestClient {
+    fn new() -> TestClient {
+        TestClient::to(&Arc::default())
     }
 
-    fn to(solo: &Arc<Solo>) -> Talk {
+    fn to(backend: &Arc<InMemoryBackend>) -> TestClient {
         let origin = ClientOrigin {
             addr: "127.0.0.1:5000".to_owned(),
             laddr: "127.0.0.1:6379".to_owned(),
@@ -39,16 +39,16 @@ impl Talk {
             local: true,
             ..ClientOrigin::default()
         };
-        Talk { session: Session::new(Arc::clone(solo), origin), closed: false }
+        TestClient { session: Session::new(Arc::clone(backend), origin), closed: false }
     }
 
-    fn solo(&self) -> Arc<Solo> {
+    fn backend(&self) -> Arc<InMemoryBackend> {
         Arc::clone(self.session.backend())
     }
 
     /// Sends requests, a line each with arguments between spaces, as one pipeline; gives the bytes that came
     /// back, with line ends as `|`.
-    async fn say(&mut self, pipeline: &str) -> String {
+    async fn run(&mut self, pipeline: &str) -> String {
         let lines = pipeline.lines();
         self.send(lines.map(|line| Request::from_args(line.split_ascii_whitespace())).collect()).await
     }
@@ -72,8 +72,8 @@ impl Talk {
     }
 
     /// What has come besides replies.
-    fn mail(&mut self) -> String {
-        self.session.take_mail();
+    fn pushes(&mut self) -> String {
+        self.session.take_pushes();
         String::from_utf8_lossy(&self.session.take_output().concat()).replace("\r\n", "|")
     }
 
@@ -89,9 +89,9 @@ impl Talk {
 }
 
 /// Says lines one by one and compares.
-async fn check(talk: &mut Talk, cases: &[(&str, &str)]) {
+async fn check(client: &mut TestClient, cases: &[(&str, &str)]) {
     for (request, expected) in cases {
-        let reply = talk.say(request).await;
+        let reply = client.run(request).await;
         assert_eq!(reply, *expected, "{request}");
     }
 }
@@ -99,7 +99,7 @@ async fn check(talk: &mut Talk, cases: &[(&str, &str)]) {
 #[test]
 fn a_session_can_be_run_on_any_thread() {
     fn is_send<T: Send>(_: &T) {}
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     let mut session = Session::new(solo, ClientOrigin::default());
     let mut requests = VecDeque::new();
     is_send(&session);
@@ -108,8 +108,8 @@ fn a_session_can_be_run_on_any_thread() {
 
 #[tokio::test]
 async fn a_connection_leaves_the_registry_with_its_session() {
-    let talk = Talk::new();
-    let solo = talk.solo();
+    let talk = TestClient::new();
+    let solo = talk.backend();
     assert_eq!(solo.front().clients.len(), 1);
     drop(talk);
     assert_eq!(solo.front().clients.len(), 0);

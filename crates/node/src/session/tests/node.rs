@@ -5,13 +5,13 @@ use std::sync::Arc;
 use quorate_commands::Settings;
 use quorate_resp::Request;
 
-use super::{Talk, check};
-use crate::session::{Backend, Solo};
+use super::{TestClient, check};
+use crate::session::{Backend, InMemoryBackend};
 
 #[tokio::test]
 async fn info_has_what_clients_read() {
-    let mut talk = Talk::new();
-    talk.say("SET a 1\nSET b 1 EX 1000\nSELECT 3\nSET c 1").await;
+    let mut talk = TestClient::new();
+    talk.run("SET a 1\nSET b 1 EX 1000\nSELECT 3\nSET c 1").await;
     let info = talk.text("INFO").await;
     for line in [
         "# Server",
@@ -39,12 +39,12 @@ async fn info_has_what_clients_read() {
     let text = talk.text("INFO commandstats").await;
     assert!(text.starts_with("# Commandstats\n") && text.contains("\ncmdstat_set:calls=3,"), "{text}");
     assert_eq!(talk.text("INFO nosuchsection").await, "\n");
-    assert!(talk.say("HELLO 3\nINFO cluster").await.ends_with("=34|txt:# Cluster|cluster_enabled:0||"));
+    assert!(talk.run("HELLO 3\nINFO cluster").await.ends_with("=34|txt:# Cluster|cluster_enabled:0||"));
 }
 
 #[tokio::test]
 async fn what_tools_ask_for_is_answered() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let replies = [
         ("MODULE LIST", "*0|"),
         ("MODULE LOAD /x.so", "-ERR Quorate does not support modules|"),
@@ -52,16 +52,16 @@ async fn what_tools_ask_for_is_answered() {
         ("slaveof no one", "+OK|"),
     ];
     check(&mut talk, &replies).await;
-    assert!(talk.say("REPLICAOF 10.0.0.1 6379").await.starts_with("-ERR REPLICAOF is not supported"));
+    assert!(talk.run("REPLICAOF 10.0.0.1 6379").await.starts_with("-ERR REPLICAOF is not supported"));
     let cpu = talk.text("INFO cpu").await;
     assert!(cpu.contains("used_cpu_sys_main_thread:") && cpu.contains("used_cpu_user_main_thread:"), "{cpu}");
 }
 
 #[tokio::test]
 async fn calls_and_errors_are_counted() {
-    let mut talk = Talk::new();
-    talk.say("SET a x\nINCR a\nGET a\nCLIENT REPLY SKIP\nINCR a\nGET a").await;
-    talk.say("GET a\nGET\nHGET a f\nSELECT 99").await;
+    let mut talk = TestClient::new();
+    talk.run("SET a x\nINCR a\nGET a\nCLIENT REPLY SKIP\nINCR a\nGET a").await;
+    talk.run("GET a\nGET\nHGET a f\nSELECT 99").await;
     let info = talk.text("INFO commandstats").await;
     let check = |name: &str, expected: &str| {
         let line =
@@ -78,16 +78,16 @@ async fn calls_and_errors_are_counted() {
     let times = talk.text("INFO latencystats").await;
     assert!(times.contains("\nlatency_percentiles_usec_get:p50="), "{times}");
     assert!(
-        talk.say("LATENCY HISTOGRAM get").await.starts_with("*2|$3|get|*4|$5|calls|:3|$14|histogram_usec|*")
+        talk.run("LATENCY HISTOGRAM get").await.starts_with("*2|$3|get|*4|$5|calls|:3|$14|histogram_usec|*")
     );
-    assert_eq!(talk.say("CONFIG RESETSTAT").await, "+OK|");
+    assert_eq!(talk.run("CONFIG RESETSTAT").await, "+OK|");
     assert_eq!(talk.text("INFO errorstats").await, "# Errorstats\n\n");
 }
 
 #[tokio::test]
 async fn an_error_within_a_script_counts_once() {
-    let mut talk = Talk::new();
-    talk.say("SET a x").await;
+    let mut talk = TestClient::new();
+    talk.run("SET a x").await;
     let scripts = [
         ("return redis.call('INCR', 'a')", "ERR:count=1"),
         ("return redis.pcall('INCR', 'a')", "ERR:count=1"),
@@ -97,7 +97,7 @@ async fn an_error_within_a_script_counts_once() {
     ];
     for kind in ["EVAL", "EVAL_RO"] {
         for (code, expected) in scripts {
-            talk.say("CONFIG RESETSTAT").await;
+            talk.run("CONFIG RESETSTAT").await;
             talk.send([Request::from_args([kind, code, "0"])].into()).await;
             let errors = talk.text("INFO errorstats").await;
             let counts: Vec<_> = errors.lines().filter_map(|line| line.strip_prefix("errorstat_")).collect();
@@ -108,11 +108,11 @@ async fn an_error_within_a_script_counts_once() {
 
 #[tokio::test]
 async fn each_command_is_charged_its_own_time() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let started = std::time::Instant::now();
-    talk.say(&"SET a 1\nMULTI\nINCR n\nGET a\nEXEC\nGET a\n".repeat(100)).await;
+    talk.run(&"SET a 1\nMULTI\nINCR n\nGET a\nEXEC\nGET a\n".repeat(100)).await;
     let took = started.elapsed().as_micros();
-    let solo = talk.solo();
+    let solo = talk.backend();
     // Those in a transaction are charged to it as well.
     let used = solo.front().stats.used().filter(|used| used.command.name != "exec");
     let charged: u64 = used.map(|used| used.micros.load(std::sync::atomic::Ordering::Relaxed)).sum();
@@ -121,22 +121,22 @@ async fn each_command_is_charged_its_own_time() {
 
 #[tokio::test]
 async fn keys_that_reads_find_and_miss_are_counted() {
-    let mut talk = Talk::new();
-    talk.say("SET a x").await;
-    talk.say("GET a\nGET b\nMGET a b c\nEXISTS a\nHGET a f").await;
-    let counts = async |talk: &mut Talk| {
+    let mut talk = TestClient::new();
+    talk.run("SET a x").await;
+    talk.run("GET a\nGET b\nMGET a b c\nEXISTS a\nHGET a f").await;
+    let counts = async |talk: &mut TestClient| {
         let info = talk.text("INFO stats").await;
         let of = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
         (of("keyspace_hits:"), of("keyspace_misses:"))
     };
     assert_eq!(counts(&mut talk).await, (Some(4), Some(3)));
-    assert_eq!(talk.say("CONFIG RESETSTAT").await, "+OK|");
+    assert_eq!(talk.run("CONFIG RESETSTAT").await, "+OK|");
     assert_eq!(counts(&mut talk).await, (Some(0), Some(0)));
 }
 
 #[tokio::test]
 async fn snapshots_are_taken_on_request() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let cases = [
         ("SAVE", "+OK|"),
         ("BGSAVE WHAT", "-ERR syntax error|"),
@@ -154,31 +154,31 @@ async fn snapshots_are_taken_on_request() {
         ("BGREWRITEAOF", "+Background append only file rewriting started|"),
     ] {
         // Nothing is under way after SAVE, nor after one that has ended.
-        let reply = talk.say(request).await;
+        let reply = talk.run(request).await;
         assert!(reply.starts_with(expected), "{reply}");
         while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
             tokio::task::yield_now().await;
         }
     }
     assert!(talk.text("INFO persistence").await.contains("rdb_saves:"));
-    let saved = talk.say("LASTSAVE").await;
+    let saved = talk.run("LASTSAVE").await;
     assert!(saved.starts_with(":1") || saved.starts_with(":2"), "{saved}");
-    let time = talk.say("TIME").await;
+    let time = talk.run("TIME").await;
     assert!(time.starts_with("*2|$10|") && time.matches('|').count() == 5, "{time}");
 }
 
 #[tokio::test]
 async fn a_file_is_whole_once_lastsave_has_changed() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("new").join("dump.rdb");
-    let solo = Arc::new(Solo::with_rdb_file(file.clone()));
-    let mut talk = Talk::to(&solo);
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("new").join("dump.rdb");
+    let solo = Arc::new(InMemoryBackend::with_rdb_file(file.clone()));
+    let mut talk = TestClient::to(&solo);
     for (request, value) in [("BGSAVE", "first"), ("SAVE", "second"), ("BGSAVE", "third")] {
-        talk.say(&format!("SET key {value}")).await;
-        let before = talk.say("LASTSAVE").await;
-        let reply = talk.say(request).await;
+        talk.run(&format!("SET key {value}")).await;
+        let before = talk.run("LASTSAVE").await;
+        let reply = talk.run(request).await;
         assert!(["+Background saving started|", "+OK|"].contains(&&*reply), "{reply}");
-        while talk.say("LASTSAVE").await == before {
+        while talk.run("LASTSAVE").await == before {
             tokio::task::yield_now().await;
         }
         let bytes = std::fs::read(&file).expect("the file");
@@ -188,7 +188,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
         );
         let (body, checksum) = bytes.split_last_chunk::<8>().expect("a checksum");
         assert_eq!(u64::from_le_bytes(*checksum), quorate_commands::rdb::crc64(body));
-        assert_eq!(std::fs::read_dir(folder.path().join("new")).expect("the folder").count(), 1);
+        assert_eq!(std::fs::read_dir(dir.path().join("new")).expect("the folder").count(), 1);
         while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
             tokio::task::yield_now().await;
         }
@@ -196,7 +196,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
     // Where there is a folder, no file can be.
     std::fs::remove_file(&file).expect("the file");
     std::fs::create_dir_all(file.join("full")).expect("a folder");
-    let reply = talk.say("SAVE").await;
+    let reply = talk.run("SAVE").await;
     assert!(reply.starts_with("-ERR cannot write the RDB file: "), "{reply}");
     assert!(talk.text("INFO persistence").await.contains("rdb_last_bgsave_status:err"));
 }
@@ -210,27 +210,27 @@ async fn a_copy_is_taken_as_redis_cli_does() {
         ("REPLCONF rdb-only 1", "PSYNC ? -1", "+FULLRESYNC "),
         ("REPLCONF rdb-only 1\nREPLCONF rdb-filter-only functions", "SYNC", "$"),
     ] {
-        let mut talk = Talk::new();
-        talk.say("SET some-key some-value").await;
-        talk.say(before).await;
-        let mut copy = talk.say(request).await;
+        let mut talk = TestClient::new();
+        talk.run("SET some-key some-value").await;
+        talk.run(before).await;
+        let mut copy = talk.run(request).await;
         // Whatever it has, a file ends with this mark and eight bytes.
         while !copy.contains("quorate-clock") {
             tokio::task::yield_now().await;
-            copy += &talk.mail();
+            copy += &talk.pushes();
         }
         assert!(copy.starts_with(expected), "{copy}");
         assert_eq!(copy.contains("some-value"), !before.contains("filter"), "{copy}");
     }
-    let mut talk = Talk::new();
-    let reply = talk.say("REPLCONF rdb-filter-only keys").await;
+    let mut talk = TestClient::new();
+    let reply = talk.run("REPLCONF rdb-filter-only keys").await;
     assert_eq!(reply, "-ERR Unsupported rdb-filter-only option: keys|");
 }
 
 #[tokio::test]
 async fn a_client_can_stop_the_node() {
-    let solo: Arc<Solo> = Arc::default();
-    let mut talk = Talk::to(&solo);
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let mut talk = TestClient::to(&solo);
     let cases = [
         ("SHUTDOWN WHAT", "-ERR syntax error|"),
         ("SHUTDOWN SAVE NOSAVE", "-ERR syntax error|"),
@@ -239,20 +239,20 @@ async fn a_client_can_stop_the_node() {
     ];
     check(&mut talk, &cases).await;
     assert!(!solo.is_stopped());
-    assert_eq!(talk.say("SHUTDOWN NOSAVE").await, "");
+    assert_eq!(talk.run("SHUTDOWN NOSAVE").await, "");
     assert!(talk.closed && solo.is_stopped());
 }
 
 #[tokio::test]
 async fn the_slow_log_follows_its_settings() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     check(&mut talk, &[("SLOWLOG LEN", ":0|"), ("CONFIG SET slowlog-log-slower-than 0", "+OK|")]).await;
-    talk.say("CLIENT SETNAME me").await;
-    talk.say("GET first\nGET second").await;
-    let log = talk.say("SLOWLOG GET 1").await;
+    talk.run("CLIENT SETNAME me").await;
+    talk.run("GET first\nGET second").await;
+    let log = talk.run("SLOWLOG GET 1").await;
     assert!(log.starts_with("*1|*6|:3|:"), "{log}");
     assert!(log.ends_with("*2|$3|GET|$6|second|$14|127.0.0.1:5000|$2|me|"), "{log}");
-    assert_eq!(talk.say("SLOWLOG GET -2").await, "-ERR count should be greater than or equal to -1|");
+    assert_eq!(talk.run("SLOWLOG GET -2").await, "-ERR count should be greater than or equal to -1|");
     let cases = [
         ("CONFIG SET slowlog-log-slower-than -1", "+OK|"),
         ("SLOWLOG RESET", "+OK|"),
@@ -263,15 +263,15 @@ async fn the_slow_log_follows_its_settings() {
 
 #[tokio::test]
 async fn debug_is_closed_unless_it_is_opened() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     assert!(
-        talk.say("DEBUG OBJECT a")
+        talk.run("DEBUG OBJECT a")
             .await
             .starts_with("-ERR DEBUG command not allowed. If the enable-debug-command")
     );
     let mut settings = Settings::default();
     settings.set_node(&[(b"enable-debug-command", b"local")]).expect("it is a setting");
-    let mut talk = Talk::to(&Arc::new(Solo::new(settings)));
+    let mut talk = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
     let cases = [
         ("DEBUG OBJECT a", "-ERR no such key|"),
         ("SET a 12", "+OK|"),
@@ -283,14 +283,14 @@ async fn debug_is_closed_unless_it_is_opened() {
         ("DEBUG ERROR OOPS", "-OOPS|"),
     ];
     check(&mut talk, &cases).await;
-    assert!(talk.say("DEBUG OBJECT a").await.starts_with("+Value at:0x0 refcount:1 encoding:int "));
+    assert!(talk.run("DEBUG OBJECT a").await.starts_with("+Value at:0x0 refcount:1 encoding:int "));
     let none = "0".repeat(40);
-    assert_eq!(talk.say("DEBUG DIGEST-VALUE").await, "*0|");
-    assert_eq!(talk.say("DEBUG DIGEST-VALUE missing").await, format!("*1|+{none}|"));
+    assert_eq!(talk.run("DEBUG DIGEST-VALUE").await, "*0|");
+    assert_eq!(talk.run("DEBUG DIGEST-VALUE missing").await, format!("*1|+{none}|"));
     for request in ["HSET h a 1 b 2", "HSET same b 2 a 1", "HSET other a 2 b 1", "HSET text a 12"] {
-        talk.say(request).await;
+        talk.run(request).await;
     }
-    let reply = talk.say("DEBUG DIGEST-VALUE h same other text a").await;
+    let reply = talk.run("DEBUG DIGEST-VALUE h same other text a").await;
     let digests: Vec<&str> = reply.trim_end_matches('|').split("|+").skip(1).collect();
     assert_eq!(digests.len(), 5, "{reply}");
     assert_eq!(digests[0], digests[1], "{reply}");
@@ -310,77 +310,77 @@ async fn debug_is_closed_unless_it_is_opened() {
     ] {
         let mut digests = Vec::new();
         for requests in make {
-            talk.say("DEL k").await;
+            talk.run("DEL k").await;
             for request in requests {
-                assert!(!talk.say(request).await.starts_with('-'), "{request}");
+                assert!(!talk.run(request).await.starts_with('-'), "{request}");
             }
-            digests.push(talk.say("DEBUG DIGEST-VALUE k").await);
+            digests.push(talk.run("DEBUG DIGEST-VALUE k").await);
         }
         assert!(digests[0].starts_with("*1|+"), "{digests:?}");
         assert_eq!(digests[0] == digests[1], same, "{make:?} {digests:?}");
     }
     let started = std::time::Instant::now();
-    assert_eq!(talk.say("DEBUG SLEEP 0.02\nDEBUG SLEEP nan\nDEBUG SLEEP -1").await, "+OK|+OK|+OK|");
+    assert_eq!(talk.run("DEBUG SLEEP 0.02\nDEBUG SLEEP nan\nDEBUG SLEEP -1").await, "+OK|+OK|+OK|");
     assert!(started.elapsed() >= std::time::Duration::from_millis(20));
     assert!(
-        talk.say("DEBUG SEGFAULT").await.starts_with("-ERR DEBUG subcommand 'SEGFAULT' is not supported")
+        talk.run("DEBUG SEGFAULT").await.starts_with("-ERR DEBUG subcommand 'SEGFAULT' is not supported")
     );
-    talk.say("HELLO 3").await;
-    assert_eq!(talk.say("DEBUG PROTOCOL bignum").await, "(1234567999999999999999999999999999999|");
-    assert_eq!(talk.say("DEBUG PROTOCOL map").await, "%3|:0|#f|:1|#t|:2|#f|");
+    talk.run("HELLO 3").await;
+    assert_eq!(talk.run("DEBUG PROTOCOL bignum").await, "(1234567999999999999999999999999999999|");
+    assert_eq!(talk.run("DEBUG PROTOCOL map").await, "%3|:0|#f|:1|#t|:2|#f|");
 }
 
 #[tokio::test]
-async fn delays_and_times_of_calls_are_collected_as_the_settings_say() {
+async fn latency_monitoring_and_tracking_follow_their_settings() {
     let mut settings = Settings::default();
     settings.set_node(&[(b"enable-debug-command", b"local")]).expect("it is a setting");
-    let mut talk = Talk::to(&Arc::new(Solo::new(settings)));
-    talk.say("CONFIG SET latency-monitor-threshold 1\nDEBUG SLEEP 0.01\nDEBUG SLEEP 0.02").await;
-    let latest = talk.say("LATENCY LATEST").await;
+    let mut talk = TestClient::to(&Arc::new(InMemoryBackend::new(settings)));
+    talk.run("CONFIG SET latency-monitor-threshold 1\nDEBUG SLEEP 0.01\nDEBUG SLEEP 0.02").await;
+    let latest = talk.run("LATENCY LATEST").await;
     let fields: Vec<&str> = latest.split('|').collect();
     assert_eq!(fields[..4], ["*1", "*4", "$7", "command"], "{latest}");
     let number = |field: &str| field[1..].parse::<u64>().expect("a number");
     assert!(number(fields[5]) >= 20 && number(fields[6]) >= 20, "{latest}");
-    assert!(talk.say("LATENCY HISTORY command").await.contains(fields[4]));
-    assert_eq!(talk.say("LATENCY HISTORY fast-command").await, "*0|");
+    assert!(talk.run("LATENCY HISTORY command").await.contains(fields[4]));
+    assert_eq!(talk.run("LATENCY HISTORY fast-command").await, "*0|");
     let graph = talk.text("LATENCY GRAPH command").await;
     assert!(graph.starts_with("command - high ") && graph.contains('_'), "{graph}");
     assert!(talk.text("LATENCY DOCTOR").await.contains("1. command: "));
-    let solo = talk.solo();
+    let solo = talk.backend();
     let pause = |millis| std::thread::sleep(std::time::Duration::from_millis(millis));
-    solo.front().watched("expire-cycle", || pause(5));
-    assert!(talk.say("LATENCY LATEST").await.contains("|expire-cycle|"));
+    solo.front().monitor_latency("expire-cycle", || pause(5));
+    assert!(talk.run("LATENCY LATEST").await.contains("|expire-cycle|"));
     // Who waits is no delay.
-    talk.say("LATENCY RESET\nWAIT 1 20").await;
-    assert_eq!(talk.say("LATENCY LATEST").await, "*0|");
+    talk.run("LATENCY RESET\nWAIT 1 20").await;
+    assert_eq!(talk.run("LATENCY LATEST").await, "*0|");
     assert!(talk.text("LATENCY DOCTOR").await.contains("1 milliseconds"));
 
-    talk.say("CONFIG SET latency-monitor-threshold 1000\nLATENCY RESET").await;
-    solo.front().watched("eviction-cycle", || pause(1));
-    talk.say("CONFIG SET latency-monitor-threshold 0").await;
-    solo.front().watched("eviction-cycle", || pause(5));
-    assert_eq!(talk.say("LATENCY LATEST").await, "*0|");
+    talk.run("CONFIG SET latency-monitor-threshold 1000\nLATENCY RESET").await;
+    solo.front().monitor_latency("eviction-cycle", || pause(1));
+    talk.run("CONFIG SET latency-monitor-threshold 0").await;
+    solo.front().monitor_latency("eviction-cycle", || pause(5));
+    assert_eq!(talk.run("LATENCY LATEST").await, "*0|");
 
-    talk.say("GET k\nCONFIG SET latency-monitor-threshold 0 latency-tracking-info-percentiles 50.0").await;
+    talk.run("GET k\nCONFIG SET latency-monitor-threshold 0 latency-tracking-info-percentiles 50.0").await;
     let times = talk.text("INFO latencystats").await;
     let line = times.lines().find(|line| line.starts_with("latency_percentiles_usec_get:")).expect("a line");
     let words: Vec<&str> =
         line.split([':', ',']).skip(1).map(|word| word.split('=').next().unwrap_or("")).collect();
     assert_eq!(words, ["p50"], "{line}");
     assert_eq!(
-        talk.say("CONFIG SET latency-tracking-info-percentiles 101").await,
+        talk.run("CONFIG SET latency-tracking-info-percentiles 101").await,
         "-ERR CONFIG SET failed (possibly related to argument 'latency-tracking-info-percentiles') - \
          latency-tracking-info-percentiles parameters should sit between [0.0,100.0]|"
     );
-    talk.say("CONFIG SET latency-tracking no\nCONFIG RESETSTAT\nGET k").await;
+    talk.run("CONFIG SET latency-tracking no\nCONFIG RESETSTAT\nGET k").await;
     assert_eq!(talk.text("INFO latencystats").await, "# Latencystats\n\n");
-    assert_eq!(talk.say("LATENCY HISTOGRAM get").await, "*0|");
+    assert_eq!(talk.run("LATENCY HISTOGRAM get").await, "*0|");
     assert!(talk.text("INFO commandstats").await.contains("cmdstat_get:calls=1"));
 }
 
 #[tokio::test]
 async fn memory_and_latency_answer_as_with_nothing_to_report() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let cases = [
         ("MEMORY PURGE", "+OK|"),
         ("LATENCY LATEST", "*0|"),

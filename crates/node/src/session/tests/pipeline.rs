@@ -7,15 +7,15 @@ use std::time::Duration;
 use quorate_commands::{Route, commands};
 use quorate_resp::Request;
 
-use super::{Talk, check};
+use super::{TestClient, check};
 use crate::requests::group::Failure;
-use crate::session::{Admission, Backend, ClientOrigin, Flow, Session, Solo};
+use crate::session::{Admission, Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
 /// Rounds (barriers, groups) that a pipeline costs.
 async fn check_rounds(pipeline: &str, rounds: (u64, u64), expected: &str) {
-    let mut talk = Talk::new();
-    assert_eq!(talk.say(pipeline).await, expected, "{pipeline}");
-    assert_eq!(talk.solo().rounds(), rounds, "{pipeline}");
+    let mut talk = TestClient::new();
+    assert_eq!(talk.run(pipeline).await, expected, "{pipeline}");
+    assert_eq!(talk.backend().rounds(), rounds, "{pipeline}");
 }
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn requests_go_together() {
     check_rounds("GET a\nSET a 1\nGET a\nSET a 2\nGET a", (1, 1), "$-1|+OK|$1|1|+OK|$1|2|").await;
     check_rounds("PING\nECHO hi", (0, 0), "+PONG|$2|hi|").await;
     check_rounds("SET a 1\nRESET\nGET a", (1, 1), "+OK|+RESET|$1|1|").await;
-    check_rounds("COMMAND COUNT", (0, 0), &Talk::new().say("COMMAND COUNT").await).await;
+    check_rounds("COMMAND COUNT", (0, 0), &TestClient::new().run("COMMAND COUNT").await).await;
 }
 
 #[tokio::test]
@@ -48,8 +48,8 @@ async fn a_database_belongs_to_its_place_in_the_pipeline() {
 
 #[tokio::test]
 async fn errors_take_their_place() {
-    let mut talk = Talk::new();
-    let replies = talk.say("SET a x\nINCR a\nNOSUCH 1 2\nGET\nGET a").await;
+    let mut talk = TestClient::new();
+    let replies = talk.run("SET a x\nINCR a\nNOSUCH 1 2\nGET\nGET a").await;
     let expected = "+OK|-ERR value is not an integer or out of range|\
                     -ERR unknown command 'NOSUCH', with args beginning with: '1' '2' |\
                     -ERR wrong number of arguments for 'get' command|$1|x|";
@@ -58,18 +58,18 @@ async fn errors_take_their_place() {
 
 #[tokio::test]
 async fn long_pipelines_are_cut_into_groups() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let pipeline = "INCR n\n".repeat(2500);
     let expected: String = (1..=2500).map(|n| format!(":{n}|")).collect();
-    assert_eq!(talk.say(&pipeline).await, expected);
-    assert_eq!(talk.solo().rounds(), (0, 3));
+    assert_eq!(talk.run(&pipeline).await, expected);
+    assert_eq!(talk.backend().rounds(), (0, 3));
 }
 
 #[tokio::test]
-async fn much_output_is_handed_over_before_more_is_made() {
-    let mut talk = Talk::new();
+async fn large_output_is_taken_before_more_is_produced() {
+    let mut talk = TestClient::new();
     let value = "x".repeat(400_000);
-    talk.say(&format!("SET big {value}")).await;
+    talk.run(&format!("SET big {value}")).await;
     let mut requests: VecDeque<_> = (0..5000).map(|_| Request::from_args(["GET", "big"])).collect();
     let mut rounds = 0;
     let mut bytes = 0;
@@ -87,14 +87,14 @@ async fn much_output_is_handed_over_before_more_is_made() {
     assert!(rounds > 100, "{rounds}");
     assert_eq!(bytes, 5000 * 400_011);
     // Each thousand or so shares a barrier, however often it had to pause.
-    assert!(talk.solo().rounds().0 <= 10, "{:?}", talk.solo().rounds());
+    assert!(talk.backend().rounds().0 <= 10, "{:?}", talk.backend().rounds());
 }
 
 #[tokio::test]
 async fn commands_behind_much_output_keep_their_place() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let value = "x".repeat(700_000);
-    talk.say(&format!("SET big {value}")).await;
+    talk.run(&format!("SET big {value}")).await;
     let reply = format!("$700000|{value}|");
     for (behind, expected) in [
         ("SET a 1\nGET a", "+OK|$1|1|"),
@@ -103,36 +103,36 @@ async fn commands_behind_much_output_keep_their_place() {
         ("CLIENT REPLY SKIP\nINCR n\nPING", "+PONG|"),
         ("QUIT", "+OK|"),
     ] {
-        let replies = talk.say(&format!("GET big\nGET big\nGET big\n{behind}")).await;
+        let replies = talk.run(&format!("GET big\nGET big\nGET big\n{behind}")).await;
         assert_eq!(replies, format!("{reply}{reply}{reply}{expected}"), "{behind}");
-        talk.say("SELECT 0").await;
+        talk.run("SELECT 0").await;
     }
     assert!(talk.closed);
 }
 
 #[tokio::test]
 async fn a_refused_group_is_answered_with_errors() {
-    let mut talk = Talk::new();
-    talk.solo().fail_next(Failure::Refused("CLUSTERDOWN The cluster is down".to_owned()));
-    let replies = talk.say("SET a 1\nPING\nGET a").await;
+    let mut talk = TestClient::new();
+    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN The cluster is down".to_owned()));
+    let replies = talk.run("SET a 1\nPING\nGET a").await;
     assert_eq!(replies, "-CLUSTERDOWN The cluster is down|+PONG|-CLUSTERDOWN The cluster is down|");
     assert!(!talk.closed);
-    assert_eq!(talk.say("GET a").await, "$-1|");
-    talk.solo().fail_next(Failure::Refused("CLUSTERDOWN no quorum".to_owned()));
-    assert_eq!(talk.say("GET a\nPING\nGET b").await, "-CLUSTERDOWN no quorum|+PONG|-CLUSTERDOWN no quorum|");
+    assert_eq!(talk.run("GET a").await, "$-1|");
+    talk.backend().fail_next(Failure::Refused("CLUSTERDOWN no quorum".to_owned()));
+    assert_eq!(talk.run("GET a\nPING\nGET b").await, "-CLUSTERDOWN no quorum|+PONG|-CLUSTERDOWN no quorum|");
 }
 
 #[tokio::test]
 async fn an_unknown_outcome_closes_the_connection_without_a_reply() {
-    let mut talk = Talk::new();
-    talk.solo().fail_next(Failure::Unknown);
-    assert_eq!(talk.say("PING\nSET a 1\nPING").await, "+PONG|");
+    let mut talk = TestClient::new();
+    talk.backend().fail_next(Failure::Unknown);
+    assert_eq!(talk.run("PING\nSET a 1\nPING").await, "+PONG|");
     assert!(talk.closed);
 }
 
 #[tokio::test]
 async fn replies_can_be_switched_off() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let cases = [
         ("CLIENT REPLY SKIP\nSET a 1\nGET a", "$1|1|"),
         ("CLIENT REPLY OFF\nSET a 2\nPING\nGET a\nNOSUCH", ""),
@@ -150,28 +150,28 @@ async fn replies_can_be_switched_off() {
 
 #[tokio::test]
 async fn a_node_that_cannot_take_a_request_says_so() {
-    let mut talk = Talk::new();
-    talk.solo().set_admission(Admission::Loading);
+    let mut talk = TestClient::new();
+    talk.backend().set_admission(Admission::Loading);
     let loading = "-LOADING Redis is loading the dataset in memory|";
     let cases = [("GET a", loading), ("SET a 1", loading), ("ECHO hi", "$2|hi|"), ("SELECT 1", "+OK|")];
     check(&mut talk, &cases).await;
-    talk.solo().set_admission(Admission::Removed);
+    talk.backend().set_admission(Admission::Removed);
     let removed = "-CLUSTERDOWN This node has been removed from its cluster; connect to another one|";
     check(&mut talk, &[("GET a", removed), ("SET a 1", removed), ("ECHO hi", "$2|hi|")]).await;
-    talk.solo().set_admission(Admission::OutOfMemory);
+    talk.backend().set_admission(Admission::OutOfMemory);
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.|";
     check(&mut talk, &[("SET a 1", oom), ("GET a", "$-1|"), ("DEL a", ":0|")]).await;
-    talk.solo().set_admission(Admission::Draining);
+    talk.backend().set_admission(Admission::Draining);
     check(&mut talk, &[("SET a 1", "+OK|")]).await;
 }
 
 #[tokio::test]
 async fn unsupported_commands_are_named_and_counted() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let row = commands().find(|command| matches!(command.route, Route::Unsupported));
     let command = row.expect("some are left to do");
     let words = vec!["0"; command.arity.unsigned_abs() as usize - 1].join(" ");
-    let reply = talk.say(&format!("{} {words}", command.name)).await;
+    let reply = talk.run(&format!("{} {words}", command.name)).await;
     assert_eq!(reply, format!("-ERR command '{}' is not supported by Quorate yet|", command.name));
     let info = talk.text("INFO commandstats").await;
     let counted =
@@ -180,20 +180,20 @@ async fn unsupported_commands_are_named_and_counted() {
 }
 
 #[tokio::test]
-async fn a_browser_that_was_lured_here_is_cut_off() {
-    let mut talk = Talk::new();
-    assert_eq!(talk.say("POST / HTTP/1.1\nSET a 1").await, "");
+async fn an_http_request_closes_the_connection() {
+    let mut talk = TestClient::new();
+    assert_eq!(talk.run("POST / HTTP/1.1\nSET a 1").await, "");
     assert!(talk.closed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_holds_requests_in_order() {
-    let solo: Arc<Solo> = Arc::default();
-    let mut other = Talk::to(&solo);
-    assert_eq!(other.say("CLIENT PAUSE 5000 WRITE").await, "+OK|");
-    let mut talk = Talk::to(&solo);
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let mut other = TestClient::to(&solo);
+    assert_eq!(other.run("CLIENT PAUSE 5000 WRITE").await, "+OK|");
+    let mut talk = TestClient::to(&solo);
     let start = tokio::time::Instant::now();
-    assert_eq!(talk.say("GET a").await, "$-1|");
+    assert_eq!(talk.run("GET a").await, "$-1|");
     // A script that says that it writes nothing is no write, however it is called.
     let script = Request::from_args(["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]);
     assert_eq!(talk.send([script].into()).await, ":1|");
@@ -203,17 +203,17 @@ async fn a_pause_holds_requests_in_order() {
     // Nor is what goes through the log and is no data.
     let load = Request::from_args(["SCRIPT", "LOAD", "return 2"]);
     assert!(talk.send([load].into()).await.starts_with("$40|"));
-    assert_eq!(talk.say("CONFIG SET timeout 0").await, "+OK|");
+    assert_eq!(talk.run("CONFIG SET timeout 0").await, "+OK|");
     assert_eq!(start.elapsed(), Duration::ZERO);
-    assert_eq!(talk.say("GET a\nSET a 1\nGET a").await, "$-1|+OK|$1|1|");
+    assert_eq!(talk.run("GET a\nSET a 1\nGET a").await, "$-1|+OK|$1|1|");
     assert!(start.elapsed() >= Duration::from_secs(5));
 
-    assert_eq!(other.say("CLIENT PAUSE 60000 WRITE").await, "+OK|");
-    let (written, ended) = tokio::join!(talk.say("SET a 2"), async {
+    assert_eq!(other.run("CLIENT PAUSE 60000 WRITE").await, "+OK|");
+    let (written, ended) = tokio::join!(talk.run("SET a 2"), async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let list = other.text("CLIENT LIST").await;
         assert!(list.contains("flags=b"), "{list}");
-        other.say("CLIENT UNPAUSE").await
+        other.run("CLIENT UNPAUSE").await
     });
     assert_eq!((written.as_str(), ended.as_str()), ("+OK|", "+OK|"));
     assert!(start.elapsed() < Duration::from_secs(10));
@@ -227,15 +227,15 @@ async fn a_pause_holds_requests_in_order() {
 
 #[tokio::test]
 async fn large_replies_are_passed_on_in_order() {
-    let mut talk = Talk::new();
+    let mut talk = TestClient::new();
     let value = "v".repeat(100_000);
-    let replies = talk.say(&format!("PING\nSET a {value}\nGET a\nPING")).await;
+    let replies = talk.run(&format!("PING\nSET a {value}\nGET a\nPING")).await;
     assert_eq!(replies, format!("+PONG|+OK|$100000|{value}|+PONG|"));
 }
 
 #[tokio::test]
 async fn a_dropped_session_leaves_no_trace() {
-    let solo: Arc<Solo> = Arc::default();
+    let solo: Arc<InMemoryBackend> = Arc::default();
     solo.hold();
     let mut session = Session::new(Arc::clone(&solo), ClientOrigin::default());
     let mut requests = VecDeque::from([Request::from_args(["SET", "a", "1"])]);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Talk, check};
-use crate::session::Solo;
+use super::{TestClient, check};
+use crate::session::InMemoryBackend;
 
 /// A push or array of bulk strings and numbers, as it is sent.
 pub(super) fn sent(mark: char, parts: &[&str]) -> String {
@@ -20,15 +20,15 @@ pub(super) fn sent(mark: char, parts: &[&str]) -> String {
 
 #[tokio::test]
 async fn subscriptions_are_answered_and_counted() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
     assert_eq!(
-        one.say("SUBSCRIBE a b a").await,
+        one.run("SUBSCRIBE a b a").await,
         ack("subscribe", "a", ":1") + &ack("subscribe", "b", ":2") + &ack("subscribe", "a", ":2")
     );
-    assert_eq!(one.say("PSUBSCRIBE a*").await, ack("psubscribe", "a*", ":3"));
-    assert_eq!(one.say("SSUBSCRIBE a").await, ack("ssubscribe", "a", ":1"));
+    assert_eq!(one.run("PSUBSCRIBE a*").await, ack("psubscribe", "a*", ":3"));
+    assert_eq!(one.run("SSUBSCRIBE a").await, ack("ssubscribe", "a", ":1"));
     assert!(two.text("CLIENT LIST TYPE pubsub").await.contains(" sub=2 psub=1 ssub=1 "));
     let cases = [
         ("PUBSUB CHANNELS", "*2|$1|a|$1|b|"),
@@ -43,34 +43,34 @@ async fn subscriptions_are_answered_and_counted() {
     ];
     check(&mut two, &cases).await;
     assert_eq!(
-        one.mail(),
+        one.pushes(),
         sent('*', &["message", "a", "x"])
             + &sent('*', &["pmessage", "a*", "a", "x"])
             + &sent('*', &["smessage", "a", "y"])
     );
-    assert_eq!(one.say("UNSUBSCRIBE").await, ack("unsubscribe", "a", ":2") + &ack("unsubscribe", "b", ":1"));
-    assert_eq!(one.say("PUNSUBSCRIBE none").await, ack("punsubscribe", "none", ":1"));
-    assert_eq!(one.say("PUNSUBSCRIBE").await, ack("punsubscribe", "a*", ":0"));
-    assert_eq!(one.say("SUNSUBSCRIBE").await, ack("sunsubscribe", "a", ":0"));
-    assert_eq!(one.say("UNSUBSCRIBE").await, ack("unsubscribe", "nil", ":0"));
+    assert_eq!(one.run("UNSUBSCRIBE").await, ack("unsubscribe", "a", ":2") + &ack("unsubscribe", "b", ":1"));
+    assert_eq!(one.run("PUNSUBSCRIBE none").await, ack("punsubscribe", "none", ":1"));
+    assert_eq!(one.run("PUNSUBSCRIBE").await, ack("punsubscribe", "a*", ":0"));
+    assert_eq!(one.run("SUNSUBSCRIBE").await, ack("sunsubscribe", "a", ":0"));
+    assert_eq!(one.run("UNSUBSCRIBE").await, ack("unsubscribe", "nil", ":0"));
     let cases = [("PUBSUB CHANNELS", "*0|"), ("PUBSUB NUMPAT", ":0|"), ("PUBLISH a x", ":0|")];
     check(&mut two, &cases).await;
-    assert_eq!(one.mail(), "");
+    assert_eq!(one.pushes(), "");
 }
 
 /// A streaming server that comes back has a channel for each of its users, and a command for each channel.
 #[tokio::test]
 async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
-    let solo: Arc<Solo> = Arc::default();
-    let mut talk = Talk::to(&solo);
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let mut talk = TestClient::to(&solo);
     let ack = |word: &str, name: &str, count: &str| sent('*', &[word, name, count]);
     let lines: Vec<String> = (0..500).map(|i| format!("SUBSCRIBE c{i}")).collect();
     let answers: String =
         (0..500).map(|i| ack("subscribe", &format!("c{i}"), &format!(":{}", i + 1))).collect();
-    assert_eq!(talk.say(&lines.join("\n")).await, answers);
+    assert_eq!(talk.run(&lines.join("\n")).await, answers);
     assert_eq!(solo.rounds(), (0, 1));
-    assert_eq!(Talk::to(&solo).say("PUBLISH c499 x").await, ":1|");
-    assert_eq!(talk.mail(), sent('*', &["message", "c499", "x"]));
+    assert_eq!(TestClient::to(&solo).run("PUBLISH c499 x").await, ":1|");
+    assert_eq!(talk.pushes(), sent('*', &["message", "c499", "x"]));
     // What comes between them is answered in its place, and so is what is refused.
     let long = "x".repeat(70_000);
     let expected = [
@@ -85,18 +85,18 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     let asked = format!(
         "UNSUBSCRIBE c0\nPSUBSCRIBE p\nPING\nSUBSCRIBE c0\nSUBSCRIBE {long}\nSUBSCRIBE c0\nSUBSCRIBE"
     );
-    assert_eq!(talk.say(&asked).await, expected.concat());
+    assert_eq!(talk.run(&asked).await, expected.concat());
     // All or none of what is told together.
     solo.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
-    assert_eq!(talk.say("SUBSCRIBE new\nUNSUBSCRIBE c1").await, "-CLUSTERDOWN not now|".repeat(2));
-    assert_eq!(talk.say("SUBSCRIBE c1").await, ack("subscribe", "c1", ":501"));
-    assert_eq!(Talk::to(&solo).say("PUBLISH new x").await, ":0|");
+    assert_eq!(talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await, "-CLUSTERDOWN not now|".repeat(2));
+    assert_eq!(talk.run("SUBSCRIBE c1").await, ack("subscribe", "c1", ":501"));
+    assert_eq!(TestClient::to(&solo).run("PUBLISH new x").await, ":0|");
 }
 
 #[tokio::test]
-async fn who_listens_in_resp2_does_little_else() {
-    let mut talk = Talk::new();
-    talk.say("SUBSCRIBE a").await;
+async fn a_resp2_subscriber_may_run_only_subscription_commands() {
+    let mut talk = TestClient::new();
+    talk.run("SUBSCRIBE a").await;
     let refused = |name: &str| {
         format!(
             "-ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context|"
@@ -117,32 +117,32 @@ async fn who_listens_in_resp2_does_little_else() {
 
 #[tokio::test]
 async fn messages_come_behind_the_replies_and_as_pushes() {
-    let mut talk = Talk::new();
-    talk.say("HELLO 3").await;
-    let all = talk.say("SUBSCRIBE a\nPUBLISH a x\nGET k\nPUBLISH a y").await;
+    let mut talk = TestClient::new();
+    talk.run("HELLO 3").await;
+    let all = talk.run("SUBSCRIBE a\nPUBLISH a x\nGET k\nPUBLISH a y").await;
     assert_eq!(all, sent('>', &["subscribe", "a", ":1"]) + ":1|_|:1|");
-    assert_eq!(talk.mail(), sent('>', &["message", "a", "x"]) + &sent('>', &["message", "a", "y"]));
-    assert_eq!(talk.say("CLIENT REPLY OFF\nUNSUBSCRIBE\nPING").await, sent('>', &["unsubscribe", "a", ":0"]));
+    assert_eq!(talk.pushes(), sent('>', &["message", "a", "x"]) + &sent('>', &["message", "a", "y"]));
+    assert_eq!(talk.run("CLIENT REPLY OFF\nUNSUBSCRIBE\nPING").await, sent('>', &["unsubscribe", "a", ":0"]));
 }
 
 #[tokio::test]
-async fn an_unsubscribed_client_gets_nothing_of_later() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("SUBSCRIBE a").await;
-    two.say("PUBLISH a 1\nPUBLISH a 2").await;
-    let all = one.say("UNSUBSCRIBE a").await;
+async fn an_unsubscribed_client_gets_no_later_messages() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("SUBSCRIBE a").await;
+    two.run("PUBLISH a 1\nPUBLISH a 2").await;
+    let all = one.run("UNSUBSCRIBE a").await;
     let message = |text| sent('*', &["message", "a", text]);
     assert_eq!(all, message("1") + &message("2") + &sent('*', &["unsubscribe", "a", ":0"]));
-    two.say("PUBLISH a 3").await;
-    assert_eq!(one.mail(), "");
+    two.run("PUBLISH a 3").await;
+    assert_eq!(one.pushes(), "");
 }
 
 #[tokio::test]
 async fn a_connection_takes_its_subscriptions_with_it() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("SUBSCRIBE a b\nPSUBSCRIBE *").await;
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("SUBSCRIBE a b\nPSUBSCRIBE *").await;
     drop(one);
     // The counts go with the next request of the log.
     check(&mut two, &[("PUBLISH a x", ":0|"), ("PUBSUB CHANNELS", "*0|"), ("PUBSUB NUMPAT", ":0|")]).await;
@@ -150,34 +150,34 @@ async fn a_connection_takes_its_subscriptions_with_it() {
 
 #[tokio::test]
 async fn keyspace_events_go_to_their_channels() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("PSUBSCRIBE __key*").await;
-    two.say("SET k 1").await;
-    assert_eq!(one.mail(), "");
-    two.say("CONFIG SET notify-keyspace-events KEA\nSELECT 3\nSET k 1\nDEL k").await;
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("PSUBSCRIBE __key*").await;
+    two.run("SET k 1").await;
+    assert_eq!(one.pushes(), "");
+    two.run("CONFIG SET notify-keyspace-events KEA\nSELECT 3\nSET k 1\nDEL k").await;
     let event = |channel, payload| sent('*', &["pmessage", "__key*", channel, payload]);
     assert_eq!(
-        one.mail(),
+        one.pushes(),
         event("__keyspace@3__:k", "set")
             + &event("__keyevent@3__:set", "k")
             + &event("__keyspace@3__:k", "del")
             + &event("__keyevent@3__:del", "k")
     );
-    two.say("CONFIG SET notify-keyspace-events El\nSET k 1\nRPUSH l a").await;
-    assert_eq!(one.mail(), event("__keyevent@3__:rpush", "l"));
+    two.run("CONFIG SET notify-keyspace-events El\nSET k 1\nRPUSH l a").await;
+    assert_eq!(one.pushes(), event("__keyevent@3__:rpush", "l"));
 }
 
 #[tokio::test]
 async fn transactions_and_scripts_publish() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("SUBSCRIBE a").await;
-    assert_eq!(two.say("MULTI\nPUBLISH a 1\nSET k v\nEXEC").await, "+OK|+QUEUED|+QUEUED|*2|:1|+OK|");
-    assert_eq!(two.say("EVAL return(redis.call('publish','a','2')) 0").await, ":1|");
-    assert_eq!(one.mail(), sent('*', &["message", "a", "1"]) + &sent('*', &["message", "a", "2"]));
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("SUBSCRIBE a").await;
+    assert_eq!(two.run("MULTI\nPUBLISH a 1\nSET k v\nEXEC").await, "+OK|+QUEUED|+QUEUED|*2|:1|+OK|");
+    assert_eq!(two.run("EVAL return(redis.call('publish','a','2')) 0").await, ":1|");
+    assert_eq!(one.pushes(), sent('*', &["message", "a", "1"]) + &sent('*', &["message", "a", "2"]));
     assert_eq!(
-        two.say("MULTI\nSUBSCRIBE b\nEXEC").await,
+        two.run("MULTI\nSUBSCRIBE b\nEXEC").await,
         format!("+OK|+QUEUED|*1|{}", sent('*', &["subscribe", "b", ":1"]))
     );
 }

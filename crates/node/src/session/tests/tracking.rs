@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Talk, check};
-use crate::session::{Backend, Solo};
+use super::{TestClient, check};
+use crate::session::{Backend, InMemoryBackend};
 
 fn invalidated(keys: &[&str]) -> String {
     let mut text = format!(">2|$10|invalidate|*{}|", keys.len());
@@ -14,31 +14,31 @@ fn invalidated(keys: &[&str]) -> String {
 const ALL: &str = ">2|$10|invalidate|_|";
 
 /// A client that tracks, and another.
-async fn two(options: &str) -> (Talk, Talk) {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("HELLO 3").await;
-    assert_eq!(one.say(&format!("CLIENT TRACKING ON {options}")).await, "+OK|");
+async fn two(options: &str) -> (TestClient, TestClient) {
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("HELLO 3").await;
+    assert_eq!(one.run(&format!("CLIENT TRACKING ON {options}")).await, "+OK|");
     (one, two)
 }
 
 #[tokio::test]
-async fn what_was_read_is_told_once() {
+async fn a_read_key_is_invalidated_once() {
     let (mut one, mut two) = two("").await;
-    one.say("GET a\nMGET b c").await;
-    two.say("SET x 1").await;
-    assert_eq!(one.mail(), "");
-    two.say("SET a 1\nSET a 2\nDEL c\nINCR b").await;
-    assert_eq!(one.mail(), invalidated(&["a"]) + &invalidated(&["b"]));
-    one.say("GET a").await;
-    two.say("SET a 3").await;
-    assert_eq!(one.mail(), invalidated(&["a"]));
-    one.say("GET a").await;
-    two.say("FLUSHALL").await;
-    assert_eq!(one.mail(), ALL);
-    one.say("CLIENT TRACKING OFF\nGET a").await;
-    two.say("SET a 4").await;
-    assert_eq!(one.mail(), "");
+    one.run("GET a\nMGET b c").await;
+    two.run("SET x 1").await;
+    assert_eq!(one.pushes(), "");
+    two.run("SET a 1\nSET a 2\nDEL c\nINCR b").await;
+    assert_eq!(one.pushes(), invalidated(&["a"]) + &invalidated(&["b"]));
+    one.run("GET a").await;
+    two.run("SET a 3").await;
+    assert_eq!(one.pushes(), invalidated(&["a"]));
+    one.run("GET a").await;
+    two.run("FLUSHALL").await;
+    assert_eq!(one.pushes(), ALL);
+    one.run("CLIENT TRACKING OFF\nGET a").await;
+    two.run("SET a 4").await;
+    assert_eq!(one.pushes(), "");
 }
 
 #[tokio::test]
@@ -53,31 +53,31 @@ async fn every_way_of_reading_and_changing_counts() {
         ("EXISTS k", "EXPIRE k 100"),
         ("TYPE k", "COPY k3 k REPLACE"),
     ] {
-        one.say(read).await;
-        assert_eq!(one.mail(), "", "{read}");
-        two.say(change).await;
-        assert_eq!(one.mail(), invalidated(&["k"]), "{read}, then {change}");
+        one.run(read).await;
+        assert_eq!(one.pushes(), "", "{read}");
+        two.run(change).await;
+        assert_eq!(one.pushes(), invalidated(&["k"]), "{read}, then {change}");
     }
 }
 
 #[tokio::test]
-async fn own_changes_are_told_behind_the_reply_unless_unwanted() {
+async fn own_writes_invalidate_after_the_reply_unless_noloop() {
     let (mut one, _two) = two("").await;
-    assert_eq!(one.say("GET a\nSET a 1\nGET a").await, "_|+OK|$1|1|");
-    assert_eq!(one.mail(), invalidated(&["a"]));
+    assert_eq!(one.run("GET a\nSET a 1\nGET a").await, "_|+OK|$1|1|");
+    assert_eq!(one.pushes(), invalidated(&["a"]));
     let (mut one, mut two) = self::two("NOLOOP").await;
-    one.say("GET a\nGET b\nSET a 1").await;
-    assert_eq!(one.mail(), "");
-    two.say("SET b 1").await;
-    assert_eq!(one.mail(), invalidated(&["b"]));
+    one.run("GET a\nGET b\nSET a 1").await;
+    assert_eq!(one.pushes(), "");
+    two.run("SET b 1").await;
+    assert_eq!(one.pushes(), invalidated(&["b"]));
 }
 
 #[tokio::test]
-async fn prefixes_are_told_of_without_reading() {
+async fn bcast_invalidates_prefixes_without_reads() {
     let (mut one, mut two) = two("BCAST PREFIX a: PREFIX b:").await;
-    two.say("SET a:1 1\nSET c 1").await;
-    two.say("MSET b:1 1 b:2 2 x 1").await;
-    assert_eq!(one.mail(), invalidated(&["a:1"]) + &invalidated(&["b:1", "b:2"]));
+    two.run("SET a:1 1\nSET c 1").await;
+    two.run("MSET b:1 1 b:2 2 x 1").await;
+    assert_eq!(one.pushes(), invalidated(&["a:1"]) + &invalidated(&["b:1", "b:2"]));
     let cases = [
         (
             "CLIENT TRACKING ON BCAST PREFIX a",
@@ -93,15 +93,15 @@ async fn prefixes_are_told_of_without_reading() {
 }
 
 #[tokio::test]
-async fn a_client_may_choose_what_it_keeps() {
+async fn optin_and_optout_select_the_tracked_keys() {
     let (mut one, mut two) = two("OPTIN").await;
-    one.say("GET a\nCLIENT CACHING YES\nGET b\nGET c").await;
-    two.say("MSET a 1 b 1 c 1").await;
-    assert_eq!(one.mail(), invalidated(&["b"]));
+    one.run("GET a\nCLIENT CACHING YES\nGET b\nGET c").await;
+    two.run("MSET a 1 b 1 c 1").await;
+    assert_eq!(one.pushes(), invalidated(&["b"]));
     let (mut one, mut two) = self::two("OPTOUT").await;
-    one.say("GET a\nCLIENT CACHING NO\nGET b").await;
-    two.say("MSET a 1 b 1").await;
-    assert_eq!(one.mail(), invalidated(&["a"]));
+    one.run("GET a\nCLIENT CACHING NO\nGET b").await;
+    two.run("MSET a 1 b 1").await;
+    assert_eq!(one.pushes(), invalidated(&["a"]));
     let cases = [
         (
             "CLIENT CACHING YES",
@@ -119,41 +119,42 @@ async fn a_client_may_choose_what_it_keeps() {
 }
 
 #[tokio::test]
-async fn another_connection_is_told_instead() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut data, mut ear, mut other) = (Talk::to(&solo), Talk::to(&solo), Talk::to(&solo));
-    ear.say("SUBSCRIBE __redis__:invalidate").await;
-    assert_eq!(data.say("CLIENT TRACKING ON REDIRECT 2\nCLIENT GETREDIR\nGET a").await, "+OK|:2|$-1|");
+async fn invalidations_can_be_redirected() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut data, mut target, mut other) =
+        (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+    target.run("SUBSCRIBE __redis__:invalidate").await;
+    assert_eq!(data.run("CLIENT TRACKING ON REDIRECT 2\nCLIENT GETREDIR\nGET a").await, "+OK|:2|$-1|");
     assert!(other.text("CLIENT LIST ID 1").await.contains(" flags=t "));
-    other.say("SET a 1").await;
-    assert_eq!(ear.mail(), "*3|$7|message|$20|__redis__:invalidate|*1|$1|a|");
-    drop(ear);
-    data.say("HELLO 3\nGET a").await;
-    other.say("SET a 2").await;
-    assert_eq!(data.mail(), ">2|$21|tracking-redir-broken|:2|");
+    other.run("SET a 1").await;
+    assert_eq!(target.pushes(), "*3|$7|message|$20|__redis__:invalidate|*1|$1|a|");
+    drop(target);
+    data.run("HELLO 3\nGET a").await;
+    other.run("SET a 2").await;
+    assert_eq!(data.pushes(), ">2|$21|tracking-redir-broken|:2|");
     assert!(other.text("CLIENT LIST ID 1").await.contains(" flags=tR "));
 }
 
 #[tokio::test]
 async fn few_keys_are_remembered_if_few_are_allowed() {
     let (mut one, mut two) = two("").await;
-    two.say("CONFIG SET tracking-table-max-keys 1").await;
-    one.say("GET a").await;
-    assert_eq!(one.mail(), "");
-    one.say("GET b").await;
-    assert_eq!(one.mail(), invalidated(&["a"]));
+    two.run("CONFIG SET tracking-table-max-keys 1").await;
+    one.run("GET a").await;
+    assert_eq!(one.pushes(), "");
+    one.run("GET b").await;
+    assert_eq!(one.pushes(), invalidated(&["a"]));
     assert!(two.text("INFO stats").await.contains("tracking_total_keys:1\ntracking_total_items:1\n"));
     assert!(two.text("INFO clients").await.contains("tracking_clients:1\n"));
 }
 
 #[tokio::test]
 async fn commands_are_shown_without_secrets() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut monitor, mut other) = (Talk::to(&solo), Talk::to(&solo));
-    assert_eq!(monitor.say("MONITOR").await, "+OK|");
-    other.say("SET k v\nSELECT 2\nMULTI\nGET k\nEXEC\nCONFIG SET requirepass secret\nAUTH secret").await;
-    other.say("HELLO 2 AUTH default secret").await;
-    let shown = monitor.mail();
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut monitor, mut other) = (TestClient::to(&solo), TestClient::to(&solo));
+    assert_eq!(monitor.run("MONITOR").await, "+OK|");
+    other.run("SET k v\nSELECT 2\nMULTI\nGET k\nEXEC\nCONFIG SET requirepass secret\nAUTH secret").await;
+    other.run("HELLO 2 AUTH default secret").await;
+    let shown = monitor.pushes();
     let lines: Vec<&str> =
         shown.split_terminator('|').map(|line| line.split_once(" [").expect("a time").1).collect();
     let expected = [
@@ -171,9 +172,9 @@ async fn commands_are_shown_without_secrets() {
 }
 
 #[tokio::test]
-async fn of_a_script_what_it_reads_is_told_and_not_what_it_is_given() {
+async fn a_script_tracks_the_keys_it_reads_not_those_it_declares() {
     let (mut one, mut two) = two("").await;
-    for (script, told) in [
+    for (script, key_read) in [
         ("EVAL return(redis.call('set','x','1')) 2 a b", None),
         ("EVAL redis.call('set','x','1');return(redis.call('get',KEYS[2])) 2 a b", Some("b")),
         ("EVAL_RO return(redis.call('ping')) 2 a b", None),
@@ -181,60 +182,60 @@ async fn of_a_script_what_it_reads_is_told_and_not_what_it_is_given() {
         ("MULTI\nSET x 1\nEVAL return(redis.call('get','a')) 0\nEXEC", Some("a")),
         ("MULTI\nEVAL_RO return(redis.call('get','a')) 0\nEXEC", Some("a")),
     ] {
-        one.say(script).await;
-        assert_eq!(one.mail(), "", "{script}");
-        two.say("SET a 1\nSET b 1").await;
-        let expected = told.map(|key| invalidated(&[key])).unwrap_or_default();
-        assert_eq!(one.mail(), expected, "{script}");
+        one.run(script).await;
+        assert_eq!(one.pushes(), "", "{script}");
+        two.run("SET a 1\nSET b 1").await;
+        let expected = key_read.map(|key| invalidated(&[key])).unwrap_or_default();
+        assert_eq!(one.pushes(), expected, "{script}");
     }
     // What it reads and changes has changed for its client, too.
-    one.say("EVAL redis.call('get','a');return(redis.call('set','a',2)) 0").await;
-    assert_eq!(one.mail(), invalidated(&["a"]));
+    one.run("EVAL redis.call('get','a');return(redis.call('set','a',2)) 0").await;
+    assert_eq!(one.pushes(), invalidated(&["a"]));
 
     // Only what is asked for is kept, where it has to be asked for.
-    one.say("CLIENT TRACKING OFF\nCLIENT TRACKING ON OPTIN").await;
-    one.say("EVAL_RO return(redis.call('get','a')) 0\nCLIENT CACHING YES").await;
-    one.say("EVAL_RO return(redis.call('get','b')) 0").await;
-    two.say("SET a 2\nSET b 2").await;
-    assert_eq!(one.mail(), invalidated(&["b"]));
-    one.say("EVAL_RO return(redis.call('get','b')) 0").await;
-    two.say("SET b 3").await;
-    assert_eq!(one.mail(), "");
+    one.run("CLIENT TRACKING OFF\nCLIENT TRACKING ON OPTIN").await;
+    one.run("EVAL_RO return(redis.call('get','a')) 0\nCLIENT CACHING YES").await;
+    one.run("EVAL_RO return(redis.call('get','b')) 0").await;
+    two.run("SET a 2\nSET b 2").await;
+    assert_eq!(one.pushes(), invalidated(&["b"]));
+    one.run("EVAL_RO return(redis.call('get','b')) 0").await;
+    two.run("SET b 3").await;
+    assert_eq!(one.pushes(), "");
 }
 
 #[tokio::test]
-async fn fewer_keys_are_remembered_from_the_moment_it_is_said() {
+async fn lowering_the_table_limit_invalidates_keys_at_once() {
     let (mut one, mut two) = two("").await;
-    one.say("MGET a b c").await;
-    two.say("CONFIG SET tracking-table-max-keys 1").await;
-    assert_eq!(one.mail().matches("invalidate").count(), 2);
+    one.run("MGET a b c").await;
+    two.run("CONFIG SET tracking-table-max-keys 1").await;
+    assert_eq!(one.pushes().matches("invalidate").count(), 2);
     assert!(two.text("INFO stats").await.contains("tracking_total_keys:1\n"));
 }
 
 #[tokio::test]
-async fn one_that_says_goodbye_is_told_nothing_any_more() {
-    let solo: Arc<Solo> = Arc::default();
-    let (ear, mut data, mut other) = (Talk::to(&solo), Talk::to(&solo), Talk::to(&solo));
-    data.say("HELLO 3").await;
-    assert_eq!(data.say("CLIENT TRACKING ON REDIRECT 1\nGET a").await, "+OK|_|");
+async fn a_closing_connection_breaks_redirects_to_it() {
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (target, mut data, mut other) = (TestClient::to(&solo), TestClient::to(&solo), TestClient::to(&solo));
+    data.run("HELLO 3").await;
+    assert_eq!(data.run("CLIENT TRACKING ON REDIRECT 1\nGET a").await, "+OK|_|");
     // Its last replies are still being written.
-    ear.session.client().go_deaf();
-    other.say("SET a 1").await;
-    assert_eq!(data.mail(), ">2|$21|tracking-redir-broken|:1|");
-    let again = other.say("CLIENT TRACKING ON REDIRECT 1").await;
+    target.session.client().close_push_queue();
+    other.run("SET a 1").await;
+    assert_eq!(data.pushes(), ">2|$21|tracking-redir-broken|:1|");
+    let again = other.run("CLIENT TRACKING ON REDIRECT 1").await;
     assert_eq!(again, "-ERR The client ID you want redirect to does not exist|");
 }
 
 #[tokio::test]
 async fn commands_of_a_script_are_shown_behind_it() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut monitor, mut other) = (Talk::to(&solo), Talk::to(&solo));
-    monitor.say("MONITOR").await;
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut monitor, mut other) = (TestClient::to(&solo), TestClient::to(&solo));
+    monitor.run("MONITOR").await;
     let script = "return{redis.call('get','k'),redis.pcall('get'),redis.pcall('config','get','x')}";
-    other.say("SELECT 3").await;
-    other.say(&format!("EVAL {script} 0")).await;
-    other.say(&format!("MULTI\nEVAL_RO {script} 0\nEXEC")).await;
-    let shown = monitor.mail();
+    other.run("SELECT 3").await;
+    other.run(&format!("EVAL {script} 0")).await;
+    other.run(&format!("MULTI\nEVAL_RO {script} 0\nEXEC")).await;
+    let shown = monitor.pushes();
     let lines = shown.split_terminator('|').map(|line| line.split_once(" [").expect("a time").1);
     let lines: Vec<&str> = lines.map(|line| line.split(r#"" "return"#).next().unwrap_or(line)).collect();
     let expected = [
@@ -251,14 +252,14 @@ async fn commands_of_a_script_are_shown_behind_it() {
 
 #[tokio::test]
 async fn slow_requests_are_noted_with_their_client_wherever_they_run() {
-    let solo: Arc<Solo> = Arc::default();
-    let (mut one, mut two) = (Talk::to(&solo), Talk::to(&solo));
-    one.say("CLIENT SETNAME me\nCONFIG SET slowlog-log-slower-than 0").await;
-    one.say("SLOWLOG RESET").await;
-    one.say("SET k v\nGET k\nMULTI\nINCR n\nGET n\nEXEC\nMULTI\nGET m\nEXEC\nEVAL return(1) 0").await;
-    one.say("CONFIG SET requirepass secret").await;
-    two.say("AUTH secret\nRPUSH l a").await;
-    one.say("CONFIG SET slowlog-log-slower-than -1").await;
+    let solo: Arc<InMemoryBackend> = Arc::default();
+    let (mut one, mut two) = (TestClient::to(&solo), TestClient::to(&solo));
+    one.run("CLIENT SETNAME me\nCONFIG SET slowlog-log-slower-than 0").await;
+    one.run("SLOWLOG RESET").await;
+    one.run("SET k v\nGET k\nMULTI\nINCR n\nGET n\nEXEC\nMULTI\nGET m\nEXEC\nEVAL return(1) 0").await;
+    one.run("CONFIG SET requirepass secret").await;
+    two.run("AUTH secret\nRPUSH l a").await;
+    one.run("CONFIG SET slowlog-log-slower-than -1").await;
     let entries = solo.front().slowlog.newest(usize::MAX);
     let text = |entry: &crate::session::SlowEntry| {
         let args: Vec<_> = entry.args.iter().map(|arg| String::from_utf8_lossy(arg).into_owned()).collect();

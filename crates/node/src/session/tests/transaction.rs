@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use super::super::{Admission, Backend, Solo};
-use super::{Talk, check};
+use super::super::{Admission, Backend, InMemoryBackend};
+use super::{TestClient, check};
 use crate::requests::group::Failure;
 
 #[tokio::test]
 async fn a_pipeline_of_transactions_is_one_group() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
-    let reply = talk.say("MULTI\nINCR n\nGET n\nEXEC\nGET n\nMULTI\nINCR n\nEXEC\nPING").await;
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
+    let reply = talk.run("MULTI\nINCR n\nGET n\nEXEC\nGET n\nMULTI\nINCR n\nEXEC\nPING").await;
     let expected = "+OK|+QUEUED|+QUEUED|*2|:1|$1|1|$1|1|+OK|+QUEUED|*1|:2|+PONG|";
     assert_eq!((reply.as_str(), solo.rounds()), (expected, (0, 1)));
 }
 
 #[tokio::test]
 async fn a_transaction_that_only_reads_shares_a_barrier() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
-    let reply = talk.say("GET a\nMULTI\nGET a\nGET b\nEXEC\nGET c").await;
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
+    let reply = talk.run("GET a\nMULTI\nGET a\nGET b\nEXEC\nGET c").await;
     assert_eq!((reply.as_str(), solo.rounds()), ("$-1|+OK|+QUEUED|+QUEUED|*2|$-1|$-1|$-1|", (1, 0)));
     // Nothing about data: nobody is asked. A watched key is about data.
     check(&mut talk, &[("MULTI\nPING\nEXEC", "+OK|+QUEUED|*1|+PONG|"), ("MULTI\nEXEC", "+OK|*0|")]).await;
@@ -30,37 +30,37 @@ async fn a_transaction_that_only_reads_shares_a_barrier() {
 
 #[tokio::test]
 async fn reads_before_a_transaction_that_writes_see_what_was_before() {
-    let mut talk = Talk::new();
-    let reply = talk.say("GET n\nMULTI\nINCR n\nEXEC\nSELECT 1\nGET n").await;
+    let mut talk = TestClient::new();
+    let reply = talk.run("GET n\nMULTI\nINCR n\nEXEC\nSELECT 1\nGET n").await;
     assert_eq!(reply, "$-1|+OK|+QUEUED|*1|:1|+OK|$-1|");
 }
 
 #[tokio::test]
 async fn a_change_by_another_client_makes_exec_do_nothing() {
-    let mut one = Talk::new();
-    let mut two = Talk::to(&one.solo());
+    let mut one = TestClient::new();
+    let mut two = TestClient::to(&one.backend());
     for change in ["SET k 1", "DEL k", "SET k 1 EX 100", "EXPIRE k 50", "APPEND k x", "FLUSHALL"] {
-        assert_eq!(one.say("WATCH k").await, "+OK|");
-        two.say(change).await;
+        assert_eq!(one.run("WATCH k").await, "+OK|");
+        two.run(change).await;
         check(&mut one, &[("MULTI\nSET k mine\nEXEC", "+OK|+QUEUED|*-1|"), ("GET mine", "$-1|")]).await;
     }
-    assert_eq!(one.say("WATCH k").await, "+OK|");
-    two.say("GET k\nSET other 1\nDEL nothing").await;
+    assert_eq!(one.run("WATCH k").await, "+OK|");
+    two.run("GET k\nSET other 1\nDEL nothing").await;
     check(&mut one, &[("MULTI\nSET k mine\nEXEC", "+OK|+QUEUED|*1|+OK|")]).await;
     // The watch has ended with EXEC.
-    two.say("SET k 2").await;
+    two.run("SET k 2").await;
     check(&mut one, &[("MULTI\nGET k\nEXEC", "+OK|+QUEUED|*1|$1|2|")]).await;
 }
 
 #[tokio::test]
-async fn nothing_of_a_connection_that_goes_takes_effect() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
-    talk.say("MULTI\nSET k 1").await;
+async fn a_disconnect_or_reset_discards_the_transaction() {
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
+    talk.run("MULTI\nSET k 1").await;
     drop(talk);
-    check(&mut Talk::to(&solo), &[("GET k", "$-1|"), ("EXEC", "-ERR EXEC without MULTI|")]).await;
+    check(&mut TestClient::to(&solo), &[("GET k", "$-1|"), ("EXEC", "-ERR EXEC without MULTI|")]).await;
     check(
-        &mut Talk::to(&solo),
+        &mut TestClient::to(&solo),
         &[("MULTI\nSET k 1\nRESET\nEXEC", "+OK|+QUEUED|+RESET|-ERR EXEC without MULTI|")],
     )
     .await;
@@ -68,15 +68,15 @@ async fn nothing_of_a_connection_that_goes_takes_effect() {
 
 #[tokio::test]
 async fn others_see_how_much_is_queued() {
-    let mut talk = Talk::new();
-    let mut other = Talk::to(&talk.solo());
+    let mut talk = TestClient::new();
+    let mut other = TestClient::to(&talk.backend());
     for (request, flags, multi) in [
         ("PING", "flags=N", "multi=-1"),
         ("MULTI", "flags=x", "multi=0"),
         ("SET a 1\nSET b 2", "flags=x", "multi=2"),
         ("EXEC", "flags=N", "multi=-1"),
     ] {
-        talk.say(request).await;
+        talk.run(request).await;
         let line = other.text("CLIENT LIST ID 1").await;
         assert!(line.contains(flags) && line.contains(multi), "{request}: {line}");
     }
@@ -84,13 +84,13 @@ async fn others_see_how_much_is_queued() {
 
 #[tokio::test]
 async fn what_a_transaction_holds_is_bounded() {
-    let mut talk = Talk::new();
-    talk.solo().configure(&[("client-query-buffer-limit", "1mb")]);
+    let mut talk = TestClient::new();
+    talk.backend().configure(&[("client-query-buffer-limit", "1mb")]);
     let large = "x".repeat(1_048_576 / 4);
     let too_large = "-ERR The transaction's commands and watched keys are too large together: \
         client-query-buffer-limit allows 1048576 bytes|";
     let set = format!("SET k {large}");
-    assert_eq!(talk.say(&format!("WATCH {large}")).await, "+OK|");
+    assert_eq!(talk.run(&format!("WATCH {large}")).await, "+OK|");
     check(&mut talk, &[("MULTI", "+OK|"), (&set, "+QUEUED|"), (&set, "+QUEUED|"), (&set, too_large)]).await;
     check(
         &mut talk,
@@ -102,42 +102,42 @@ async fn what_a_transaction_holds_is_bounded() {
     )
     .await;
     for _ in 0..3 {
-        talk.say(&format!("SELECT 0\nWATCH {large}")).await;
+        talk.run(&format!("SELECT 0\nWATCH {large}")).await;
     }
     // The same key takes no more.
-    assert_eq!(talk.say(&format!("WATCH a{large} b{large}")).await, "+OK|");
-    assert_eq!(talk.say(&format!("WATCH c{large}")).await, too_large);
-    assert_eq!(talk.say("UNWATCH").await, "+OK|");
-    assert_eq!(talk.say(&format!("WATCH c{large}")).await, "+OK|");
+    assert_eq!(talk.run(&format!("WATCH a{large} b{large}")).await, "+OK|");
+    assert_eq!(talk.run(&format!("WATCH c{large}")).await, too_large);
+    assert_eq!(talk.run("UNWATCH").await, "+OK|");
+    assert_eq!(talk.run(&format!("WATCH c{large}")).await, "+OK|");
 }
 
 #[tokio::test]
 async fn a_refused_transaction_is_over() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
     for commands in ["INCR n", "GET n", "INCR n\nPING", "PING\nGET n"] {
-        talk.say("MULTI").await;
-        talk.say(commands).await;
+        talk.run("MULTI").await;
+        talk.run(commands).await;
         solo.fail_next(Failure::Refused("CLUSTERDOWN no".to_owned()));
         check(&mut talk, &[("EXEC", "-CLUSTERDOWN no|"), ("EXEC", "-ERR EXEC without MULTI|")]).await;
     }
     solo.fail_next(Failure::Refused("CLUSTERDOWN no".to_owned()));
     check(&mut talk, &[("WATCH n", "-CLUSTERDOWN no|"), ("GET n", "$-1|")]).await;
     for commands in ["INCR n", "PING\nINCR n"] {
-        let mut talk = Talk::to(&solo);
-        talk.say("MULTI").await;
-        talk.say(commands).await;
+        let mut talk = TestClient::to(&solo);
+        talk.run("MULTI").await;
+        talk.run(commands).await;
         solo.fail_next(Failure::Unknown);
-        assert_eq!((talk.say("EXEC").await.as_str(), talk.closed), ("", true));
+        assert_eq!((talk.run("EXEC").await.as_str(), talk.closed), ("", true));
     }
 }
 
 #[tokio::test]
 async fn a_full_memory_lets_a_transaction_end() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
     let oom = "OOM command not allowed when used memory > 'maxmemory'.";
-    assert_eq!(talk.say("MULTI\nSET k 1").await, "+OK|+QUEUED|");
+    assert_eq!(talk.run("MULTI\nSET k 1").await, "+OK|+QUEUED|");
     solo.set_admission(Admission::OutOfMemory);
     let aborted = format!("-EXECABORT Transaction discarded because of: {oom}|");
     check(&mut talk, &[("EXEC", &aborted), ("EXEC", "-ERR EXEC without MULTI|")]).await;
@@ -146,13 +146,13 @@ async fn a_full_memory_lets_a_transaction_end() {
     check(&mut talk, &[("MULTI\nSET k 1", &refused), ("DISCARD", "+OK|"), ("GET k", "$-1|")]).await;
     check(&mut talk, &[("MULTI\nGET k\nDEL k\nEXEC", "+OK|+QUEUED|+QUEUED|*2|$-1|:0|")]).await;
     solo.set_admission(Admission::Cramped { runs_scripts: true });
-    assert!(talk.say("MULTI\nGET k\nDISCARD").await.starts_with("+OK|-OOM "), "the queue needs memory");
+    assert!(talk.run("MULTI\nGET k\nDISCARD").await.starts_with("+OK|-OOM "), "the queue needs memory");
     solo.set_admission(Admission::Open);
-    talk.say("MULTI\nDEL k").await;
+    talk.run("MULTI\nDEL k").await;
     solo.set_admission(Admission::OutOfMemory);
     check(&mut talk, &[("EXEC", "*1|:0|")]).await;
     solo.set_admission(Admission::Open);
-    talk.say("MULTI\nGET k").await;
+    talk.run("MULTI\nGET k").await;
     solo.set_admission(Admission::Loading);
     let loading =
         "-EXECABORT Transaction discarded because of: LOADING Redis is loading the dataset in memory|";
@@ -161,12 +161,12 @@ async fn a_full_memory_lets_a_transaction_end() {
 
 #[tokio::test]
 async fn calls_and_errors_inside_are_counted() {
-    let mut talk = Talk::new();
-    let solo = talk.solo();
-    talk.say("SET s x").await;
-    talk.say("MULTI\nINCR s\nGET s\nEXEC").await;
-    talk.say("MULTI\nINCR s\nPING\nEXEC").await;
-    talk.say("MULTI\nGET s\nLLEN s\nEXEC\nMULTI\nNOSUCH\nEXEC").await;
+    let mut talk = TestClient::new();
+    let solo = talk.backend();
+    talk.run("SET s x").await;
+    talk.run("MULTI\nINCR s\nGET s\nEXEC").await;
+    talk.run("MULTI\nINCR s\nPING\nEXEC").await;
+    talk.run("MULTI\nGET s\nLLEN s\nEXEC\nMULTI\nNOSUCH\nEXEC").await;
     let stats = &solo.front().stats;
     let count = |name: &str| {
         let used = stats.used().find(|used| used.command.name == name).expect("it was used");
@@ -188,20 +188,20 @@ async fn calls_and_errors_inside_are_counted() {
 }
 
 #[tokio::test]
-async fn silence_and_pauses_hold_for_transactions() {
-    let mut talk = Talk::new();
-    let said = talk.say("MULTI\nINCR n\nCLIENT REPLY SKIP\nEXEC\nGET n").await;
+async fn client_reply_and_client_pause_apply_to_transactions() {
+    let mut talk = TestClient::new();
+    let said = talk.run("MULTI\nINCR n\nCLIENT REPLY SKIP\nEXEC\nGET n").await;
     assert_eq!(said, "+OK|+QUEUED|+QUEUED|*2|:1|+OK|", "the skip holds for the request behind EXEC");
     let said = talk
-        .say("CLIENT REPLY OFF\nMULTI\nINCR n\nEXEC\nMULTI\nINCR n\nPING\nEXEC\nCLIENT REPLY ON\nGET n")
+        .run("CLIENT REPLY OFF\nMULTI\nINCR n\nEXEC\nMULTI\nINCR n\nPING\nEXEC\nCLIENT REPLY ON\nGET n")
         .await;
     assert_eq!(said, "+OK|$1|3|");
-    talk.say("CLIENT PAUSE 100000 WRITE").await;
+    talk.run("CLIENT PAUSE 100000 WRITE").await;
     check(&mut talk, &[("MULTI\nGET n\nEXEC", "+OK|+QUEUED|*1|$1|3|")]).await;
-    let mut writer = Talk::to(&talk.solo());
-    assert_eq!(writer.say("MULTI").await, "+OK|");
-    let solo: Arc<Solo> = talk.solo();
-    let write = tokio::spawn(async move { writer.say("INCR n\nEXEC").await });
+    let mut writer = TestClient::to(&talk.backend());
+    assert_eq!(writer.run("MULTI").await, "+OK|");
+    let solo: Arc<InMemoryBackend> = talk.backend();
+    let write = tokio::spawn(async move { writer.run("INCR n\nEXEC").await });
     while !solo.front().clients.get(2).is_some_and(|client| client.is_blocked()) {
         tokio::task::yield_now().await;
     }

@@ -12,11 +12,11 @@ use quorate_resp::Request;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::clients::front::Front;
+use crate::clients::blocked::BlockedClients;
+use crate::clients::blocked::delivery_acks::DeliveryAcks;
+use crate::clients::context::ServerContext;
 use crate::clients::registry::{ClientOrigin, ClientRegistry};
-use crate::clients::waiting::WaitingClients;
-use crate::clients::waiting::receipts::Receipts;
-use crate::log::batch::{BatchBuilder, Data, RequestArgs};
+use crate::log::batch::{BatchBuilder, EntryData, RequestArgs};
 use crate::membership::level::LEVEL;
 use crate::requests::group::{Queued, Slot, Watched};
 
@@ -114,7 +114,7 @@ fn slot(part: &Part, state: &State) -> Slot {
                 }
                 Route::Write(_) if command.flags.has(Flag::Blocking) => {
                     let client = Arc::<ClientRegistry>::default().register(ClientOrigin::default()).handle();
-                    let seat = Seat { deadline: None, client, wake: oneshot::channel().0 };
+                    let seat = BlockedClientHandle { deadline: None, client, wake: oneshot::channel().0 };
                     Slot::Wait { db, command, request, style, seat }
                 }
                 Route::Write(_) => Slot::Write { db, command, request, style, caller: None },
@@ -145,15 +145,21 @@ fn slot(part: &Part, state: &State) -> Slot {
 }
 
 /// A group as its origin has it, and the entry's bytes.
-fn seal(group: Vec<Slot>, sequence: u64) -> (Bytes, Handed, oneshot::Receiver<Result<Bytes, Failure>>) {
+fn seal(group: Vec<Slot>, sequence: u64) -> (Bytes, PendingGroup, oneshot::Receiver<Result<Bytes, Failure>>) {
     let mut builder = BatchBuilder::with_capacity(0);
-    group.iter().for_each(|slot| slot.seal(&mut builder));
-    let (handed, replies) = Handed::new(group.into(), 0);
+    group.iter().for_each(|slot| slot.encode(&mut builder));
+    let (handed, replies) = PendingGroup::new(group.into(), 0);
     let data = builder.seal(Origin { node: NodeId(1), incarnation: 1 }, sequence);
     (data.freeze(), handed, replies)
 }
 
-fn apply(state: &mut State, index: u64, data: &[u8], groups: Vec<Handed>, front: &Front) -> Bytes {
+fn apply(
+    state: &mut State,
+    index: u64,
+    data: &[u8],
+    groups: Vec<PendingGroup>,
+    front: &ServerContext,
+) -> Bytes {
     effects(state, index, data, groups, front).0
 }
 
@@ -162,30 +168,32 @@ fn effects(
     state: &mut State,
     index: u64,
     data: &[u8],
-    groups: Vec<Handed>,
-    front: &Front,
-) -> (Bytes, Vec<Effect>) {
-    let Ok(Data::Batch { origin, requests, .. }) = Data::decode(data) else { panic!("a batch was sealed") };
-    let stamp = Stamp { time: state.clock, seed: index.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
+    groups: Vec<PendingGroup>,
+    front: &ServerContext,
+) -> (Bytes, Vec<Notification>) {
+    let Ok(EntryData::Batch { origin, requests, .. }) = EntryData::decode(data) else {
+        panic!("a batch was sealed")
+    };
+    let stamp = Timestamp { time: state.clock, seed: index.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
     let is_own = !groups.is_empty();
     let entry = BatchEntry { index, stamp, origin, is_own, requests, groups };
-    let (waits, mut outbox) = (WaitingClients::default(), Vec::new());
-    let receipts = Receipts::new(origin);
-    let serving = &mut Serving::new(&waits, &receipts, true);
+    let (waits, mut outbox) = (BlockedClients::default(), Vec::new());
+    let receipts = DeliveryAcks::new(origin);
+    let serving = &mut UnblockContext::new(&waits, &receipts, true);
     // Whether anybody listens is a node's own business as well.
-    state.keyspace.note_changes(is_own);
-    let here = Here { node: NodeId(1), front, has_listeners: is_own, has_trackers: is_own };
+    state.keyspace.track_changes(is_own);
+    let here = LocalContext { node: NodeId(1), front, has_listeners: is_own, has_trackers: is_own };
     run_batch(state, entry, &here, serving, &mut outbox, &mut Reply::discarding()).expect("a whole batch");
-    state.keyspace.expire_slice(state.clock, 2);
+    state.keyspace.remove_expired_keys(state.clock, 2);
     let replies = outbox.pop().map(|(_, replies)| replies).unwrap_or_default();
     (replies, std::mem::take(&mut serving.effects))
 }
 
 /// What a node says of what its clients were given: of some that they have got it, of some that they have not.
-fn told(state: &State, number: usize) -> Slot {
+fn acks(state: &State, number: usize) -> Slot {
     let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
     let told: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
-    Slot::Internal(receipts::request(&told))
+    Slot::Internal(delivery_acks::request(&told))
 }
 
 /// Whether one of the parts may wait, and be served by another.
@@ -214,17 +222,17 @@ proptest! {
         let mut twin = State::new(Seed([3; 16]));
         let mut other_settings = Settings::default();
         other_settings.set_node(&[(b"port", b"7")]).expect("a setting of a node");
-        let (front, other_front) = (Front::new(Settings::default()), Front::new(other_settings));
+        let (front, other_front) = (ServerContext::new(Settings::default()), ServerContext::new(other_settings));
         for (number, (parts, later)) in batches.iter().enumerate() {
             for state in [&mut origin, &mut other, &mut twin] {
                 state.clock = Millis(state.clock.0.max(1_000) + later);
                 state.feature_level = if number > 1 { LEVEL } else { 1 };
             }
-            let group = parts.iter().map(|part| slot(part, &origin)).chain([told(&origin, number)]).collect();
+            let group = parts.iter().map(|part| slot(part, &origin)).chain([acks(&origin, number)]).collect();
             let index = number as u64 + 1;
             let (data, sealed, _kept) = seal(group, index);
             let (same, twin_sealed, _twin_kept) =
-                seal(parts.iter().map(|part| slot(part, &twin)).chain([told(&twin, number)]).collect(), index);
+                seal(parts.iter().map(|part| slot(part, &twin)).chain([acks(&twin, number)]).collect(), index);
             prop_assert_eq!(&same, &data);
             let answered = apply(&mut origin, index, &data, vec![sealed], &front);
             let waiting = origin.waiters.iter().filter(|(ticket, _)| ticket.0 >> POSITION_BITS == index).count();
@@ -248,7 +256,7 @@ fn the_memory_limit_holds_between_the_requests_of_a_batch() {
     let limit = State::BASE_BYTES + 2 * ADDED_BYTES;
     let add = |key: usize| -> &'static str { format!("SETBIT k{key} {} 1", 8 * ADDED_BYTES - 1).leak() };
     let run = |policy: &str, parts: &[Part]| {
-        let (front, limit) = (Front::new(Settings::default()), limit.to_string());
+        let (front, limit) = (ServerContext::new(Settings::default()), limit.to_string());
         let [mut origin, mut other] = [(); 2].map(|()| {
             let mut state = State::new(Seed([3; 16]));
             let pairs = [(&b"maxmemory"[..], limit.as_bytes()), (b"maxmemory-policy", policy.as_bytes())];
@@ -290,7 +298,7 @@ fn a_transaction_has_a_bound_to_what_it_adds() {
     let commands = vec!["SETBIT a 1200000000 1", "SETBIT b 1200000000 1", "SETBIT c 1200000000 1", "GET c"];
     let parts = [Part::Transaction { commands, watches: Watches::Nothing }];
     let (data, sealed, _kept) = seal(parts.iter().map(|part| slot(part, &state)).collect(), 1);
-    let answered = apply(&mut state, 1, &data, vec![sealed], &Front::new(Settings::default()));
+    let answered = apply(&mut state, 1, &data, vec![sealed], &ServerContext::new(Settings::default()));
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.";
     assert_eq!(answered, format!("*4\r\n:0\r\n:0\r\n{oom}\r\n_\r\n"));
 }
@@ -303,12 +311,12 @@ fn what_is_evicted_for_a_client_is_not_its_own_change() {
     state.configure(&pairs).expect("good settings");
     let parts = ["a", "b", "c", "d"].map(|key| Part::Request(format!("SETBIT {key} 8000000 1").leak()));
     let (data, sealed, _kept) = seal(parts.iter().map(|part| slot(part, &state)).collect(), 1);
-    let (_, effects) = effects(&mut state, 1, &data, vec![sealed], &Front::new(Settings::default()));
+    let (_, effects) = effects(&mut state, 1, &data, vec![sealed], &ServerContext::new(Settings::default()));
     let (mut changed, mut evicted) = (0, 0);
     for effect in effects {
         match effect {
-            Effect::Changed(changes) => changed += changes.keys.len(),
-            Effect::Evicted(changes) => evicted += changes.keys.len(),
+            Notification::Changed(changes) => changed += changes.keys.len(),
+            Notification::Evicted(changes) => evicted += changes.keys.len(),
             _ => {}
         }
     }

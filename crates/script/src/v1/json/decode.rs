@@ -2,15 +2,15 @@
 
 use mlua::{Lua, Result, Table, Value};
 
-use crate::codec::json::Switches;
+use crate::codec::json::JsonOptions;
 use crate::codec::json_lexer::{Lexer, Token};
 use crate::v1::arguments::Arguments;
 use crate::v1::meter::Meter;
 use crate::v1::raise;
 
-pub(super) fn decode(lua: &Lua, meter: &Meter, switches: Switches, args: &Arguments) -> Result<Value> {
+pub(super) fn decode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arguments) -> Result<Value> {
     if args.len() != 1 {
-        return Err(Arguments::bad(lua, "decode", 1, "expected 1 argument"));
+        return Err(Arguments::bad_argument(lua, "decode", 1, "expected 1 argument"));
     }
     let string = args.string(lua, "decode", 1)?;
     let bytes = &*string.as_bytes();
@@ -51,7 +51,7 @@ impl Open {
 struct Reader<'a> {
     lua: &'a Lua,
     meter: &'a Meter,
-    switches: Switches,
+    switches: JsonOptions,
     lexer: Lexer<'a>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate::session::{Backend, ClientOrigin, Flow, Session, Solo};
+use quorate::session::{Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
 use super::*;
 
@@ -51,7 +51,7 @@ const ROUTES: &[(&str, &str, Kind)] = &[
 
 /// The users of a cluster after these commands.
 async fn users_after(commands: &[&str]) -> Users {
-    let backend = Arc::new(Solo::default());
+    let backend = Arc::new(InMemoryBackend::default());
     let mut session = Session::new(Arc::clone(&backend), ClientOrigin::default());
     session.trust();
     let request = |command: &&str| quorate_resp::Request::from_args(command.split(' ').map(str::as_bytes));
@@ -140,7 +140,7 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
             let line = route.replace("{id}", "4");
             let head = line.strip_prefix("GET").map(|path| format!("HEAD{path}"));
             for line in [Some(line), head].into_iter().flatten() {
-                let answer = ask_as(&api, owner, &line, headers, body).await;
+                let answer = send_as(&api, owner, &line, headers, body).await;
                 let got = if answer.status == 201 { 200 } else { answer.status };
                 assert_eq!(got, expected, "caller {row} ({owner:?}, {header}): {line}: {}", answer.text);
             }
@@ -149,7 +149,7 @@ async fn every_route_admits_exactly_the_callers_of_its_row() {
     }
 
     let (_, api) = api(Fake::default(), AdminOptions::default());
-    let document = ask(&api, "GET /openapi.json", &[], "").await.json();
+    let document = send(&api, "GET /openapi.json", &[], "").await.json();
     let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         let methods = item.as_object().expect("methods").keys();
@@ -166,29 +166,29 @@ async fn no_route_ignores_a_part_of_a_change() {
     for (route, valid, _) in ROUTES.iter().filter(|(route, ..)| !route.starts_with("GET")) {
         let line = route.replace("{id}", "4");
         let query = format!("{line}{}to=2", if line.contains('?') { '&' } else { '?' });
-        assert_eq!(ask(&api, &query, &[], valid).await.problem().status, 400, "{query}");
+        assert_eq!(send(&api, &query, &[], valid).await.problem().status, 400, "{query}");
         for content_type in ["", "text/plain", "application/x-www-form-urlencoded", "application/json"] {
             let header = format!("Content-Type: {content_type}");
             for body in [r#"{"peer":null}"#, "to=2", "[2]"] {
-                let status = ask(&api, &line, &[&header], body).await.problem().status;
+                let status = send(&api, &line, &[&header], body).await.problem().status;
                 assert!((400..500).contains(&status), "{line} {header} {body}");
             }
         }
         assert_eq!(last_call(), None, "{line}");
 
-        assert!(ask(&api, &line, &[], valid).await.status < 300, "{line}");
+        assert!(send(&api, &line, &[], valid).await.status < 300, "{line}");
         let call = last_call();
         let same: &[(&str, &str)] = match *valid {
             "" => &[("application/json", ""), ("application/x-www-form-urlencoded", "{}"), ("", "null")],
             _ => &[("", valid), ("application/json; charset=utf-8", valid)],
         };
         for (content_type, body) in same {
-            let answer = ask(&api, &line, &[&format!("Content-Type: {content_type}")], body).await;
+            let answer = send(&api, &line, &[&format!("Content-Type: {content_type}")], body).await;
             assert!(answer.status < 300, "{line} {content_type} {body}: {}", answer.text);
             assert_eq!(last_call(), call, "{line} {content_type} {body}");
         }
     }
-    ask(&api, "POST /v1/leader/transfer", &["Content-Type: "], r#"{"to":2}"#).await;
+    send(&api, "POST /v1/leader/transfer", &["Content-Type: "], r#"{"to":2}"#).await;
     assert_eq!(last_call(), Some(json!({"call": "transfer", "to": 2})));
 }
 
@@ -199,7 +199,7 @@ async fn unknown_members_of_addresses_are_ignored() {
         ("POST /v1/nodes", r#"{"addresses":{"peer":"h:1","rack":7}}"#),
         ("PUT /v1/nodes/4/addresses", r#"{"peer":"h:1","rack":7}"#),
     ] {
-        assert!(ask(&api, line, &[], body).await.status < 300, "{line}");
+        assert!(send(&api, line, &[], body).await.status < 300, "{line}");
         assert_eq!(fake.calls.lock().expect("calls").pop().expect("a call")["addresses"]["peer"], "h:1");
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 const BODIES: u64 = 400;
 
 /// Values that stand where another one belongs.
-fn odd(chance: &mut Chance) -> Value {
+fn odd_value(rng: &mut Chance) -> Value {
     let odd = [
         json!(null),
         json!(true),
@@ -27,30 +27,30 @@ fn odd(chance: &mut Chance) -> Value {
         json!({"peer": "h:1"}),
         json!({"nodes": [4]}),
     ];
-    chance.pick(&odd).clone()
+    rng.pick(&odd).clone()
 }
 
 /// Changes a value somewhere.
-fn change(value: &mut Value, chance: &mut Chance) {
-    if chance.below(3) == 0 {
-        *value = odd(chance);
+fn mutate(value: &mut Value, rng: &mut Chance) {
+    if rng.below(3) == 0 {
+        *value = odd_value(rng);
         return;
     }
     match value {
         Value::Object(members) => {
             let names: Vec<String> = members.keys().cloned().collect();
-            let name = names.get(chance.below(names.len() + 1)).map_or("unknown", String::as_str);
-            if chance.below(3) == 0 {
+            let name = names.get(rng.below(names.len() + 1)).map_or("unknown", String::as_str);
+            if rng.below(3) == 0 {
                 members.remove(name);
             } else {
-                change(members.entry(name).or_insert_with(|| json!(1)), chance);
+                mutate(members.entry(name).or_insert_with(|| json!(1)), rng);
             }
         }
         Value::Array(items) if !items.is_empty() => {
-            let at = chance.below(items.len());
-            change(&mut items[at], chance);
+            let at = rng.below(items.len());
+            mutate(&mut items[at], rng);
         }
-        other => *other = odd(chance),
+        other => *other = odd_value(rng),
     }
 }
 
@@ -131,7 +131,7 @@ impl Document {
     }
 
     /// What the document tells of an operation's answer holds.
-    fn check(&self, operation: &Value, answer: &Answer, line: &str) {
+    fn check(&self, operation: &Value, answer: &TestResponse, line: &str) {
         let told = &operation["responses"][answer.status.to_string()];
         let kind = answer.header("content-type").split(';').next().unwrap_or_default();
         let content = &told["content"][kind];
@@ -143,9 +143,9 @@ impl Document {
 }
 
 #[tokio::test]
-async fn the_document_tells_which_requests_work() {
+async fn the_openapi_document_predicts_which_requests_succeed() {
     let (_, api) = api(Fake::default(), AdminOptions::default());
-    let document = Document(ask(&api, "GET /openapi.json", &[], "").await.json());
+    let document = Document(send(&api, "GET /openapi.json", &[], "").await.json());
     let replayed: Option<u64> =
         std::env::var("QUORATE_SEED").ok().map(|seed| seed.parse().expect("a number"));
     let (mut allowed, mut refused) = (0, 0);
@@ -157,23 +157,23 @@ async fn the_document_tells_which_requests_work() {
             };
             let body = &operation["requestBody"]["content"]["application/json"]["schema"];
             let example = if body.is_null() { String::new() } else { document.example(body).to_string() };
-            let answer = ask(&api, &line("4", query), &[], &example).await;
+            let answer = send(&api, &line("4", query), &[], &example).await;
             document.check(operation, &answer, &line("4", query));
 
             let is_number = operation["parameters"][0]["schema"]["type"] == "integer";
             for id in ["x", "-1", "1.5", "99999999999999999999", "%ff", "%00"] {
                 if path.contains("{id}") && (is_number || id == "%ff") {
-                    let answer = ask(&api, &line(id, query), &[], &example).await;
+                    let answer = send(&api, &line(id, query), &[], &example).await;
                     assert!((400..500).contains(&answer.problem().status), "{}", line(id, query));
                 }
             }
             for seed in replayed.map_or(0..BODIES, |seed| seed..seed + 1).filter(|_| !body.is_null()) {
-                let mut chance = Chance::new(seed);
+                let mut rng = Chance::new(seed);
                 let mut value = document.example(body);
-                for _ in 0..=chance.below(2) {
-                    change(&mut value, &mut chance);
+                for _ in 0..=rng.below(2) {
+                    mutate(&mut value, &mut rng);
                 }
-                let answer = ask(&api, &line("4", query), &[], &value.to_string()).await;
+                let answer = send(&api, &line("4", query), &[], &value.to_string()).await;
                 let told = format!("QUORATE_SEED={seed} repeats it: {} {value}", line("4", query));
                 if document.allows(body, &value) {
                     document.check(operation, &answer, &told);

@@ -5,68 +5,68 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quorate::Node;
-use quorate::session::{Admission, Backend, Session, Solo};
+use quorate::session::{Admission, Backend, InMemoryBackend, Session};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 use super::super::connection::{Stop, serve};
 use super::super::{Listener, ListenerOptions};
-use super::{Served, encoded, until, within};
-use crate::Places;
+use super::{TestServer, encoded, until, within};
+use crate::ConnectionLimit;
 
 #[tokio::test]
 async fn too_many_clients_are_refused() {
-    let served = Served::new();
-    served.solo.configure(&[("maxclients", "2")]);
+    let served = TestServer::new();
+    served.backend.configure(&[("maxclients", "2")]);
     let (mut one, mut two) = (served.connect().await, served.connect().await);
-    one.ask("PING", "+PONG\r\n").await;
-    two.ask("PING", "+PONG\r\n").await;
+    one.check("PING", "+PONG\r\n").await;
+    two.check("PING", "+PONG\r\n").await;
     let mut three = served.connect().await;
-    assert_eq!(three.rest().await, "-ERR max number of clients reached\r\n");
+    assert_eq!(three.read_to_end().await, "-ERR max number of clients reached\r\n");
     drop(two);
-    until("there is room", || served.solo.front().clients.len() == 1).await;
-    served.connect().await.ask("PING", "+PONG\r\n").await;
-    assert_eq!(served.solo.front().stats.connections_rejected.load(Relaxed), 1);
+    until("there is room", || served.backend.front().clients.len() == 1).await;
+    served.connect().await.check("PING", "+PONG\r\n").await;
+    assert_eq!(served.backend.front().stats.connections_rejected.load(Relaxed), 1);
     served.stop().await;
 }
 
 #[tokio::test]
 async fn clients_leave_descriptors_to_the_node() {
     // Whatever the setting says, and for every user: none of them has said anything yet.
-    let options = ListenerOptions { places: Places::new(2), ..ListenerOptions::default() };
-    let served = Served::with(Arc::default(), &["127.0.0.1:0"], options);
+    let options = ListenerOptions { connection_limit: ConnectionLimit::new(2), ..ListenerOptions::default() };
+    let served = TestServer::with(Arc::default(), &["127.0.0.1:0"], options);
     let (mut one, two) = (served.connect().await, served.connect().await);
-    assert_eq!(served.connect().await.rest().await, "-ERR max number of clients reached\r\n");
-    one.ask("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$1\r\n2\r\n").await;
+    assert_eq!(served.connect().await.read_to_end().await, "-ERR max number of clients reached\r\n");
+    one.check("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$1\r\n2\r\n").await;
     drop(two);
-    until("there is room", || served.solo.front().clients.len() == 1).await;
+    until("there is room", || served.backend.front().clients.len() == 1).await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_draining_node_takes_no_new_clients() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut open = served.connect().await;
-    open.ask("PING", "+PONG\r\n").await;
-    served.solo.set_admission(Admission::Draining);
-    let refused = served.connect().await.rest().await;
+    open.check("PING", "+PONG\r\n").await;
+    served.backend.set_admission(Admission::Draining);
+    let refused = served.connect().await.read_to_end().await;
     assert_eq!(refused, "-ERR this node is draining, connect to another node\r\n");
-    open.ask("SET a 1", "+OK\r\n").await;
-    served.solo.set_admission(Admission::Open);
-    served.connect().await.ask("PING", "+PONG\r\n").await;
+    open.check("SET a 1", "+OK\r\n").await;
+    served.backend.set_admission(Admission::Open);
+    served.connect().await.check("PING", "+PONG\r\n").await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn limits_before_authentication_are_low_and_end_with_it() {
-    let served = Served::new();
-    served.solo.configure(&[("requirepass", "secret")]);
+    let served = TestServer::new();
+    served.backend.configure(&[("requirepass", "secret")]);
     let mut wire = served.connect().await;
-    wire.ask("GET a", "-NOAUTH Authentication required.\r\n").await;
+    wire.check("GET a", "-NOAUTH Authentication required.\r\n").await;
     wire.send("*100\r\n").await;
-    assert_eq!(wire.rest().await, "-ERR Protocol error: unauthenticated multibulk length\r\n");
+    assert_eq!(wire.read_to_end().await, "-ERR Protocol error: unauthenticated multibulk length\r\n");
     let mut wire = served.connect().await;
     wire.send("*1\r\n$20000\r\n").await;
-    assert_eq!(wire.rest().await, "-ERR Protocol error: unauthenticated bulk length\r\n");
+    assert_eq!(wire.read_to_end().await, "-ERR Protocol error: unauthenticated bulk length\r\n");
     // What follows an AUTH in the same piece is under the limits of the authenticated.
     let mut wire = served.connect().await;
     let many: Vec<String> = (0..100).map(|i| format!("k{i}")).collect();
@@ -78,11 +78,11 @@ async fn limits_before_authentication_are_low_and_end_with_it() {
 }
 
 #[tokio::test]
-async fn who_has_not_authenticated_leaves_little_unread() {
-    let served = Served::new();
-    served.solo.configure(&[("requirepass", "secret")]);
+async fn an_unauthenticated_client_has_a_low_output_limit() {
+    let served = TestServer::new();
+    served.backend.configure(&[("requirepass", "secret")]);
     let mut wire = served.connect().await;
-    wire.ask("GET a", "-NOAUTH Authentication required.\r\n").await;
+    wire.check("GET a", "-NOAUTH Authentication required.\r\n").await;
     let requests = encoded(&["GET", "a"]).repeat(1000);
     let (mut reader, mut writer) = wire.stream.split();
     // Far less than what the sockets of both sides hold. Writes fail once the server has cut the connection.
@@ -91,32 +91,32 @@ async fn who_has_not_authenticated_leaves_little_unread() {
             break;
         }
     }
-    until("the client is cut off", || served.solo.front().clients.is_empty()).await;
+    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
-    assert_eq!(served.solo.front().output_bytes(), 0);
+    assert_eq!(served.backend.front().output_bytes(), 0);
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_request_beyond_the_limit_closes_the_connection() {
-    let served = Served::new();
-    served.solo.configure(&[("client-query-buffer-limit", "1mb"), ("proto-max-bulk-len", "2mb")]);
+    let served = TestServer::new();
+    served.backend.configure(&[("client-query-buffer-limit", "1mb"), ("proto-max-bulk-len", "2mb")]);
     let mut wire = served.connect().await;
     wire.send("*2\r\n$3\r\nGET\r\n$3000000\r\n").await;
-    assert_eq!(wire.rest().await, "-ERR Protocol error: invalid bulk length\r\n");
+    assert_eq!(wire.read_to_end().await, "-ERR Protocol error: invalid bulk length\r\n");
     let mut wire = served.connect().await;
     wire.send("*2\r\n$3\r\nGET\r\n$1900000\r\n").await;
-    assert_eq!(wire.rest().await, "");
+    assert_eq!(wire.read_to_end().await, "");
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_client_that_does_not_read_holds_bounded_memory() {
-    let served = Served::new();
-    served.solo.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
+    let served = TestServer::new();
+    served.backend.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
     let mut wire = served.connect().await;
-    wire.ask(&format!("SET k {}", "v".repeat(60_000)), "+OK\r\n").await;
+    wire.check(&format!("SET k {}", "v".repeat(60_000)), "+OK\r\n").await;
     let request = encoded(&["GET", "k"]);
     let (mut reader, mut writer) = wire.stream.split();
     // The writes fail once the server has cut the connection.
@@ -125,60 +125,60 @@ async fn a_client_that_does_not_read_holds_bounded_memory() {
             break;
         }
     }
-    until("the client is cut off", || served.solo.front().clients.is_empty()).await;
+    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
     let mut rest = Vec::new();
     let _end = within(tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut rest)).await;
     assert!(rest.len() < 2000 * 60_000, "{}", rest.len());
-    assert_eq!(served.solo.front().output_bytes(), 0);
+    assert_eq!(served.backend.front().output_bytes(), 0);
     served.stop().await;
 }
 
 #[tokio::test]
-async fn mail_reaches_an_idle_client_behind_its_replies() {
-    let served = Served::new();
+async fn pushes_reach_an_idle_client_after_its_replies() {
+    let served = TestServer::new();
     let mut wire = served.connect().await;
-    wire.ask("PING", "+PONG\r\n").await;
-    let client = served.solo.front().clients.all().remove(0);
-    let limits = served.solo.front().tunables().output_limits;
+    wire.check("PING", "+PONG\r\n").await;
+    let client = served.backend.front().clients.all().remove(0);
+    let limits = served.backend.front().tunables().output_limits;
     for i in 0..3 {
         assert!(client.send(format!(">2\r\n+a\r\n:{i}\r\n").into(), &limits));
         assert!(client.send(">1\r\n+b\r\n".into(), &limits));
         wire.expect(&format!(">2\r\n+a\r\n:{i}\r\n>1\r\n+b\r\n")).await;
     }
-    wire.ask("PING", "+PONG\r\n").await;
+    wire.check("PING", "+PONG\r\n").await;
     served.stop().await;
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_its_mail_is_cut_off() {
-    let served = Served::new();
-    served.solo.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
+async fn a_client_that_does_not_read_its_pushes_is_disconnected() {
+    let served = TestServer::new();
+    served.backend.configure(&[("client-output-buffer-limit", "normal 8mb 0 0")]);
     let mut wire = served.connect().await;
-    wire.ask("PING", "+PONG\r\n").await;
-    let client = served.solo.front().clients.all().remove(0);
-    let limits = served.solo.front().tunables().output_limits;
+    wire.check("PING", "+PONG\r\n").await;
+    let client = served.backend.front().clients.all().remove(0);
+    let limits = served.backend.front().tunables().output_limits;
     let piece = bytes::Bytes::from(vec![b'x'; 60_000]);
     let sent = (0..2000).take_while(|_| client.send(piece.clone(), &limits)).count();
     assert!(sent < 2000, "the limit holds");
-    until("the client is cut off", || served.solo.front().clients.is_empty()).await;
-    assert_eq!(served.solo.front().output_bytes(), 0);
-    assert!(wire.rest().await.len() <= 2000 * 60_000);
+    until("the client is cut off", || served.backend.front().clients.is_empty()).await;
+    assert_eq!(served.backend.front().output_bytes(), 0);
+    assert!(wire.read_to_end().await.len() <= 2000 * 60_000);
     served.stop().await;
 }
 
 #[tokio::test]
-async fn mail_is_bounded_without_any_setting() {
+async fn pushes_are_bounded_without_any_setting() {
     for waits in [false, true] {
-        let served = Served::new();
+        let served = TestServer::new();
         let mut wire = served.connect().await;
-        wire.ask("PING", "+PONG\r\n").await;
-        let clients = &served.solo.front().clients;
+        wire.check("PING", "+PONG\r\n").await;
+        let clients = &served.backend.front().clients;
         if waits {
             wire.send("BLPOP q 0\r\n").await;
             until("it waits", || clients.all()[0].is_blocked()).await;
         }
         let client = clients.all().remove(0);
-        let limits = served.solo.front().tunables().output_limits;
+        let limits = served.backend.front().tunables().output_limits;
         let piece = bytes::Bytes::from(vec![b'x'; 1 << 20]);
         let mut sent = 0;
         while sent < 2000 && client.send(piece.clone(), &limits) {
@@ -188,93 +188,93 @@ async fn mail_is_bounded_without_any_setting() {
         }
         assert!(sent < 1000, "{sent} MiB are kept for a client that does not read (waits: {waits})");
         until("the client is cut off", || clients.is_empty()).await;
-        assert_eq!(served.solo.front().output_bytes(), 0);
+        assert_eq!(served.backend.front().output_bytes(), 0);
         served.stop().await;
     }
 }
 
 #[tokio::test]
 async fn no_output_limit_is_too_low_for_a_status() {
-    let served = Served::new();
-    served.solo.configure(&[("client-output-buffer-limit", "normal 1 1 1")]);
+    let served = TestServer::new();
+    served.backend.configure(&[("client-output-buffer-limit", "normal 1 1 1")]);
     let mut wire = served.connect().await;
-    wire.ask("PING", "+PONG\r\n").await;
-    wire.ask("PING", "+PONG\r\n").await;
+    wire.check("PING", "+PONG\r\n").await;
+    wire.check("PING", "+PONG\r\n").await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn idle_clients_hold_no_buffers_and_end_by_the_timeout() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
     wire.send("GET a\r\n".repeat(500)).await;
     wire.expect(&"$-1\r\n".repeat(500)).await;
-    let client = served.solo.front().clients.all().remove(0);
+    let client = served.backend.front().clients.all().remove(0);
     let held =
         || [&client.input_bytes, &client.input_free_bytes, &client.room_bytes].map(|b| b.load(Relaxed));
     until("what it has needed is shown", || held()[2] > 0).await;
     until("all of it is given back", || held() == [0; 3]).await;
-    served.solo.configure(&[("timeout", "1")]);
+    served.backend.configure(&[("timeout", "1")]);
     // The next request lets the connection see the new timeout.
-    wire.ask("PING", "+PONG\r\n").await;
-    assert_eq!(wire.rest().await, "");
+    wire.check("PING", "+PONG\r\n").await;
+    assert_eq!(wire.read_to_end().await, "");
     served.stop().await;
 }
 
 #[tokio::test]
-async fn the_timeout_spares_whom_redis_spares() {
-    let served = Served::new();
-    served.solo.configure(&[("timeout", "1")]);
+async fn the_idle_timeout_exempts_monitors_and_blocked_clients() {
+    let served = TestServer::new();
+    served.backend.configure(&[("timeout", "1")]);
     let mut other = served.connect().await;
     let (mut monitor, mut waiting) = (served.connect().await, served.connect().await);
-    monitor.ask("MONITOR", "+OK\r\n").await;
+    monitor.check("MONITOR", "+OK\r\n").await;
     waiting.send("BLPOP q 0\r\n").await;
     // Longer than anybody may be idle, and than a connection takes to notice.
-    assert_eq!(other.rest().await, "");
+    assert_eq!(other.read_to_end().await, "");
     let mut idle = served.connect().await;
-    assert_eq!(idle.rest().await, "");
-    served.connect().await.ask("RPUSH q x", ":1\r\n").await;
+    assert_eq!(idle.read_to_end().await, "");
+    served.connect().await.check("RPUSH q x", ":1\r\n").await;
     waiting.expect("*2\r\n$1\r\nq\r\n$1\r\nx\r\n").await;
-    waiting.ask("PING", "+PONG\r\n").await;
+    waiting.check("PING", "+PONG\r\n").await;
     assert!(monitor.line().await.contains("BLPOP"));
     served.stop().await;
 }
 
 #[tokio::test]
-async fn a_stop_finishes_open_requests() {
-    let served = Served::new();
+async fn shutdown_finishes_in_flight_requests() {
+    let served = TestServer::new();
     let (mut idle, mut busy) = (served.connect().await, served.connect().await);
-    idle.ask("PING", "+PONG\r\n").await;
-    busy.ask("PING", "+PONG\r\n").await;
-    served.solo.hold();
+    idle.check("PING", "+PONG\r\n").await;
+    busy.check("PING", "+PONG\r\n").await;
+    served.backend.hold();
     busy.send("SET a 1\r\nGET a\r\n").await;
-    until("the request is under way", || served.solo.rounds().1 == 1).await;
+    until("the request is under way", || served.backend.rounds().1 == 1).await;
     let address = served.addresses[0];
-    let solo = Arc::clone(&served.solo);
+    let solo = Arc::clone(&served.backend);
     let stopping = tokio::spawn(served.stop());
-    assert_eq!(idle.rest().await, "");
+    assert_eq!(idle.read_to_end().await, "");
     let refused = tokio::net::TcpStream::connect(address).await;
     assert!(refused.is_err(), "nobody listens any more");
     solo.release();
-    assert_eq!(busy.rest().await, "+OK\r\n$1\r\n1\r\n");
+    assert_eq!(busy.read_to_end().await, "+OK\r\n$1\r\n1\r\n");
     within(stopping).await.expect("it stops");
 }
 
 #[tokio::test]
-async fn a_stop_does_not_wait_for_ever() {
+async fn shutdown_does_not_wait_forever() {
     let options = ListenerOptions { drain_max: Duration::from_millis(100), ..ListenerOptions::default() };
-    let served = Served::with(Arc::new(Solo::default()), &["127.0.0.1:0"], options);
+    let served = TestServer::with(Arc::new(InMemoryBackend::default()), &["127.0.0.1:0"], options);
     let mut busy = served.connect().await;
-    served.solo.hold();
+    served.backend.hold();
     busy.send("SET a 1\r\n").await;
-    until("the request is under way", || served.solo.rounds().1 == 1).await;
+    until("the request is under way", || served.backend.rounds().1 == 1).await;
     served.stop().await;
-    assert_eq!(busy.rest().await, "");
+    assert_eq!(busy.read_to_end().await, "");
 }
 
 #[tokio::test]
 async fn an_address_in_use_is_named() {
-    let served = Served::new();
+    let served = TestServer::new();
     let address = served.addresses[0];
     let error = Listener::bind(&[address], ListenerOptions::default()).expect_err("it is taken");
     assert!(error.to_string().contains(&address.to_string()), "{error}");
@@ -283,17 +283,18 @@ async fn an_address_in_use_is_named() {
 
 #[tokio::test]
 async fn several_addresses_are_served() {
-    let served = Served::with(Arc::default(), &["127.0.0.1:0", "127.0.0.2:0"], ListenerOptions::default());
+    let served =
+        TestServer::with(Arc::default(), &["127.0.0.1:0", "127.0.0.2:0"], ListenerOptions::default());
     for address in served.addresses.clone() {
         let stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
-        super::Wire { stream }.ask("PING", "+PONG\r\n").await;
+        super::TestClient { stream }.check("PING", "+PONG\r\n").await;
     }
     served.stop().await;
 }
 
 /// Thousands of clients that do nothing cost their tasks alone.
 #[test]
-fn a_connection_to_a_node_takes_little_room() {
+fn the_connection_future_is_small() {
     fn bytes_of<F>(_: impl Fn(Session<Node>, ReadHalf<'static>, WriteHalf<'static>, Stop) -> F) -> usize {
         size_of::<F>()
     }

@@ -1,15 +1,15 @@
 //! The listener over real sockets, with a node in memory behind it.
 
+mod blocked;
 mod limits;
 mod stream;
 mod tls;
-mod waiting;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::session::Solo;
+use quorate::session::InMemoryBackend;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -18,33 +18,33 @@ use tokio_util::sync::CancellationToken;
 use super::{Listener, ListenerOptions};
 
 /// Nothing here takes longer unless it hangs.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A listener at work.
-struct Served {
-    solo: Arc<Solo>,
+struct TestServer {
+    backend: Arc<InMemoryBackend>,
     addresses: Vec<SocketAddr>,
     shutdown: CancellationToken,
     task: JoinHandle<()>,
 }
 
-impl Served {
-    fn new() -> Served {
-        Served::with(Arc::default(), &["127.0.0.1:0"], ListenerOptions::default())
+impl TestServer {
+    fn new() -> TestServer {
+        TestServer::with(Arc::default(), &["127.0.0.1:0"], ListenerOptions::default())
     }
 
-    fn with(solo: Arc<Solo>, addresses: &[&str], options: ListenerOptions) -> Served {
+    fn with(backend: Arc<InMemoryBackend>, addresses: &[&str], options: ListenerOptions) -> TestServer {
         let addresses: Vec<SocketAddr> =
             addresses.iter().map(|address| address.parse().expect("an address")).collect();
         let listener = Listener::bind(&addresses, options).expect("a free port");
         let addresses = listener.addresses();
         let shutdown = CancellationToken::new();
-        let task = tokio::spawn(listener.serve(Arc::clone(&solo), shutdown.clone()));
-        Served { solo, addresses, shutdown, task }
+        let task = tokio::spawn(listener.serve(Arc::clone(&backend), shutdown.clone()));
+        TestServer { backend, addresses, shutdown, task }
     }
 
-    async fn connect(&self) -> Wire {
-        Wire { stream: TcpStream::connect(self.addresses[0]).await.expect("it listens") }
+    async fn connect(&self) -> TestClient {
+        TestClient { stream: TcpStream::connect(self.addresses[0]).await.expect("it listens") }
     }
 
     async fn stop(self) {
@@ -54,11 +54,11 @@ impl Served {
 }
 
 /// A client's end.
-struct Wire {
+struct TestClient {
     stream: TcpStream,
 }
 
-impl Wire {
+impl TestClient {
     async fn send(&mut self, bytes: impl AsRef<[u8]>) {
         within(self.stream.write_all(bytes.as_ref())).await.expect("the server reads");
     }
@@ -72,7 +72,7 @@ impl Wire {
     }
 
     /// Sends a line and reads the reply.
-    async fn ask(&mut self, line: &str, expected: &str) {
+    async fn check(&mut self, line: &str, expected: &str) {
         self.send(format!("{line}\r\n")).await;
         self.expect(expected).await;
     }
@@ -87,7 +87,7 @@ impl Wire {
     }
 
     /// Reads to the end of the connection.
-    async fn rest(&mut self) -> String {
+    async fn read_to_end(&mut self) -> String {
         let mut rest = Vec::new();
         // A connection that is cut off may end with an error; what came before counts.
         let _end = within(self.stream.read_to_end(&mut rest)).await;
@@ -96,14 +96,14 @@ impl Wire {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not hang")
+    tokio::time::timeout(TEST_TIMEOUT, future).await.expect("it does not hang")
 }
 
 /// Waits until a condition holds.
 async fn until(what: &str, condition: impl Fn() -> bool) {
     let start = std::time::Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "never: {what}");
+        assert!(start.elapsed() < TEST_TIMEOUT, "never: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

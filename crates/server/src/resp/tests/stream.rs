@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate::session::{Backend, Solo};
+use quorate::session::{Backend, InMemoryBackend};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::super::ListenerOptions;
-use super::{Served, encoded, until, within};
+use super::{TestServer, encoded, until, within};
 
 #[tokio::test]
 async fn inline_and_arrays_are_served() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
-    wire.ask("PING", "+PONG\r\n").await;
-    wire.ask("set \"a key\" 'a value'", "+OK\r\n").await;
+    wire.check("PING", "+PONG\r\n").await;
+    wire.check("set \"a key\" 'a value'", "+OK\r\n").await;
     wire.send(encoded(&["GET", "a key"])).await;
     wire.expect("$7\r\na value\r\n").await;
     wire.send("\r\n*0\r\n*-1\r\nPING\r\n").await;
@@ -24,7 +24,7 @@ async fn inline_and_arrays_are_served() {
 
 #[tokio::test]
 async fn a_pipeline_may_be_split_anywhere() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut pipeline = encoded(&["SET", "k", "some value"]);
     pipeline.extend(b"GET k\r\n");
     pipeline.extend(encoded(&["APPEND", "k", "!"]));
@@ -46,34 +46,34 @@ async fn a_pipeline_may_be_split_anywhere() {
 
 #[tokio::test]
 async fn a_half_closed_client_gets_its_replies() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
     wire.send("SET a 1\r\nGET a\r\nGET ").await;
     wire.stream.shutdown().await.expect("it is open");
-    assert_eq!(wire.rest().await, "+OK\r\n$1\r\n1\r\n");
-    until("the client is gone", || served.solo.front().clients.is_empty()).await;
+    assert_eq!(wire.read_to_end().await, "+OK\r\n$1\r\n1\r\n");
+    until("the client is gone", || served.backend.front().clients.is_empty()).await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn quit_answers_and_closes() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
     wire.send("SET a 1\r\nQUIT\r\nSET a 2\r\n").await;
-    assert_eq!(wire.rest().await, "+OK\r\n+OK\r\n");
-    served.connect().await.ask("GET a", "$1\r\n1\r\n").await;
+    assert_eq!(wire.read_to_end().await, "+OK\r\n+OK\r\n");
+    served.connect().await.check("GET a", "$1\r\n1\r\n").await;
     served.stop().await;
 }
 
 #[tokio::test]
-async fn who_has_quit_counts_no_more_whenever_it_closes() {
-    let served = Served::new();
+async fn a_client_is_unregistered_before_quit_closes_it() {
+    let served = TestServer::new();
     let mut other = served.connect().await;
     // Many, as the one that quits runs beside the one that asks.
     for _ in 0..100 {
         let mut wire = served.connect().await;
         wire.send("HELLO 3\r\nCLIENT TRACKING on\r\nMONITOR\r\nQUIT\r\n").await;
-        assert!(wire.rest().await.ends_with("+OK\r\n"));
+        assert!(wire.read_to_end().await.ends_with("+OK\r\n"));
         other.send("INFO clients\r\n").await;
         let mut tracking = String::new();
         loop {
@@ -86,13 +86,13 @@ async fn who_has_quit_counts_no_more_whenever_it_closes() {
         }
         assert_eq!((tracking.as_str(), other.line().await.as_str()), ("0\r\n", "\r\n"));
     }
-    until("only the other is left", || served.solo.front().clients.len() == 1).await;
+    until("only the other is left", || served.backend.front().clients.len() == 1).await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_broken_stream_is_answered_and_closed() {
-    let served = Served::new();
+    let served = TestServer::new();
     for (bytes, error) in [
         ("*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n", "expected '$', got 'f'"),
         ("*x\r\n", "invalid multibulk length"),
@@ -102,17 +102,17 @@ async fn a_broken_stream_is_answered_and_closed() {
     ] {
         let mut wire = served.connect().await;
         wire.send(format!("PING\r\n{bytes}PING\r\n")).await;
-        assert_eq!(wire.rest().await, format!("+PONG\r\n-ERR Protocol error: {error}\r\n"));
+        assert_eq!(wire.read_to_end().await, format!("+PONG\r\n-ERR Protocol error: {error}\r\n"));
     }
     let mut wire = served.connect().await;
     wire.send(vec![b'x'; 100_000]).await;
-    assert_eq!(wire.rest().await, "-ERR Protocol error: too big inline request\r\n");
+    assert_eq!(wire.read_to_end().await, "-ERR Protocol error: too big inline request\r\n");
     served.stop().await;
 }
 
 #[tokio::test]
 async fn replies_can_be_switched_off() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
     wire.send("CLIENT REPLY OFF\r\nPING\r\nSET a 1\r\nCLIENT REPLY ON\r\n").await;
     wire.expect("+OK\r\n").await;
@@ -123,10 +123,10 @@ async fn replies_can_be_switched_off() {
 
 #[tokio::test]
 async fn a_client_that_writes_all_before_it_reads_is_served() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut wire = served.connect().await;
     let value = "v".repeat(1000);
-    wire.ask(&format!("SET k {value}"), "+OK\r\n").await;
+    wire.check(&format!("SET k {value}"), "+OK\r\n").await;
     // Replies of 30 MB, far more than the sockets' buffers take.
     let rounds = 30_000;
     let request = encoded(&["GET", "k"]);
@@ -136,13 +136,13 @@ async fn a_client_that_writes_all_before_it_reads_is_served() {
     within(wire.stream.read_exact(&mut got)).await.expect("all replies come");
     assert!(got == expected);
     expected.clear();
-    until("nothing waits", || served.solo.front().output_bytes() == 0).await;
+    until("nothing waits", || served.backend.front().output_bytes() == 0).await;
     served.stop().await;
 }
 
 #[tokio::test]
 async fn requests_of_many_clients_are_kept_apart() {
-    let served = Served::new();
+    let served = TestServer::new();
     let mut tasks = Vec::new();
     for client in 0..20 {
         let mut wire = served.connect().await;
@@ -163,41 +163,41 @@ async fn requests_of_many_clients_are_kept_apart() {
 
 #[tokio::test]
 async fn killed_clients_are_closed_at_once() {
-    let served = Served::new();
+    let served = TestServer::new();
     let (mut one, mut two) = (served.connect().await, served.connect().await);
-    one.ask("CLIENT ID", ":1\r\n").await;
-    two.ask("CLIENT ID", ":2\r\n").await;
-    one.ask("CLIENT KILL ID 2", ":1\r\n").await;
-    assert_eq!(two.rest().await, "");
-    one.ask("CLIENT KILL ID 1 SKIPME no", ":1\r\n").await;
-    assert_eq!(one.rest().await, "");
+    one.check("CLIENT ID", ":1\r\n").await;
+    two.check("CLIENT ID", ":2\r\n").await;
+    one.check("CLIENT KILL ID 2", ":1\r\n").await;
+    assert_eq!(two.read_to_end().await, "");
+    one.check("CLIENT KILL ID 1 SKIPME no", ":1\r\n").await;
+    assert_eq!(one.read_to_end().await, "");
     drop((one, two));
-    until("they are gone", || served.solo.front().clients.is_empty()).await;
+    until("they are gone", || served.backend.front().clients.is_empty()).await;
     // Even while a request is under way.
     let (mut one, mut three) = (served.connect().await, served.connect().await);
-    one.ask("PING", "+PONG\r\n").await;
-    served.solo.hold();
+    one.check("PING", "+PONG\r\n").await;
+    served.backend.hold();
     three.send("SET a 1\r\n").await;
-    until("the request is under way", || served.solo.rounds().1 == 1).await;
-    one.ask("CLIENT KILL TYPE normal", ":1\r\n").await;
-    assert_eq!(three.rest().await, "");
-    served.solo.release();
+    until("the request is under way", || served.backend.rounds().1 == 1).await;
+    one.check("CLIENT KILL TYPE normal", ":1\r\n").await;
+    assert_eq!(three.read_to_end().await, "");
+    served.backend.release();
     served.stop().await;
 }
 
 #[tokio::test]
 async fn a_paused_client_waits_and_others_can_end_it() {
-    let served = Served::new();
+    let served = TestServer::new();
     let (mut one, mut two) = (served.connect().await, served.connect().await);
     let start = Instant::now();
-    one.ask("CLIENT PAUSE 200 WRITE", "+OK\r\n").await;
+    one.check("CLIENT PAUSE 200 WRITE", "+OK\r\n").await;
     two.send("GET a\r\nSET a 1\r\nGET a\r\n").await;
     two.expect("$-1\r\n").await;
     two.expect("+OK\r\n$1\r\n1\r\n").await;
     assert!(start.elapsed() >= Duration::from_millis(200));
-    one.ask("CLIENT PAUSE 100000 WRITE", "+OK\r\n").await;
+    one.check("CLIENT PAUSE 100000 WRITE", "+OK\r\n").await;
     two.send("SET a 2\r\n").await;
-    one.ask("CLIENT UNPAUSE", "+OK\r\n").await;
+    one.check("CLIENT UNPAUSE", "+OK\r\n").await;
     two.expect("+OK\r\n").await;
     served.stop().await;
 }
@@ -207,7 +207,7 @@ async fn a_unix_socket_is_served_and_removed() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("redis.sock");
     let options = ListenerOptions { unix_socket: Some(path.clone()), ..ListenerOptions::default() };
-    let served = Served::with(Arc::new(Solo::default()), &[], options);
+    let served = TestServer::with(Arc::new(InMemoryBackend::default()), &[], options);
     let mut stream = tokio::net::UnixStream::connect(&path).await.expect("it listens");
     stream.write_all(b"PING\r\nCLIENT INFO\r\n").await.expect("it reads");
     let mut got = vec![0; 400];

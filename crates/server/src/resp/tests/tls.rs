@@ -9,16 +9,16 @@ use quorate_tls::{
 
 use super::*;
 
-struct Secure {
-    served: Served,
+struct TlsServer {
+    served: TestServer,
     server: Arc<Server>,
     client: Client,
     address: SocketAddr,
 }
 
-fn serve(folder: &Path, ca: &Authority) -> Secure {
-    let ca_file = ca.write(folder, "ca");
-    let (cert, key) = ca.issue(folder, "server", &["localhost"], Valid::Now);
+fn serve(dir: &Path, ca: &Authority) -> TlsServer {
+    let ca_file = ca.write(dir, "ca");
+    let (cert, key) = ca.issue(dir, "server", &["localhost"], Valid::Now);
     let options = ServerOptions {
         name: "clients",
         files: Files { cert, key, ca: None },
@@ -31,14 +31,14 @@ fn serve(folder: &Path, ca: &Authority) -> Secure {
     let addresses = ["127.0.0.1:0".parse().expect("an address")];
     let listener = Listener::bind(&addresses, options).expect("free ports");
     let (addresses, address) = (listener.addresses(), listener.tls_addresses()[0]);
-    let (solo, shutdown) = (Arc::<Solo>::default(), CancellationToken::new());
+    let (solo, shutdown) = (Arc::<InMemoryBackend>::default(), CancellationToken::new());
     let task = tokio::spawn(listener.serve(Arc::clone(&solo), shutdown.clone()));
-    let served = Served { solo, addresses, shutdown, task };
+    let served = TestServer { backend: solo, addresses, shutdown, task };
     let client = Client::load(&ClientOptions { ca: Some(ca_file), certificate: None }).expect("good files");
-    Secure { served, server, client, address }
+    TlsServer { served, server, client, address }
 }
 
-impl Secure {
+impl TlsServer {
     async fn try_connect(&self, host: &str) -> std::io::Result<Stream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         within(self.client.connect(host, stream)).await
@@ -104,10 +104,10 @@ async fn certificates_are_renewed_while_clients_stay() {
 }
 
 #[tokio::test]
-async fn the_wrong_port_says_so() {
+async fn a_client_on_the_wrong_port_gets_an_explanation() {
     let folder = tempfile::tempdir().expect("a folder");
     let secure = serve(folder.path(), &Authority::new("ours"));
-    let mut plain = Wire { stream: TcpStream::connect(secure.address).await.expect("it listens") };
+    let mut plain = TestClient { stream: TcpStream::connect(secure.address).await.expect("it listens") };
     plain.send("PING\r\n").await;
     plain.expect("-ERR this port takes connections with TLS only\r\n").await;
 
@@ -119,7 +119,7 @@ async fn the_wrong_port_says_so() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_shakes_hands_does_not_hold_up_the_stop() {
+async fn a_stalled_handshake_does_not_delay_shutdown() {
     let folder = tempfile::tempdir().expect("a folder");
     let secure = serve(folder.path(), &Authority::new("ours"));
     let mut silent = TcpStream::connect(secure.address).await.expect("it listens");

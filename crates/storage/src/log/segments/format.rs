@@ -86,19 +86,19 @@ impl SegmentHeader {
     }
 
     pub(super) fn decode(file: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let damaged = |reason: &str| Error::corrupt(file, 0, reason);
+        let corrupt = |reason: &str| Error::corrupt(file, 0, reason);
         let (Some(head), Some(crc)) = (bytes.get(..60), u32_at(bytes, 60)) else {
-            return Err(damaged("the segment header is truncated"));
+            return Err(corrupt("the segment header is truncated"));
         };
         if !head.starts_with(MAGIC) {
-            return Err(damaged("this is not a log segment"));
+            return Err(corrupt("this is not a log segment"));
         }
         if crc32c(head) != crc {
-            return Err(damaged("the segment header has a wrong checksum"));
+            return Err(corrupt("the segment header has a wrong checksum"));
         }
         let fields = (u32_at(head, 8), u32_at(head, 12), u64_at(head, 16), u64_at(head, 24));
         let (Some(version), Some(salt), Some(number), Some(file_bytes)) = fields else {
-            return Err(damaged("the segment header is truncated"));
+            return Err(corrupt("the segment header is truncated"));
         };
         if version != FORMAT_VERSION {
             return Err(Error::Version { file: file.into(), found: version, supported: FORMAT_VERSION });
@@ -273,12 +273,12 @@ impl RecordHeader {
 
 /// A record whose checksum is right.
 #[derive(Clone, Debug)]
-pub(super) struct Parsed {
+pub(super) struct VerifiedRecord {
     kind: u8,
     body: Range<usize>,
 }
 
-impl Parsed {
+impl VerifiedRecord {
     /// The record at `offset`, if there is a whole and right one of this segment.
     pub(super) fn at(bytes: &[u8], offset: usize, salt: u32) -> Option<Self> {
         let header = RecordHeader::decode(bytes.get(offset..)?).filter(|header| header.salt == salt)?;

@@ -9,7 +9,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::format::Parsed;
+use super::format::VerifiedRecord;
 use crate::{
     disk::File,
     error::Error,
@@ -93,11 +93,11 @@ impl Index {
     }
 
     /// What to read for the first entries of `range`: one piece of one segment.
-    fn plan(&self, range: &Range<u64>, bytes_max: usize) -> Option<Plan> {
+    fn plan(&self, range: &Range<u64>, bytes_max: usize) -> Option<ReadPlan> {
         let segment = self.segments.iter().find(|segment| segment.entries().contains(&range.start))?;
         let start = segment.offset_of(range.start)?;
         let stop = range.end.min(segment.entries().end);
-        let mut plan = Plan {
+        let mut plan = ReadPlan {
             number: segment.number,
             path: segment.path.clone(),
             file: Arc::clone(&segment.file),
@@ -119,7 +119,7 @@ impl Index {
     }
 }
 
-struct Plan {
+struct ReadPlan {
     number: u64,
     path: String,
     file: Arc<dyn File>,
@@ -130,7 +130,7 @@ struct Plan {
     offsets: Vec<u64>,
 }
 
-impl Plan {
+impl ReadPlan {
     fn read(&self, first: u64) -> Result<Vec<Entry>, Error> {
         let io = |error| Error::io("read", self.path.as_str(), error);
         let length = usize::try_from(self.end - self.start).map_err(|_| {
@@ -142,18 +142,18 @@ impl Plan {
         let bytes = Bytes::from(buffer);
         let mut entries = Vec::with_capacity(self.offsets.len());
         for (index, offset) in (first..).zip(&self.offsets) {
-            let damaged = || {
+            let corrupt = || {
                 Error::corrupt(
                     self.path.as_str(),
                     self.start + offset,
                     format!("entry {index} is not at its indexed position"),
                 )
             };
-            let position = usize::try_from(*offset).map_err(|_| damaged())?;
-            let parsed = Parsed::at(&bytes, position, self.salt).ok_or_else(damaged)?;
+            let position = usize::try_from(*offset).map_err(|_| corrupt())?;
+            let parsed = VerifiedRecord::at(&bytes, position, self.salt).ok_or_else(corrupt)?;
             match parsed.decode(&bytes, &self.path, self.start)? {
                 Record::Entry(entry) if entry.id.index == index => entries.push(entry),
-                _ => return Err(damaged()),
+                _ => return Err(corrupt()),
             }
         }
         Ok(entries)

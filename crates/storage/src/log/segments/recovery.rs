@@ -16,7 +16,7 @@ use parking_lot::RwLock;
 use quorate_mutations::Mutation;
 
 use super::{
-    FOLDER,
+    DIR,
     format::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES},
     index::{Index, Segment, SegmentReader},
     scanner::{BUFFER_BYTES, Scanned, Scanner},
@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The segments as found, and what to go on with.
-pub(super) struct Found {
+pub(super) struct RecoveredSegments {
     pub(super) index: Index,
     pub(super) recovery: Recovery,
     /// Number of the last whole group.
@@ -63,21 +63,21 @@ fn strays_and_chain(names: &[String]) -> (Vec<u64>, Vec<u64>) {
 
 /// Reads the log as [`recover`] does, up to any corruption, and writes nothing.
 pub(in crate::log) fn inspect(disk: &dyn Disk) -> Result<Inspection, Error> {
-    let (_, chain) = strays_and_chain(&disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))?);
+    let (_, chain) = strays_and_chain(&disk.list(DIR).map_err(|error| Error::io("list", DIR, error))?);
     let mut replay = Replay::new(&chain);
-    let damage = match replay.run(disk, &chain).and_then(|()| replay.check_beginning(&chain)) {
+    let corruption = match replay.run(disk, &chain).and_then(|()| replay.check_beginning(&chain)) {
         Ok(()) => None,
         Err(error @ Error::Corrupt { .. }) => Some(error),
         Err(error) => return Err(error),
     };
     let reader = Arc::new(SegmentReader { index: Arc::new(RwLock::new(replay.index)) });
-    Ok(Inspection { recovery: replay.recovery, reader, corrupt_tail: replay.corrupt_tail, damage })
+    Ok(Inspection { recovery: replay.recovery, reader, corrupt_tail: replay.corrupt_tail, corruption })
 }
 
-pub(super) fn recover(disk: &dyn Disk) -> Result<Found, Error> {
-    let names = disk.list(FOLDER).map_err(|error| Error::io("list", FOLDER, error))?;
+pub(super) fn recover(disk: &dyn Disk) -> Result<RecoveredSegments, Error> {
+    let names = disk.list(DIR).map_err(|error| Error::io("list", DIR, error))?;
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
-        let path = format!("{FOLDER}/{name}");
+        let path = format!("{DIR}/{name}");
         disk.remove(&path).map_err(|error| Error::io("remove", path, error))?;
     }
     let (strays, chain) = strays_and_chain(&names);
@@ -147,7 +147,7 @@ impl Replay {
             if let Some(mut following) = next.take() {
                 let first = following.record_at(SEGMENT_HEADER_BYTES)?;
                 if first.is_some_and(|first| first.header.group == self.next_group()) {
-                    self.refuse_later_records(&mut current, end.offset, &end)?;
+                    self.reject_later_records(&mut current, end.offset, &end)?;
                     current = following;
                     continue;
                 }
@@ -230,7 +230,7 @@ impl Replay {
 
     /// Fails if a record of a group after the next one lies at or beyond `start`. Returns where the records of the next
     /// group end.
-    fn refuse_later_records(&self, scanner: &mut Scanner, start: u64, end: &End) -> Result<u64, Error> {
+    fn reject_later_records(&self, scanner: &mut Scanner, start: u64, end: &End) -> Result<u64, Error> {
         let (mut at, mut last) = (start, start);
         while let Some(record) = scanner.next_record(at)? {
             // With no group known there is nothing that could be torn.
@@ -256,7 +256,7 @@ impl Replay {
     /// The log ends at `start` of this segment, or in an earlier one. Makes sure that nothing durable follows, tells a
     /// corrupt group from a torn one, and notes what to wipe.
     fn check_tail(&mut self, scanner: &mut Scanner, start: u64, end: &End) -> Result<(), Error> {
-        let mut wipe_end = self.refuse_later_records(scanner, start, end)?;
+        let mut wipe_end = self.reject_later_records(scanner, start, end)?;
         if !scanner.is_recycled()? {
             // The next torn write here is recognised by the zeros that it leaves.
             wipe_end = scanner.used_end(wipe_end..u64::MAX)?;
@@ -286,9 +286,9 @@ impl Replay {
         Ok(())
     }
 
-    fn finish(mut self, disk: &dyn Disk) -> Result<Found, Error> {
+    fn finish(mut self, disk: &dyn Disk) -> Result<RecoveredSegments, Error> {
         if let Some((number, group)) = self.last_group {
-            write_again(disk, number, group)?;
+            rewrite_group(disk, number, group)?;
         }
         if let Some(CorruptTail { file, offset, .. }) = &self.corrupt_tail {
             tracing::error!(
@@ -299,7 +299,7 @@ impl Replay {
         }
         CorruptTail::update(disk, self.corrupt_tail, self.recovery.view.last(), self.recovery.vote)?;
         if !self.index.segments.is_empty() {
-            disk.sync_dir(FOLDER).map_err(|error| Error::io("sync", FOLDER, error))?;
+            disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))?;
         }
         for wipe in &self.wipes {
             wipe.run()?;
@@ -313,7 +313,7 @@ impl Replay {
         }
         self.recovery.is_new = self.index.segments.is_empty();
         let retired = self.index.take_empty(self.purge_segment);
-        Ok(Found {
+        Ok(RecoveredSegments {
             index: self.index,
             recovery: self.recovery,
             group: self.group.unwrap_or(0),
@@ -324,7 +324,7 @@ impl Replay {
 }
 
 /// Makes a group durable. A sync alone would not: after one that failed, the kernel takes its pages for written.
-fn write_again(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
+fn rewrite_group(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
     let mut scanner = Scanner::open(disk, number)?;
     let segment = scanner.segment.clone();
     let io = |error| Error::io("write and fsync", segment.path.as_str(), error);

@@ -16,7 +16,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{
-    format::{ENTRY_HEADER_BYTES, Parsed, RECORD_HEADER_BYTES, RecordHeader},
+    format::{ENTRY_HEADER_BYTES, RECORD_HEADER_BYTES, RecordHeader, VerifiedRecord},
     scanner::Scanner,
 };
 use crate::{
@@ -51,7 +51,7 @@ pub(super) struct Tail<'a> {
 }
 
 /// Bytes of the group that are not a valid record.
-struct Damage {
+struct InvalidRange {
     range: Range<u64>,
     /// The range is known to be exactly one record.
     is_one_record: bool,
@@ -78,20 +78,20 @@ impl Tail<'_> {
                     if valid.header.is_last_of_group { self.scanner.segment.file_bytes } else { valid.end() };
                 valid.decode(&self.scanner.segment.path).ok()
             } else {
-                let Some(damage) = self.damage_at(at)? else { break };
-                if first.is_none() && self.may_be_torn(&damage)? {
+                let Some(invalid) = self.invalid_range_at(at)? else { break };
+                if first.is_none() && self.may_be_torn(&invalid)? {
                     break;
                 }
                 first.get_or_insert(at);
-                at = damage.range.end;
+                at = invalid.range.end;
                 // Entries are accepted only from the leader of the saved vote, and are never newer than that leader.
-                if let Some(more) = damage.entries_max().checked_sub(1) {
+                if let Some(more) = invalid.entries_max().checked_sub(1) {
                     let leader =
                         vote.map(|vote| vote.leader).max(last.map(|last| last.leader)).unwrap_or_default();
                     let next = last.map_or(0, |last| last.index.saturating_add(1));
                     last = Some(LogId { leader, index: next.saturating_add(more) });
                 }
-                self.corrected_vote(&damage)?
+                self.corrected_vote(&invalid)?
             };
             match record {
                 Some(Record::Entry(entry)) => last = Some(entry.id),
@@ -104,18 +104,18 @@ impl Tail<'_> {
     }
 
     /// The extent of the invalid record at `at`; `None` if nothing suggests that one was written there.
-    fn damage_at(&mut self, at: u64) -> Result<Option<Damage>, Error> {
+    fn invalid_range_at(&mut self, at: u64) -> Result<Option<InvalidRange>, Error> {
         let Some(mut header) = self.scanner.header_at(at)? else { return Ok(None) };
         let (has_salt, has_group) = (header.salt == self.scanner.segment.salt, header.group == self.group);
         let flip = if has_salt || has_group { self.find_flip(at, &mut header)? } else { None };
         let claimed_end = at + header.record_bytes();
-        let follower = self.scanner.next_record(at + 8)?.filter(|next| next.header.group == self.group);
-        let limit = follower.map_or(self.scanner.segment.file_bytes, |next| next.start);
+        let next_valid = self.scanner.next_record(at + 8)?.filter(|next| next.header.group == self.group);
+        let limit = next_valid.map_or(self.scanner.segment.file_bytes, |next| next.start);
         let is_ours = has_salt && has_group;
         let is_one_record = (is_ours || flip.is_some()) && claimed_end <= limit;
         let end = if is_one_record {
             claimed_end
-        } else if follower.is_some() {
+        } else if next_valid.is_some() {
             limit
         } else {
             let used_end = self.scanner.used_end(at..limit)?.next_multiple_of(8);
@@ -129,25 +129,25 @@ impl Tail<'_> {
                 return Ok(None);
             }
         };
-        Ok(Some(Damage {
+        Ok(Some(InvalidRange {
             range: at..end,
             is_one_record,
-            is_followed: follower.is_some() && end == limit,
+            is_followed: next_valid.is_some() && end == limit,
             flip,
         }))
     }
 
     /// Whether a write that was interrupted can have left this damage.
-    fn may_be_torn(&mut self, damage: &Damage) -> Result<bool, Error> {
-        let Range { start, end } = damage.range;
+    fn may_be_torn(&mut self, invalid: &InvalidRange) -> Result<bool, Error> {
+        let Range { start, end } = invalid.range;
         let is_recycled = self.scanner.is_recycled()?;
-        let follower_proves = |sector: &Range<u64>| damage.is_followed && sector.contains(&(end + 8));
-        if let Some((offset, _)) = damage.flip {
+        let next_record_proves = |sector: &Range<u64>| invalid.is_followed && sector.contains(&(end + 8));
+        if let Some((offset, _)) = invalid.flip {
             let sector = sector_of(offset);
             let piece = sector.start.max(start)..sector.end.min(end);
             let is_distinct = !is_recycled || piece.end - piece.start >= DISTINCT_BYTES_MIN;
             let is_written = sector.contains(&(start + 8))
-                || follower_proves(&sector)
+                || next_record_proves(&sector)
                 || (is_distinct && self.scanner.used_end(piece.clone())? > piece.start);
             if is_written {
                 return Ok(false);
@@ -158,7 +158,7 @@ impl Tail<'_> {
             let (salt, group) = (self.scanner.segment.salt, self.group);
             let is_ours =
                 self.scanner.header_at(start)?.is_some_and(|it| it.salt == salt && it.group == group);
-            if is_ours || follower_proves(&sector) {
+            if is_ours || next_record_proves(&sector) {
                 return Ok(false);
             }
         }
@@ -204,20 +204,22 @@ impl Tail<'_> {
     }
 
     /// The vote in a record with one wrong byte. Adopting a vote that was never given is safe; forgetting one is not.
-    fn corrected_vote(&mut self, damage: &Damage) -> Result<Option<Record>, Error> {
-        let Some((offset, mask)) = damage.flip.filter(|_| damage.entries_max() == 0) else { return Ok(None) };
-        let mut bytes = self.scanner.bytes(damage.range.clone())?.to_vec();
-        if let Some(byte) = bytes.get_mut((offset - damage.range.start) as usize) {
+    fn corrected_vote(&mut self, invalid: &InvalidRange) -> Result<Option<Record>, Error> {
+        let Some((offset, mask)) = invalid.flip.filter(|_| invalid.entries_max() == 0) else {
+            return Ok(None);
+        };
+        let mut bytes = self.scanner.bytes(invalid.range.clone())?.to_vec();
+        if let Some(byte) = bytes.get_mut((offset - invalid.range.start) as usize) {
             *byte ^= mask;
         }
         let bytes = Bytes::from(bytes);
-        let record =
-            Parsed::at(&bytes, 0, self.scanner.segment.salt).and_then(|it| it.decode(&bytes, "", 0).ok());
+        let record = VerifiedRecord::at(&bytes, 0, self.scanner.segment.salt)
+            .and_then(|it| it.decode(&bytes, "", 0).ok());
         Ok(record.filter(|record| matches!(record, Record::Vote(_))))
     }
 }
 
-impl Damage {
+impl InvalidRange {
     /// How many entries it can hold.
     fn entries_max(&self) -> u64 {
         let bytes = self.range.end - self.range.start;

@@ -37,13 +37,13 @@ pub(super) struct SledSpace {
 
 /// The free space at one moment.
 #[derive(Clone, Copy)]
-pub(super) struct Free {
+pub(super) struct FreeSpace {
     pub(super) total: u64,
     /// Without the reserve.
     pub(super) unreserved: u64,
 }
 
-impl Free {
+impl FreeSpace {
     /// Bytes of entries that fit.
     pub(super) fn writable(self) -> u64 {
         self.unreserved.saturating_sub(SLACK_BYTES) / AMPLIFICATION
@@ -55,13 +55,13 @@ impl SledSpace {
         Self { disk, reserved_bytes: AtomicU64::new(0) }
     }
 
-    pub(super) fn free(&self) -> Result<Free, Error> {
-        self.measure().map_err(|error| Error::io("measure", super::FOLDER, error))
+    pub(super) fn free(&self) -> Result<FreeSpace, Error> {
+        self.measure().map_err(|error| Error::io("measure", super::DIR, error))
     }
 
-    fn measure(&self) -> io::Result<Free> {
+    fn measure(&self) -> io::Result<FreeSpace> {
         let total = self.disk.free_bytes()?;
-        Ok(Free { total, unreserved: total.saturating_sub(self.reserved_bytes.load(Relaxed)) })
+        Ok(FreeSpace { total, unreserved: total.saturating_sub(self.reserved_bytes.load(Relaxed)) })
     }
 
     /// Creates the ballast file. Whether it exists now.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_history::{Action, Anomaly, History, Kind};
+use quorate_history::{Action, Anomaly, AnomalyKind, History};
 
 use super::Look;
 use crate::run::DRIFT;
@@ -31,13 +31,15 @@ impl Time {
     /// Whether a key has ended early in the one way that is allowed: it was set while the agreed time was behind, most of
     /// the nodes have started anew since, and it has lost no more than the time was behind.
     pub(crate) fn explains(&self, anomaly: &Anomaly, history: &History, nodes: u32) -> bool {
-        let (Kind::Early | Kind::HeldByTwo, [set, gone]) = (anomaly.kind, &anomaly.operations[..]) else {
+        let (AnomalyKind::Early | AnomalyKind::HeldByTwo, [set, gone]) =
+            (anomaly.kind, &anomaly.operations[..])
+        else {
             return false;
         };
         let (set, gone) = (&history.operations[*set], &history.operations[*gone]);
         let (Action::Lend { ttl_ms, .. } | Action::Acquire { ttl_ms, .. }) = set.action else { return false };
         let [called, over, seen] =
-            [set.called, set.over(), gone.over()].map(|micros| u128::from(micros / 1_000));
+            [set.called, set.completed(), gone.completed()].map(|micros| u128::from(micros / 1_000));
         let Some((_, stamp)) = self.latest.range(..=over).next_back() else { return false };
         let behind = EPOCH + over as i64 - stamp;
         let lost = (ttl_ms - ttl_ms / DRIFT) as i64 - (seen - called) as i64;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_chaos::{Line, Trouble};
+use quorate_chaos::{RequestError, Transport};
 use tokio::time::sleep;
 
 use crate::clients::{SimLine, connect};
@@ -70,11 +70,13 @@ impl Client {
             self.enter(State::Waiting { node, command: words[0].to_owned(), since, last_error });
             last_error = match self.attempt(words).await {
                 Ok(()) => break Ok(()),
-                Err(Trouble::Refused(text)) if final_errors.iter().any(|code| text.starts_with(code)) => {
+                Err(RequestError::Rejected(text))
+                    if final_errors.iter().any(|code| text.starts_with(code)) =>
+                {
                     break Err(text);
                 }
-                Err(Trouble::Refused(text)) => text,
-                Err(Trouble::Lost(error)) => error.to_string(),
+                Err(RequestError::Rejected(text)) => text,
+                Err(RequestError::Lost(error)) => error.to_string(),
             };
             sleep(RETRY_BACKOFF).await;
         };
@@ -87,7 +89,7 @@ impl Client {
         self.request(words, &[]).await.expect("no error is final");
     }
 
-    async fn attempt(&mut self, words: &[&str]) -> Result<(), Trouble> {
+    async fn attempt(&mut self, words: &[&str]) -> Result<(), RequestError> {
         let mut line = match self.line.take() {
             Some(line) => line,
             None => connect(self.node).await?,

@@ -56,7 +56,7 @@ impl Run {
         let (path, start) =
             found.ok_or(format!("an acknowledged write is not on the disk of node {number}"))?;
         let offset = start + scenario.seeds.below(MARKER.len() as u64) as usize;
-        host.disk.damage(&path, offset, 1 << scenario.seeds.below(8));
+        host.disk.corrupt(&path, offset, 1 << scenario.seeds.below(8));
         // Where another record has followed, the node does not start, and its operator replaces the disk.
         host.has_forgotten = true;
         host.is_decayed.store(true, Ordering::Relaxed);

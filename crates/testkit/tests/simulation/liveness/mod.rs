@@ -72,7 +72,7 @@ impl Run {
         while self.repairs.iter().any(|(at, _)| *at < FOREVER) {
             self.step()?;
         }
-        majority.iter().for_each(|number| self.hosts[number].disk.calm());
+        majority.iter().for_each(|number| self.hosts[number].disk.clear_faults());
 
         let may_fail_over = !is_calm || !minority.is_empty() || scenario.theme == Theme::CorruptRecord;
         self.require_progress(

@@ -1,0 +1,126 @@
+//! What is read once the faults are over: whether all that was acknowledged is there.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use quorate_history::{Action, KeyOp, Operation, Outcome, Reply, Step};
+
+use crate::Run;
+use crate::client::{Client, now_or_panic};
+use crate::generator::Workload;
+
+/// What a client without an answer was given may be held for so long.
+const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
+/// Each read is tried so often: the reader finds another server if one refuses.
+const TRIES_MAX: usize = 5;
+
+/// Somebody who can ask, and notes what came of it.
+pub trait RecordingClient {
+    /// Asks, and gives the reply, if there is one that is no error.
+    fn perform(&mut self, action: Action) -> impl Future<Output = Option<Reply>>;
+}
+
+/// Reads everything that the operations were about, and adds that to them.
+pub(crate) fn read(run: &Run, number: u32, mut operations: Vec<Operation>) -> Vec<Operation> {
+    let mut client = Client::new(run, number, &run.final_reads_done);
+    if let Some(gave_up) = last_unanswered_wait(&operations) {
+        let until = Duration::from_micros(gave_up) + PENDING_DELIVERY_MAX;
+        thread::sleep(until.saturating_sub(run.elapsed()));
+    }
+    now_or_panic(read_all(&mut client, &operations));
+    if run.options.workloads.contains(&Workload::Messages) {
+        // A subscriber that hears this one should have heard all before it.
+        let (channel, message) = (run.shared.channel(), run.shared.unique());
+        now_or_panic(perform_with_retries(&mut client, &Action::Publish { channel, message }));
+        thread::sleep(Duration::from_millis(500));
+    }
+    operations.extend(client.into_operations());
+    operations
+}
+
+/// Reads everything that the operations were about: what was acknowledged is there, or the checkers find that it is not.
+/// What clients without an answer were given should be back by now.
+pub async fn read_all(client: &mut impl RecordingClient, operations: &[Operation]) {
+    let actions: BTreeSet<FinalRead> =
+        operations.iter().flat_map(|operation| final_reads_for(&operation.action)).collect();
+    for last in actions {
+        match last {
+            FinalRead::Key(key, ask) => {
+                let ask = [KeyOp::Get, KeyOp::Members, KeyOp::Fields, KeyOp::Ranking][ask].clone();
+                perform_with_retries(client, &Action::Key { key, ask }).await;
+            }
+            FinalRead::List(list) => {
+                drop(perform_with_retries(client, &Action::Transaction(vec![Step::Read(list)])).await)
+            }
+            FinalRead::Queue(queue) => {
+                let pop = Action::Pop { queue, waits: false };
+                while perform_with_retries(client, &pop).await.is_some_and(|reply| reply != Reply::Nil) {}
+            }
+            FinalRead::Stream(stream, group) => {
+                let rest = Action::Deliver { stream: stream.clone(), group: group.clone(), waits: false };
+                while perform_with_retries(client, &rest).await.is_some_and(|reply| !reply.parts().is_empty())
+                {
+                }
+                perform_with_retries(client, &Action::Pending { stream: stream.clone(), group }).await;
+                while perform_with_retries(client, &rest).await.is_some_and(|reply| !reply.parts().is_empty())
+                {
+                }
+                perform_with_retries(client, &Action::Entries { stream }).await;
+            }
+        }
+    }
+}
+
+async fn perform_with_retries(client: &mut impl RecordingClient, action: &Action) -> Option<Reply> {
+    for _ in 0..TRIES_MAX {
+        if let Some(reply) = client.perform(action.clone()).await {
+            return Some(reply);
+        }
+    }
+    None
+}
+
+/// When the last client gave up that waited for an element or an entry.
+fn last_unanswered_wait(operations: &[Operation]) -> Option<u64> {
+    let waits = |operation: &&Operation| {
+        matches!(operation.outcome, Outcome::Unknown(_))
+            && matches!(operation.action, Action::Pop { .. } | Action::Deliver { .. })
+    };
+    operations.iter().filter(waits).map(Operation::returned).max()
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum FinalRead {
+    Key(String, usize),
+    List(String),
+    Queue(String),
+    Stream(String, String),
+}
+
+fn final_reads_for(action: &Action) -> Vec<FinalRead> {
+    match action {
+        Action::Key { key, ask } => {
+            let how = match ask {
+                KeyOp::Join(_) | KeyOp::Leave(_) | KeyOp::Members => 1,
+                KeyOp::PutField(..) | KeyOp::DropField(_) | KeyOp::IncrementField(..) | KeyOp::Fields => 2,
+                KeyOp::Score(..)
+                | KeyOp::Raise(..)
+                | KeyOp::Unscore(_)
+                | KeyOp::PopLowest
+                | KeyOp::Ranking => 3,
+                _ => 0,
+            };
+            vec![FinalRead::Key(key.clone(), how)]
+        }
+        Action::Transaction(steps) => {
+            let list = |step: &Step| match step {
+                Step::Append(list, _) | Step::Read(list) => FinalRead::List(list.clone()),
+            };
+            steps.iter().map(list).collect()
+        }
+        Action::Push { queue, .. } => vec![FinalRead::Queue(queue.clone())],
+        Action::Deliver { stream, group, .. } => vec![FinalRead::Stream(stream.clone(), group.clone())],
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,250 @@
+//! What clients ask next, and what they remember for it. It knows of no connection and no clock.
+//!
+//! Names change after some hundred requests: the checkers take long for one key that has a long history, and a new key is
+//! as good a test as an old one.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_history::{Action, KeyOp, Reply, Step};
+
+use crate::chance::Chance;
+use crate::lock;
+
+/// Requests of a load until its names change.
+const REQUESTS_PER_GENERATION: u64 = 300;
+/// So many of the newest keys that live for a time are looked at.
+const EXPIRING_KEYS_MAX: usize = 8;
+/// What a client asks of keys that only reads, by its number in [`Generator::key`].
+const READS: [u64; 4] = [0, 13, 16, 20];
+/// The only group of each stream.
+const GROUP: &str = "g";
+
+/// A kind of load.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    /// Strings, counters, sets, hashes and sorted sets.
+    Keys,
+    /// `MULTI` on lists.
+    Transactions,
+    /// `RPUSH`, `LPOP` and `BLPOP`.
+    Queues,
+    /// Keys that expire.
+    Expiry,
+    /// Locks with `SET NX PX`.
+    Locks,
+    /// Streams with a group.
+    Streams,
+    /// `PUBLISH` and `SUBSCRIBE`.
+    Messages,
+}
+
+impl Workload {
+    /// Each, with its name.
+    pub const ALL: [(&str, Workload); 7] = [
+        ("keys", Workload::Keys),
+        ("transactions", Workload::Transactions),
+        ("queues", Workload::Queues),
+        ("expiry", Workload::Expiry),
+        ("locks", Workload::Locks),
+        ("streams", Workload::Streams),
+        ("messages", Workload::Messages),
+    ];
+}
+
+/// What all clients of a run share.
+#[derive(Debug, Default)]
+pub struct SharedState {
+    /// What all keys begin with.
+    prefix: String,
+    /// Names of values, elements and tokens.
+    names: AtomicU64,
+    /// By load, how much has been asked.
+    generated: [AtomicU64; Workload::ALL.len()],
+    /// Keys that live for a time, the newest last.
+    expiring: Mutex<VecDeque<String>>,
+}
+
+impl SharedState {
+    /// For a run whose keys all begin with `prefix`.
+    pub fn new(prefix: impl Into<String>) -> Self {
+        Self { prefix: prefix.into(), ..Self::default() }
+    }
+
+    /// A name that nobody else uses.
+    pub fn unique(&self) -> String {
+        format!("v{}", self.names.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The channel that all messages go through.
+    pub fn channel(&self) -> String {
+        format!("{}news", self.prefix)
+    }
+}
+
+/// One client of a load: what it asks follows from its seed, and from what it and others were answered.
+#[derive(Debug)]
+pub struct Generator<'a> {
+    workload: Workload,
+    chance: Chance,
+    shared: &'a SharedState,
+    /// It asks of keys and lists what they hold, and changes none.
+    is_read_only: bool,
+    text: Option<String>,
+    lock: Option<(String, String)>,
+    entries: Vec<(String, String)>,
+}
+
+impl<'a> Generator<'a> {
+    /// A client that remembers nothing yet.
+    pub fn new(workload: Workload, seed: u64, shared: &'a SharedState) -> Self {
+        let mut chance = Chance::new(seed);
+        let is_read_only = chance.below(3) == 0;
+        Self { workload, chance, shared, is_read_only, text: None, lock: None, entries: Vec::new() }
+    }
+
+    /// Whether it changes no keys.
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    /// A number below `end`, which is above 0.
+    pub fn below(&mut self, end: u64) -> u64 {
+        self.chance.below(end)
+    }
+
+    /// What it asks next; nothing if it has no wish now.
+    pub fn next_action(&mut self) -> Option<Action> {
+        let number = self.shared.generated[self.workload as usize].fetch_add(1, Ordering::Relaxed);
+        let shared = self.shared;
+        let name = |kind: &str| format!("{}{kind}{}", shared.prefix, number / REQUESTS_PER_GENERATION);
+        match self.workload {
+            Workload::Keys => Some(self.key(name)),
+            Workload::Transactions => {
+                let lists = ["a", "b", "c"].map(|list| name(&format!("list-{list}-")));
+                Some(self.transaction(&lists))
+            }
+            Workload::Queues => Some(self.queue(name("queue"))),
+            Workload::Expiry => self.expiry(&name("lent")),
+            Workload::Locks => self.locks(name("lock")),
+            Workload::Streams => Some(self.stream(name("stream"))),
+            Workload::Messages => Some(self.message()),
+        }
+    }
+
+    /// What came of it; nothing if there was no answer, or an error.
+    pub fn observe(&mut self, action: &Action, reply: Option<&Reply>) {
+        let Some(reply) = reply else { return };
+        match action {
+            Action::Key { ask: KeyOp::Get, .. } => self.text = reply.as_text().map(str::to_owned),
+            Action::Acquire { lock, token, .. } if *reply != Reply::Nil => {
+                self.lock = Some((lock.clone(), token.clone()));
+            }
+            Action::Claim { stream, .. } | Action::Deliver { stream, .. } => {
+                let ids = reply.parts().iter().filter_map(|pair| pair.parts().first()?.as_text());
+                self.entries.extend(ids.map(|id| (stream.clone(), id.to_owned())));
+            }
+            _ => {}
+        }
+    }
+
+    fn key(&mut self, name: impl Fn(&str) -> String) -> Action {
+        let member = format!("m{}", self.chance.below(4));
+        let by = i64::try_from(self.chance.between(1, 5)).unwrap_or(1);
+        let value = self.shared.unique();
+        let chosen =
+            if self.is_read_only { READS[self.chance.place(READS.len())] } else { self.chance.below(21) };
+        let (kind, ask) = match chosen {
+            0..=2 => ("text", KeyOp::Get),
+            3 | 4 => ("text", KeyOp::Set(value)),
+            5 => ("text", KeyOp::Swap(value)),
+            6 | 7 => ("text", KeyOp::Compare(self.text.clone(), value)),
+            8..=10 => ("count", KeyOp::Increment(by)),
+            11 => ("set", KeyOp::Join(member)),
+            12 => ("set", KeyOp::Leave(member)),
+            13 => ("set", KeyOp::Members),
+            14 => ("hash", KeyOp::PutField(member, by.to_string())),
+            15 => ("hash", KeyOp::IncrementField(member, by)),
+            16 => ("hash", KeyOp::Fields),
+            17 => ("scores", KeyOp::Score(member, by)),
+            18 => ("scores", KeyOp::Raise(member, by)),
+            19 => ("scores", KeyOp::PopLowest),
+            _ => ("scores", KeyOp::Ranking),
+        };
+        Action::Key { key: name(kind), ask }
+    }
+
+    fn transaction(&mut self, lists: &[String; 3]) -> Action {
+        let count = self.chance.between(1, 5);
+        let steps = (0..count).map(|_| {
+            let list = lists[self.chance.place(lists.len())].clone();
+            if self.is_read_only || self.chance.below(2) == 0 {
+                Step::Read(list)
+            } else {
+                Step::Append(list, self.shared.unique())
+            }
+        });
+        Action::Transaction(steps.collect())
+    }
+
+    fn queue(&mut self, queue: String) -> Action {
+        match self.chance.below(5) {
+            0..=2 => {
+                let elements = (0..self.chance.between(1, 3)).map(|_| self.shared.unique()).collect();
+                Action::Push { queue, elements }
+            }
+            way => Action::Pop { queue, waits: way == 3 },
+        }
+    }
+
+    fn expiry(&mut self, name: &str) -> Option<Action> {
+        let mut expiring = lock(&self.shared.expiring);
+        if self.chance.below(5) == 0 {
+            let key = format!("{name}-{}", self.shared.unique());
+            let ttl_ms = self.chance.between(100, 1500);
+            expiring.push_back(key.clone());
+            if expiring.len() > EXPIRING_KEYS_MAX {
+                expiring.pop_front();
+            }
+            return Some(Action::Lend { key, ttl_ms });
+        }
+        if expiring.is_empty() {
+            return None;
+        }
+        Some(Action::Look { key: expiring[self.chance.place(expiring.len())].clone() })
+    }
+
+    fn locks(&mut self, lock: String) -> Option<Action> {
+        if let Some((lock, token)) = self.lock.take() {
+            // Some are left to end by themselves.
+            return (self.chance.below(3) > 0).then_some(Action::Release { lock, token });
+        }
+        let token = self.shared.unique();
+        Some(Action::Acquire { lock, token, ttl_ms: self.chance.between(100, 1500) })
+    }
+
+    fn message(&mut self) -> Action {
+        let channel = self.shared.channel();
+        if self.chance.below(4) > 0 {
+            return Action::Publish { channel, message: self.shared.unique() };
+        }
+        let messages = (0..self.chance.between(2, 5)).map(|_| self.shared.unique());
+        Action::Announce { channel, messages: messages.collect() }
+    }
+
+    fn stream(&mut self, stream: String) -> Action {
+        let group = GROUP.to_owned();
+        // Some are left for others to take over.
+        if let Some((stream, id)) = self.entries.pop()
+            && self.chance.below(4) > 0
+        {
+            return Action::Confirm { stream, group, id };
+        }
+        match self.chance.below(12) {
+            0..=6 => Action::Add { stream, value: self.shared.unique() },
+            7 => Action::Claim { stream, group },
+            way => Action::Deliver { stream, group, waits: way < 10 },
+        }
+    }
+}

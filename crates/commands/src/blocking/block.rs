@@ -1,0 +1,60 @@
+//! What commands that wait have in common: their timeouts, and becoming a waiter.
+
+use std::ops::Range;
+
+use quorate_keyspace::Millis;
+use quorate_resp::Request;
+
+use super::{BlockState, BlockType, Ticket, Waiter};
+use crate::{Args, Error, Write};
+
+/// Argument `i`, a timeout in seconds or fractions of one, as milliseconds; 0 is forever.
+pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
+    let bad = || Error::text("ERR timeout is not a float or out of range");
+    let seconds = quorate_resp::parse_f64(&args[i]).filter(|seconds| seconds.is_finite()).ok_or_else(bad)?;
+    let millis = (seconds * 1000.0).ceil();
+    // 2^63: what does not fit is no timeout in Redis either.
+    if millis >= 9_223_372_036_854_775_808.0 {
+        return Err(bad());
+    }
+    if millis < 0.0 {
+        return Err(Error::text("ERR timeout is negative"));
+    }
+    Ok(millis as i64)
+}
+
+impl Write<'_> {
+    /// Makes the request a waiter for these arguments, the keys; or leaves it one, if it is run again. False if it may
+    /// not wait: then the command answers as at its timeout.
+    pub(crate) fn block_for_keys(
+        &mut self,
+        kind: BlockType,
+        args: Args<'_>,
+        keys: Range<usize>,
+        timeout_millis: i64,
+    ) -> bool {
+        let ticket = match self.block_state {
+            BlockState::Forbidden => return false,
+            BlockState::Retrying(ticket) => ticket,
+            BlockState::Blocked(_) => unreachable!("a command blocks at most once"),
+            BlockState::Allowed(wait) => {
+                let ticket = Ticket::of(self.version);
+                let requested =
+                    (timeout_millis > 0).then(|| Millis(self.now.0.saturating_add(timeout_millis)));
+                let waiter = Waiter {
+                    node: wait.node,
+                    incarnation: wait.incarnation,
+                    db: self.db,
+                    deadline: wait.deadline.unwrap_or(requested),
+                    kind,
+                    keys,
+                    request: Request::from_args(args.as_slice()),
+                };
+                self.state.waiters.add(&mut self.state.keyspace, ticket, waiter, self.now);
+                ticket
+            }
+        };
+        self.block_state = BlockState::Blocked(ticket);
+        true
+    }
+}

@@ -1,0 +1,272 @@
+//! What a command that may wait has taken, and how it goes back.
+//!
+//! For: the one description of it, and its bytes in a snapshot. Leaves to others: putting it back where it came from, which
+//! each type does for itself.
+//!
+//! ```text
+//! taken    := kind:u8 fields                      text := bytes:u32 byte*; expires:i64 (ms; i64::MIN: never)
+//! elements (1) := end:u8 (0 head, 1 tail) expires key:text count:u32 text*     in the order in which they were taken
+//! moved (2)    := from:u8 to:u8 expires source:text destination:text element:text
+//! members (3)  := expires key:text count:u32 ( score:f64 text )*
+//! entries (4)  := no_ack:u8 is_counted:u8 read:u64 before:id after:id count:u64 key:text group:text consumer:text
+//!                                                                              id := ms:u64 seq:u64
+//! ```
+
+use quorate_keyspace::{DbIndex, End, Millis, StreamId};
+
+use super::{BlockState, deliveries::PendingDelivery};
+use crate::{State, Ticket, Write};
+
+/// Something that a request has taken from one key.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Popped {
+    /// Elements off one end of a list, in the order in which they were taken.
+    Elements { key: Box<[u8]>, end: End, expires: Option<Millis>, elements: Vec<Box<[u8]>> },
+    /// An element that went from one list to another.
+    Moved {
+        source: Box<[u8]>,
+        from: End,
+        destination: Box<[u8]>,
+        to: End,
+        expires: Option<Millis>,
+        element: Box<[u8]>,
+    },
+    /// Members of a sorted set.
+    Members { key: Box<[u8]>, expires: Option<Millis>, members: Vec<(Box<[u8]>, f64)> },
+    /// New entries of a stream, given to a consumer of a group.
+    Entries(DeliveredEntries),
+}
+
+/// Entries that a group has given out.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct DeliveredEntries {
+    pub(crate) key: Box<[u8]>,
+    pub(crate) group: Box<[u8]>,
+    pub(crate) consumer: Box<[u8]>,
+    /// Up to where the group had read before, and how many entries that were.
+    pub(crate) before: (StreamId, Option<u64>),
+    /// The last that was given.
+    pub(crate) after: StreamId,
+    pub(crate) count: u64,
+    /// They are not pending.
+    pub(crate) no_ack: bool,
+}
+
+impl Popped {
+    /// What it takes in memory.
+    pub(super) fn bytes(&self) -> usize {
+        const PIECE_BYTES: usize = 32;
+        let piece = |piece: &[u8]| PIECE_BYTES + piece.len();
+        match self {
+            Popped::Elements { key, elements, .. } => {
+                piece(key) + elements.iter().map(|element| piece(element)).sum::<usize>()
+            }
+            Popped::Moved { source, destination, element, .. } => {
+                piece(source) + piece(destination) + piece(element)
+            }
+            Popped::Members { key, members, .. } => {
+                piece(key) + members.iter().map(|(member, _)| 8 + piece(member)).sum::<usize>()
+            }
+            Popped::Entries(DeliveredEntries { key, group, consumer, .. }) => {
+                64 + piece(key) + piece(group) + piece(consumer)
+            }
+        }
+    }
+}
+
+impl Write<'_> {
+    /// To be said by a command that may wait before it takes anything: its client might not be there to get it.
+    pub(crate) fn declare_blocking(&mut self, timeout_millis: i64) {
+        let now = self.now;
+        if let BlockState::Allowed(wait) = &mut self.block_state {
+            let requested = (timeout_millis > 0).then(|| Millis(now.0.saturating_add(timeout_millis)));
+            wait.deadline.get_or_insert(requested);
+        }
+    }
+
+    /// Whether what this command takes is to be noted, so that it can go back.
+    pub(crate) fn tracks_delivery(&self) -> bool {
+        let may_block = match self.block_state {
+            BlockState::Retrying(_) => true,
+            BlockState::Allowed(wait) => wait.deadline.is_some(),
+            BlockState::Forbidden | BlockState::Blocked(_) => false,
+        };
+        may_block && self.state.feature_level >= State::HAND_OVERS
+    }
+
+    /// Notes what was taken, where [`Write::tracks_delivery`] says so.
+    pub(crate) fn record_delivery(&mut self, popped: Popped) {
+        let (ticket, node, incarnation, deadline) = match self.block_state {
+            BlockState::Allowed(wait) => {
+                let deadline = wait.deadline.expect("a command declares that it may block before it pops");
+                (Ticket::of(self.version), wait.node, wait.incarnation, deadline)
+            }
+            BlockState::Retrying(ticket) => {
+                let waiter = self.state.waiters.get(ticket).expect("the blocked command is being served");
+                (ticket, waiter.node, waiter.incarnation, waiter.deadline)
+            }
+            BlockState::Forbidden | BlockState::Blocked(_) => unreachable!("there is no pending delivery"),
+        };
+        let (since, db, taken) = (self.now, self.db, vec![popped]);
+        self.state.hand_overs.add(PendingDelivery {
+            ticket,
+            node,
+            incarnation,
+            since,
+            deadline,
+            db,
+            popped: taken,
+        });
+    }
+
+    /// When a key goes, which is there.
+    pub(crate) fn expiry_of(&self, key: &[u8]) -> Option<Millis> {
+        self.db().expires(key, self.now).flatten()
+    }
+
+    /// Puts back what a request has taken, the last of it first.
+    pub(crate) fn put_back(&mut self, db: DbIndex, popped: &[Popped]) {
+        self.db = db;
+        for taken in popped.iter().rev() {
+            match taken {
+                Popped::Elements { key, end, expires, elements } => {
+                    self.put_back_elements(key, *end, *expires, elements);
+                }
+                Popped::Moved { source, from, destination, to, expires, element } => {
+                    self.move_back((destination, *to), (source, *from), *expires, element);
+                }
+                Popped::Members { key, expires, members } => self.put_back_members(key, *expires, members),
+                Popped::Entries(entries) => self.put_back_entries(entries),
+            }
+        }
+    }
+
+    /// Whether a key that is to come back would have expired meanwhile.
+    pub(crate) fn is_past(&self, expires: Option<Millis>) -> bool {
+        expires.is_some_and(|expires| expires <= self.now)
+    }
+}
+
+pub(super) fn encode(popped: &Popped, out: &mut Vec<u8>) {
+    let end = |end: End| u8::from(end == End::Tail);
+    let expiry = |expires: &Option<Millis>| expires.map_or(i64::MIN, |expires| expires.0).to_le_bytes();
+    match popped {
+        Popped::Elements { key, end: from, expires, elements } => {
+            out.extend([1, end(*from)]);
+            out.extend(expiry(expires));
+            put_text(key, out);
+            put_len(elements.len(), out);
+            elements.iter().for_each(|element| put_text(element, out));
+        }
+        Popped::Moved { source, from, destination, to, expires, element } => {
+            out.extend([2, end(*from), end(*to)]);
+            out.extend(expiry(expires));
+            [source, destination, element].into_iter().for_each(|text| put_text(text, out));
+        }
+        Popped::Members { key, expires, members } => {
+            out.push(3);
+            out.extend(expiry(expires));
+            put_text(key, out);
+            put_len(members.len(), out);
+            for (member, score) in members {
+                out.extend(score.to_bits().to_le_bytes());
+                put_text(member, out);
+            }
+        }
+        Popped::Entries(DeliveredEntries { key, group, consumer, before, after, count, no_ack }) => {
+            out.extend([4, u8::from(*no_ack), u8::from(before.1.is_some())]);
+            let (read, before) = (before.1.unwrap_or(0), before.0);
+            for word in [read, before.ms, before.seq, after.ms, after.seq, *count] {
+                out.extend(word.to_le_bytes());
+            }
+            [key, group, consumer].into_iter().for_each(|text| put_text(text, out));
+        }
+    }
+}
+
+pub(super) fn decode(from: &mut &[u8]) -> Option<Popped> {
+    Some(match take_byte(from)? {
+        1 => {
+            let (end, expires, key) = (take_end(from)?, take_expiry(from)?, take_text(from)?);
+            let count = take_len(from)?;
+            let elements = (0..count).map(|_| take_text(from)).collect::<Option<_>>()?;
+            Popped::Elements { key, end, expires, elements }
+        }
+        2 => {
+            let (ends, expires) = ((take_end(from)?, take_end(from)?), take_expiry(from)?);
+            let (source, destination, element) = (take_text(from)?, take_text(from)?, take_text(from)?);
+            Popped::Moved { source, from: ends.0, destination, to: ends.1, expires, element }
+        }
+        3 => {
+            let (expires, key, count) = (take_expiry(from)?, take_text(from)?, take_len(from)?);
+            let mut member = || {
+                let score = f64::from_bits(take_u64(from)?);
+                Some((take_text(from)?, score)).filter(|_| !score.is_nan())
+            };
+            Popped::Members { key, expires, members: (0..count).map(|_| member()).collect::<Option<_>>()? }
+        }
+        4 => {
+            let (no_ack, is_counted) = (take_byte(from)? == 1, take_byte(from)? == 1);
+            let read = take_u64(from)?;
+            let mut id = || Some(StreamId { ms: take_u64(from)?, seq: take_u64(from)? });
+            let (before, after) = (id()?, id()?);
+            let count = take_u64(from)?;
+            let (key, group, consumer) = (take_text(from)?, take_text(from)?, take_text(from)?);
+            let before = (before, is_counted.then_some(read));
+            Popped::Entries(DeliveredEntries { key, group, consumer, before, after, count, no_ack })
+        }
+        _ => return None,
+    })
+}
+
+fn put_len(len: usize, out: &mut Vec<u8>) {
+    out.extend(u32::try_from(len).expect("pending deliveries are bounded by OPEN_BYTES_MAX").to_le_bytes());
+}
+
+fn put_text(text: &[u8], out: &mut Vec<u8>) {
+    put_len(text.len(), out);
+    out.extend_from_slice(text);
+}
+
+fn take_byte(from: &mut &[u8]) -> Option<u8> {
+    let (byte, rest) = from.split_first()?;
+    *from = rest;
+    Some(*byte)
+}
+
+pub(super) fn take_u64(from: &mut &[u8]) -> Option<u64> {
+    let (word, rest) = from.split_first_chunk()?;
+    *from = rest;
+    Some(u64::from_le_bytes(*word))
+}
+
+fn take_len(from: &mut &[u8]) -> Option<usize> {
+    let (word, rest) = from.split_first_chunk()?;
+    *from = rest;
+    usize::try_from(u32::from_le_bytes(*word)).ok()
+}
+
+/// A length and as many bytes.
+pub(super) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = take_len(from)?;
+    let (bytes, rest) = from.split_at_checked(len)?;
+    *from = rest;
+    Some(bytes)
+}
+
+fn take_text(from: &mut &[u8]) -> Option<Box<[u8]>> {
+    take_bytes(from).map(Box::from)
+}
+
+fn take_end(from: &mut &[u8]) -> Option<End> {
+    match take_byte(from)? {
+        0 => Some(End::Head),
+        1 => Some(End::Tail),
+        _ => None,
+    }
+}
+
+fn take_expiry(from: &mut &[u8]) -> Option<Option<Millis>> {
+    let expires = take_u64(from)? as i64;
+    Some((expires != i64::MIN).then_some(Millis(expires)))
+}

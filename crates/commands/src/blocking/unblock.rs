@@ -1,0 +1,251 @@
+//! Serving those who wait, and ending their wait otherwise.
+//!
+//! For: what the apply task does with waiters around a batch's requests. Leaves to others: what a command takes (its
+//! own function), delivering the replies ([`Delivery`]).
+//!
+//! Invariants: a waiter ends once, with one reply or with none. What serving one makes ready is served as well before
+//! [`Service::serve`] returns: `BLMOVE` may feed another waiter.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_keyspace::{DbIndex, Millis, Rng, Value, Version};
+use quorate_resp::{Protocol, Reply};
+
+use super::{BlockState, BlockType, PendingDelivery, Ticket, Waiter};
+use crate::{Args, Events, State, Write};
+
+/// Where the clients of this node wait for their replies.
+pub trait UnblockSink {
+    /// The protocol of the client that waits under this ticket; nothing if it is another node's, or gone.
+    fn protocol(&self, ticket: Ticket) -> Option<Protocol>;
+
+    /// A key that somebody waits for has changed.
+    fn key_ready(&mut self, db: DbIndex, key: &Arc<[u8]>);
+
+    /// What a wait is about to end with was taken from somewhere, and goes back if its client does not get it.
+    fn delivery_pending(&mut self, _delivery: &PendingDelivery) {}
+
+    /// A wait is over.
+    fn unblocked(&mut self, ticket: Ticket, waiter: &Waiter, outcome: UnblockOutcome);
+}
+
+/// The reply to a client whose wait another one has ended.
+pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
+/// How a wait ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UnblockOutcome {
+    /// With this reply; empty where nobody waits for it on this node.
+    Reply(Bytes),
+    /// Without one: nothing was taken, and the client, if there still is one, may wait anew.
+    Lost,
+}
+
+/// Why somebody ends a wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unblock {
+    /// As if its time were up.
+    Timeout,
+    /// With an error.
+    Error,
+    /// The client is gone.
+    Gone,
+}
+
+impl Unblock {
+    /// All, in the order of their numbers in a batch.
+    pub const ALL: [Unblock; 3] = [Unblock::Timeout, Unblock::Error, Unblock::Gone];
+}
+
+/// Serves waiters at one point of the log.
+#[derive(Debug)]
+pub struct Unblocker<'a, D> {
+    /// The replicated state.
+    pub state: &'a mut State,
+    /// Log position stamped on what changes.
+    pub version: Version,
+    /// The batch's random numbers.
+    pub rng: &'a mut Rng,
+    /// Collects keyspace notifications.
+    pub events: &'a mut Events,
+    /// Where the replies go.
+    pub sink: &'a mut D,
+}
+
+impl<D: UnblockSink> Unblocker<'_, D> {
+    /// Serves everybody who waits for a key that has changed. To be called after each request, a whole transaction or
+    /// script being one.
+    pub fn serve_ready_keys(&mut self) {
+        loop {
+            let mut served = None;
+            while let Some(db) = self.state.keyspace.next_ready_db(served) {
+                served = Some(db);
+                for key in self.state.keyspace.db_mut(db).take_ready_keys() {
+                    self.sink.key_ready(db, &key);
+                    self.serve_key(db, &key);
+                }
+            }
+            if served.is_none() {
+                return;
+            }
+        }
+    }
+
+    fn serve_key(&mut self, db: DbIndex, key: &Arc<[u8]>) {
+        for kind in BlockType::ALL {
+            let mut after = Ticket(0);
+            while let Some(ticket) = self.state.waiters.next(db, key, kind, after) {
+                if !self.can_serve(db, key, kind) {
+                    break;
+                }
+                self.retry(ticket);
+                after = ticket;
+            }
+        }
+    }
+
+    /// Whether what is at a key now concerns those who wait for this kind of thing.
+    fn can_serve(&self, db: DbIndex, key: &[u8], kind: BlockType) -> bool {
+        let entry = self.state.keyspace.db(db).get(key, self.state.clock);
+        match (kind, entry.map(quorate_keyspace::Entry::value)) {
+            // They are told when their stream is gone.
+            (BlockType::Group, _) => true,
+            (BlockType::List, Some(value)) => matches!(value, Value::List(_)),
+            (BlockType::SortedSet, Some(value)) => matches!(value, Value::SortedSet(_)),
+            (BlockType::List | BlockType::SortedSet, None) => false,
+        }
+    }
+
+    fn retry(&mut self, ticket: Ticket) {
+        let waiter = Arc::clone(self.state.waiters.get(ticket).expect("the blocked client was just found"));
+        let mut reply = self.reply(ticket);
+        let args: Vec<&[u8]> = waiter.request.args().collect();
+        let args = Args::new(&args);
+        let Ok(command) = crate::resolve(args) else {
+            unreachable!("a blocked command was validated when it first ran, or by the snapshot decoder")
+        };
+        let Unblocker { state, version, rng, events, .. } = self;
+        let now = state.clock;
+        let waiting = BlockState::Retrying(ticket);
+        let (db, version) = (waiter.db, *version);
+        let (bytes_max, node, user) = (usize::MAX, None, None);
+        let mut write =
+            Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
+        if let Err(error) = write.run(command, args, &mut reply) {
+            reply.error(&error.to_string());
+        }
+        if !matches!(write.block_state, BlockState::Blocked(_)) {
+            if let Some(delivery) = self.state.hand_overs.get(ticket) {
+                self.sink.delivery_pending(delivery);
+            }
+            self.end(ticket, UnblockOutcome::Reply(reply.take()));
+        }
+    }
+
+    /// Ends the waits whose time is up, and those that time has brought something.
+    pub fn handle_timeouts(&mut self, now: Millis) {
+        for ticket in self.state.waiters.take_due_retries(now) {
+            // Nobody's wait ends by what another one is given.
+            self.retry(ticket);
+        }
+        while let Some(ticket) = self.state.waiters.overdue(now) {
+            self.unblock(ticket, Unblock::Timeout);
+        }
+    }
+
+    /// Ends a wait; false if it was over before.
+    pub fn unblock(&mut self, ticket: Ticket, how: Unblock) -> bool {
+        let mut reply = self.reply(ticket);
+        match how {
+            Unblock::Timeout => reply.null_array(),
+            Unblock::Error => reply.error(UNBLOCKED),
+            Unblock::Gone => return self.end(ticket, UnblockOutcome::Lost),
+        }
+        self.end(ticket, UnblockOutcome::Reply(reply.take()))
+    }
+
+    /// Ends the waits of nodes that are gone or have started again.
+    pub fn remove_clients(&mut self, is_gone: impl Fn(&Waiter) -> bool) {
+        let gone: Vec<Ticket> = self
+            .state
+            .waiters
+            .iter()
+            .filter(|(_, waiter)| is_gone(waiter))
+            .map(|(ticket, _)| ticket)
+            .collect();
+        for ticket in gone {
+            self.end(ticket, UnblockOutcome::Lost);
+        }
+    }
+
+    /// The clients of these tickets have got what they were given.
+    pub fn ack_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
+        tickets.for_each(|ticket| drop(self.state.hand_overs.remove(ticket)));
+    }
+
+    /// The node of these clients is there, and about to tell them what they were given.
+    pub fn renew_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
+        let now = self.state.clock;
+        tickets.for_each(|ticket| self.state.hand_overs.renew(ticket, now));
+    }
+
+    /// Puts back what nobody was there to get, the last first. Those that wait for it are to be served after that.
+    pub fn put_back(&mut self, is_lost: impl Fn(&PendingDelivery) -> bool) {
+        let lost = self.state.hand_overs.remove_where(is_lost);
+        if lost.is_empty() {
+            return;
+        }
+        let Unblocker { state, version, rng, events, .. } = self;
+        put_back(state, *version, rng, events, &lost);
+    }
+
+    /// Ends pending deliveries whose node can no longer report the outcome, as `blocking-pop-delivery` says.
+    pub fn end_unconfirmed(&mut self, is_unconfirmed: impl Fn(&PendingDelivery) -> bool) {
+        if self.state.settings.delivers_at_most_once() {
+            self.state.hand_overs.remove_where(is_unconfirmed);
+        } else {
+            self.put_back(is_unconfirmed);
+        }
+    }
+
+    fn end(&mut self, ticket: Ticket, outcome: UnblockOutcome) -> bool {
+        let State { waiters, keyspace, .. } = &mut *self.state;
+        let Some(waiter) = waiters.remove(keyspace, ticket) else { return false };
+        self.sink.unblocked(ticket, &waiter, outcome);
+        true
+    }
+
+    fn reply(&self, ticket: Ticket) -> Reply {
+        self.sink.protocol(ticket).map_or_else(Reply::discarding, Reply::new)
+    }
+}
+
+fn put_back(
+    state: &mut State,
+    version: Version,
+    rng: &mut Rng,
+    events: &mut Events,
+    lost: &[Arc<PendingDelivery>],
+) {
+    let (now, bytes_max, waiting) = (state.clock, usize::MAX, BlockState::Forbidden);
+    let (db, node, user) = (DbIndex::ZERO, None, None);
+    let mut write =
+        Write { state, db, now, version, rng, bytes_max, events, block_state: waiting, node, user };
+    lost.iter().for_each(|lost| write.put_back(lost.db, &lost.popped));
+}
+
+impl State {
+    /// The feature level from which `blocking-pop-delivery` can be changed.
+    pub const DELIVERY_CHOICE: u32 = 5;
+
+    /// Ends all pending deliveries, as [`Service::end_unconfirmed`] does.
+    pub(crate) fn put_back_all(&mut self) {
+        let lost = self.hand_overs.remove_where(|_| true);
+        if self.settings.delivers_at_most_once() {
+            return;
+        }
+        let mut events = Events::new(self.settings.events());
+        put_back(self, Version(0), &mut Rng::from_u64(0), &mut events, &lost);
+    }
+}

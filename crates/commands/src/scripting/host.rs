@@ -1,0 +1,419 @@
+//! The commands that a script calls.
+//!
+//! For: finding them, refusing what a script may not do, running them in the script's own context.
+//! Leaves to others: replies as Lua sees them (`quorate-script`), what the answering node is told (`tally`).
+//! Invariants: no answer depends on the node. What a script has written depends on no text that a later version may
+//! change: after the answers that follow from the program's own table it may not write.
+
+use quorate_keyspace::{DbIndex, Millis, Rng};
+use quorate_resp::{Reply, Value};
+use quorate_script::{Abort, Flag as ScriptFlag, Flags, Host, Limits, LogLevel};
+
+use super::abort::{self, Checkpoint, Effect};
+use super::meter::Meter;
+use super::replies::{Replies, error_value, notification_bytes};
+use super::stats::ScriptStats;
+use super::{cost, info};
+use crate::{
+    AclDenied, Args, BlockMode, Command, Error, Flag, Read, Route, State, User, Write, lookup, resolve,
+};
+
+/// What a script may do besides reading, by what it declares and by the memory limit when it begins.
+#[derive(Debug, Clone, Copy)]
+struct Permissions {
+    writes: bool,
+    /// Until its first write: then the rest follows, whatever it takes.
+    may_add: bool,
+    /// Whether it is the memory ceiling, and not `maxmemory`, that forbids it.
+    is_at_ceiling: bool,
+    /// It knows what the program says of itself, and a node of another version says something else.
+    is_version_dependent: bool,
+}
+
+impl Permissions {
+    const READ_ONLY: Permissions =
+        Permissions { writes: false, may_add: true, is_at_ceiling: false, is_version_dependent: false };
+
+    fn out_of_memory(self) -> Error {
+        if self.is_at_ceiling { Error::MemoryCeiling } else { Error::OutOfMemory }
+    }
+}
+
+/// A script that may write.
+pub(super) struct WriteHost<'w, 'a> {
+    write: &'w mut Write<'a>,
+    rules: Permissions,
+    /// Where the next request's random numbers begin, if what the script draws may differ between versions.
+    rng_after: Option<Rng>,
+    stats: ScriptStats<'a>,
+    replies: Replies,
+    /// What the data took when the script began.
+    before_bytes: usize,
+    /// The connection's database, which `SELECT` changes only for the script.
+    db: DbIndex,
+    /// Where an abort goes back to, from [`State::SCRIPT_ROLLBACK`] on.
+    checkpoint: Option<Checkpoint>,
+    has_written: bool,
+    /// The error of a command that hit one of Quorate's own limits after the script had written.
+    abort_cause: Option<Error>,
+    /// The work of the last command.
+    steps_done: usize,
+}
+
+impl<'w, 'a> WriteHost<'w, 'a> {
+    /// # Errors
+    /// The memory limit is reached, and the script declares itself, but not that it may run all the same.
+    pub(super) fn new(write: &'w mut Write<'a>, declared: Option<Flags>) -> Result<WriteHost<'w, 'a>, Error> {
+        let has = |flag| declared.is_some_and(|flags| flags.has(flag));
+        let writes = !has(ScriptFlag::NoWrites);
+        let (is_full, fits) = (write.state.is_full(), write.state.fits_ceiling(0));
+        let may_add = has(ScriptFlag::AllowOom) || !is_full && fits;
+        let rules =
+            Permissions { writes, may_add, is_at_ceiling: !is_full && !fits, is_version_dependent: false };
+        if declared.is_some() && writes && !may_add {
+            return Err(rules.out_of_memory());
+        }
+        let tally = ScriptStats::new(write.node);
+        let before_bytes = write.state.used_bytes();
+        let checkpoint =
+            (write.state.feature_level >= State::SCRIPT_ROLLBACK).then(|| Checkpoint::new(write));
+        let (replies, db) = (Replies::new(write.state), write.db);
+        Ok(WriteHost {
+            write,
+            rules,
+            rng_after: None,
+            stats: tally,
+            replies,
+            before_bytes,
+            db,
+            checkpoint,
+            has_written: false,
+            abort_cause: None,
+            steps_done: 0,
+        })
+    }
+
+    /// Undoes an aborted script, and returns the error for its client.
+    pub(super) fn roll_back(mut self, abort: Abort, limits: Limits) -> Error {
+        let effect =
+            if self.has_written && self.checkpoint.is_none() { Effect::Committed } else { Effect::None };
+        if let Some(checkpoint) = self.checkpoint.take() {
+            checkpoint.roll_back(self.write);
+        }
+        abort::error(abort, self.abort_cause.as_ref(), limits, effect)
+    }
+
+    fn commit(&mut self) {
+        if let Some(checkpoint) = self.checkpoint.take() {
+            checkpoint.commit(self.write);
+        }
+    }
+
+    /// A command has hit a limit that Redis does not have. Redis would have completed a script that has written, so that
+    /// one is aborted. Before its first write a script gets the error, as it gets Redis' `OOM`.
+    fn hit_limit(&mut self, error: Error) {
+        if self.has_written && self.checkpoint.is_some() {
+            self.abort_cause = Some(error);
+        }
+    }
+
+    /// From here on nothing that the script does may reach the state. That includes being aborted, which may now depend on
+    /// the node's version, so earlier writes are committed.
+    fn mark_version_dependent(&mut self) {
+        if self.write.state.feature_level >= State::SAME_IN_ALL_VERSIONS {
+            self.rules.is_version_dependent = true;
+            self.commit();
+            self.rng_after.get_or_insert_with(|| self.write.rng.clone());
+        }
+    }
+}
+
+impl Drop for WriteHost<'_, '_> {
+    fn drop(&mut self) {
+        self.commit();
+        self.write.db = self.db;
+        self.write.state.memory.script_bytes = 0;
+        if let Some(rng) = self.rng_after.take() {
+            *self.write.rng = rng;
+        }
+    }
+}
+
+/// A script that only reads.
+pub(super) struct ReadHost<'a> {
+    read: Read<'a>,
+    stats: ScriptStats<'a>,
+    replies: Replies,
+    /// The work of the last command.
+    steps_done: usize,
+}
+
+impl<'a> ReadHost<'a> {
+    pub(super) fn new(read: Read<'a>) -> ReadHost<'a> {
+        ReadHost {
+            read,
+            stats: ScriptStats::new(read.node),
+            replies: Replies::new(read.state),
+            steps_done: 0,
+        }
+    }
+}
+
+impl Host for WriteHost<'_, '_> {
+    fn steps(&mut self, args: &[Vec<u8>]) -> usize {
+        steps(self.write.state, self.write.db, self.write.now, args)
+    }
+
+    fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
+        let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let meter = Meter::default();
+        let args = Args::new(&slices).with_meter(&meter);
+        let command = match callable(args, self.rules, self.write.state.feature_level) {
+            Ok(command) => command,
+            Err((command, error)) => {
+                let rejection = self.stats.rejected(command, &error);
+                if error == Error::MemoryCeiling {
+                    self.hit_limit(error);
+                }
+                return rejection;
+            }
+        };
+        if let Err(denied) = permitted(self.write.state, self.write.user, command, args) {
+            return self.stats.denied(self.write.user, denied, command, args);
+        }
+        self.rules.may_add |= command.flags.has(Flag::Write);
+        if command.stateless {
+            self.mark_version_dependent();
+        }
+        let WriteHost { write, stats: tally, replies, has_written, .. } = self;
+        if command.is_write() {
+            replies.retain(notification_bytes(command, args, write.events.is_wanted()));
+        }
+        write.state.memory.script_bytes = replies.occupied_bytes();
+        let bytes_max = write.state.buffer_bytes_max();
+        let mut failure = None;
+        let value = tally.run_counted(write.db, command, args, || {
+            let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
+                Route::Session(_) => {
+                    run_session_command(write.state, command, &mut write.db, write.now, args, reply)
+                }
+                Route::Read(_) | Route::Write(_) | Route::Container | Route::Unsupported => {
+                    write.run(command, args, reply).inspect(|()| *has_written |= command.is_write())
+                }
+            });
+            answer.unwrap_or_else(|error| error_value(failure.insert(error)))
+        });
+        self.steps_done = steps_done(self.write.state, &meter);
+        let is_limit = |error: &Error| {
+            matches!(error, Error::MemoryCeiling | Error::OutOfMemory) || meter.has_hit_limit()
+        };
+        if let Some(error) = failure.filter(is_limit) {
+            self.hit_limit(error);
+        }
+        value
+    }
+
+    fn steps_done(&mut self) -> usize {
+        std::mem::take(&mut self.steps_done)
+    }
+
+    fn is_aborted(&self) -> bool {
+        self.abort_cause.is_some()
+    }
+
+    fn stored_bytes(&self) -> usize {
+        self.write.state.used_bytes()
+    }
+
+    fn set_heap_bytes(&mut self, bytes: usize) {
+        self.replies.heap_bytes = bytes;
+    }
+
+    fn retained_bytes(&self) -> usize {
+        let state = &self.write.state;
+        let growth = (state.used_bytes() + state.keyspace.journal_bytes()).saturating_sub(self.before_bytes);
+        self.replies.retained_bytes().saturating_add(growth)
+    }
+
+    fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
+        may_call(self.write.state, self.write.user, args)
+    }
+
+    fn log(&mut self, level: LogLevel, line: &[u8]) {
+        self.stats.log(level, line);
+    }
+
+    fn error_propagated(&mut self) {
+        self.stats.error_propagated();
+    }
+
+    fn seed(&mut self) -> u64 {
+        self.write.rng.next_u64()
+    }
+}
+
+impl Host for ReadHost<'_> {
+    fn steps(&mut self, args: &[Vec<u8>]) -> usize {
+        steps(self.read.state, self.read.db, self.read.now, args)
+    }
+
+    fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value {
+        let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        let meter = Meter::default();
+        let args = Args::new(&slices).with_meter(&meter);
+        let ReadHost { read, stats: tally, replies, .. } = self;
+        let command = match callable(args, Permissions::READ_ONLY, read.state.feature_level) {
+            Ok(command) => command,
+            Err((command, error)) => return tally.rejected(command, &error),
+        };
+        if let Err(denied) = permitted(read.state, read.user, command, args) {
+            return tally.denied(read.user, denied, command, args);
+        }
+        let bytes_max = read.state.free_bytes().saturating_sub(replies.occupied_bytes()) / 2;
+        let value = tally.run_counted(read.db, command, args, || {
+            let answer = replies.run(command, resp3, bytes_max, |reply| match command.route {
+                Route::Session(_) => run_session_command(
+                    read.state,
+                    command,
+                    &mut read.db,
+                    read.reply_time.time(),
+                    args,
+                    reply,
+                ),
+                Route::Read(run) => {
+                    read.seed = read.rng().next_u64();
+                    run(read, args, reply)
+                }
+                Route::Write(_) | Route::Container | Route::Unsupported => Err(Error::text(READ_ONLY)),
+            });
+            answer.unwrap_or_else(|error| error_value(&error))
+        });
+        self.steps_done = steps_done(self.read.state, &meter);
+        value
+    }
+
+    fn steps_done(&mut self) -> usize {
+        std::mem::take(&mut self.steps_done)
+    }
+
+    fn stored_bytes(&self) -> usize {
+        self.read.state.used_bytes()
+    }
+
+    fn set_heap_bytes(&mut self, bytes: usize) {
+        self.replies.heap_bytes = bytes;
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.replies.retained_bytes()
+    }
+
+    fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool> {
+        may_call(self.read.state, self.read.user, args)
+    }
+
+    fn log(&mut self, level: LogLevel, line: &[u8]) {
+        self.stats.log(level, line);
+    }
+
+    fn error_propagated(&mut self) {
+        self.stats.error_propagated();
+    }
+
+    fn seed(&mut self) -> u64 {
+        self.read.seed
+    }
+}
+
+const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script";
+const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
+const VERSION_DEPENDENT: &str = "ERR Write commands are not allowed after COMMAND, HELP or LOLWUT in a script: versions of Quorate answer them differently";
+
+/// What a command costs before it runs; one that cannot be run costs nothing.
+fn steps(state: &State, db: DbIndex, now: Millis, args: &[Vec<u8>]) -> usize {
+    let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+    let args = Args::new(&slices);
+    let db = state.keyspace.db(db);
+    resolve(args).map_or(0, |command| cost::upfront_steps(state.feature_level, db, now, command, args))
+}
+
+/// What a command costs after it has run.
+fn steps_done(state: &State, meter: &Meter) -> usize {
+    if state.feature_level >= State::SCRIPT_ROLLBACK { meter.steps() } else { 0 }
+}
+
+/// The command that a script asks for, if a script may ask for it now; else why not, and the command if there is one.
+fn callable(
+    args: Args<'_>,
+    rules: Permissions,
+    feature_level: u32,
+) -> Result<&'static Command, (Option<&'static Command>, Error)> {
+    let command = resolve(args).map_err(|error| match error {
+        Error::WrongArity(_) => {
+            let text = "ERR Wrong number of args calling Redis command from script";
+            (lookup(&args[0]), Error::text(text))
+        }
+        Error::UnknownCommand { .. } | Error::UnknownSubcommand { .. } => {
+            (None, Error::text("ERR Unknown Redis command called from script"))
+        }
+        other => (lookup(&args[0]), other),
+    })?;
+    let reject = |text: &'static str| Err((Some(command), Error::text(text)));
+    // Since Redis 7.4, scripts may call every command that can block. It returns at once, as in a transaction.
+    let may_block = feature_level >= State::REDIS_7_4 && command.waits.is_possible();
+    if command.flags.has(Flag::NoScript) && !may_block {
+        return reject(NOT_IN_SCRIPTS);
+    }
+    if !rules.writes && command.may_write() {
+        return reject(READ_ONLY);
+    }
+    if rules.is_version_dependent && command.is_write() {
+        return reject(VERSION_DEPENDENT);
+    }
+    if !rules.may_add && command.flags.has(Flag::DenyOom) {
+        return Err((Some(command), rules.out_of_memory()));
+    }
+    if !may_block && matches!(command.waits, BlockMode::IfRequested(asks) if asks(args)) {
+        let name = String::from_utf8_lossy(args.at(0));
+        let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
+        return Err((Some(command), Error::text(text)));
+    }
+    Ok(command)
+}
+
+/// What else of the session there is needs a connection, which a script has not.
+fn run_session_command(
+    state: &State,
+    command: &Command,
+    db: &mut DbIndex,
+    now: Millis,
+    args: Args<'_>,
+    reply: &mut Reply,
+) -> Result<(), Error> {
+    if info::run(state, command, now, args, reply) {
+        return Ok(());
+    }
+    let run = command.in_scripts.ok_or_else(|| Error::text(NOT_IN_SCRIPTS))?;
+    let mut selected = *db;
+    run(&mut selected, now, args, reply)?;
+    if selected != *db {
+        *db = state.settings.database(selected.as_u8().into())?;
+    }
+    Ok(())
+}
+
+/// Whether a script's user may run a command. Nobody to ask about: one who may run everything.
+fn permitted(state: &State, user: Option<&User>, command: &Command, args: Args<'_>) -> Result<(), AclDenied> {
+    user.map_or(Ok(()), |user| user.check_at(state.feature_level, command, args))
+}
+
+/// Whether there is such a command, and the script's user may run it.
+fn may_call(state: &State, user: Option<&User>, args: &[Vec<u8>]) -> Option<bool> {
+    let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+    let args = Args::new(&slices);
+    match resolve(args) {
+        Err(Error::UnknownCommand { .. } | Error::UnknownSubcommand { .. }) => None,
+        Ok(command) => Some(permitted(state, user, command, args).is_ok()),
+        Err(_) => Some(user.is_none()),
+    }
+}

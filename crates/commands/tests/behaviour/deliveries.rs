@@ -1,0 +1,235 @@
+//! What clients that may wait are given, and what becomes of it when nobody is there to get it.
+
+use quorate_commands::{PendingDelivery, State, Ticket};
+use quorate_keyspace::Millis;
+
+use crate::blocking::Harness;
+
+impl Harness {
+    /// The tickets of what is open, in its order.
+    fn pending(&self) -> Vec<Ticket> {
+        self.state.hand_overs.iter().map(|one| one.ticket).collect()
+    }
+
+    /// Nobody has got what was given under these tickets, or at all.
+    fn put_back(&mut self, is_lost: impl Fn(&PendingDelivery) -> bool) {
+        self.version += 1;
+        self.with_unblocker(|service| {
+            service.put_back(is_lost);
+            service.serve_ready_keys();
+        });
+    }
+
+    /// Runs requests, of which the last of a line's is one that takes; puts back what that has taken, and compares what
+    /// there is before and after.
+    fn check_put_back(&mut self, setup: &[&str], pop: &str, probes: &[&str]) {
+        for request in setup {
+            self.run("", request);
+        }
+        let look = |bench: &mut Harness| probes.iter().map(|look| bench.run("", look)).collect::<Vec<_>>();
+        let was = look(self);
+        let reply = self.run("gone", pop);
+        assert_ne!(reply, "(null)", "{pop} takes something");
+        assert_ne!(look(self), was, "{pop}");
+        assert_eq!(self.pending().len(), 1, "{pop}");
+        // It goes back as well from a snapshot.
+        let restored = State::decode(self.state.capture().encode()).expect("a whole snapshot");
+        for state in [None, Some(restored)] {
+            if let Some(state) = state {
+                self.state = state;
+            }
+            self.put_back(|_| true);
+            assert_eq!(look(self), was, "{pop}, put back");
+        }
+        assert!(self.state.hand_overs.is_empty());
+        assert_eq!(self.state.hand_overs.bytes(), 0);
+    }
+}
+
+#[test]
+fn undelivered_data_is_put_back_in_place() {
+    let list = &["RPUSH k 1 two 3 four", "PEXPIRE k 100000"][..];
+    let looks = &["LRANGE k 0 -1", "PTTL k", "LRANGE d 0 -1", "EXISTS k d"][..];
+    for takes in [
+        "BLPOP none k 0",
+        "BRPOP k 0",
+        "BLMPOP 0 2 none k LEFT COUNT 3",
+        "BLMPOP 0 1 k RIGHT COUNT 9",
+        "BLMOVE k d LEFT RIGHT 0",
+        "BLMOVE k k LEFT RIGHT 0",
+        "BRPOPLPUSH k d 0",
+    ] {
+        Harness::new().check_put_back(list, takes, looks);
+    }
+    for takes in ["BLPOP k 0", "BLMOVE k d RIGHT LEFT 0"] {
+        Harness::new().check_put_back(&["RPUSH k one", "PEXPIRE k 100000"], takes, looks);
+    }
+    let set = &["ZADD k 1 a 2 b 3 c", "PEXPIRE k 100000"][..];
+    let looks = &["ZRANGE k 0 -1 WITHSCORES", "PTTL k"][..];
+    for takes in ["BZPOPMIN k 0", "BZPOPMAX none k 0", "BZMPOP 0 1 k MIN COUNT 2", "BZMPOP 0 1 k MAX COUNT 9"]
+    {
+        Harness::new().check_put_back(set, takes, looks);
+    }
+    let streams = &[
+        "XADD s 1-1 f v",
+        "XADD s 2-1 f v",
+        "XGROUP CREATE s g 0",
+        "XADD t 1-1 f v",
+        "XGROUP CREATE t g 0",
+        "XREADGROUP GROUP g c COUNT 1 STREAMS s >",
+        "XGROUP CREATECONSUMER t g c",
+    ][..];
+    let looks = &["XPENDING s g - + 9", "XPENDING t g - + 9", "XINFO GROUPS s", "XINFO GROUPS t"][..];
+    for takes in [
+        "XREADGROUP GROUP g c BLOCK 0 STREAMS s t > >",
+        "XREADGROUP GROUP g c COUNT 1 BLOCK 9 STREAMS s >",
+        "XREADGROUP GROUP g c NOACK BLOCK 0 STREAMS t >",
+    ] {
+        Harness::new().check_put_back(streams, takes, looks);
+    }
+}
+
+/// Nothing is noted of commands that cannot wait: their replies are like all others.
+#[test]
+fn only_blocking_commands_record_deliveries() {
+    let mut bench = Harness::new();
+    for request in [
+        "RPUSH k 1 2 3 4 5 6",
+        "LPOP k",
+        "LMPOP 1 k LEFT",
+        "LMOVE k d LEFT LEFT",
+        "ZADD z 1 a 2 b",
+        "ZPOPMIN z",
+        "XADD s 1-1 f v",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c STREAMS s >",
+        "XREADGROUP GROUP g c BLOCK 0 STREAMS s 0",
+        "EVAL return(redis.call('blpop','k','0')) 0",
+        "BLPOP none 0",
+    ] {
+        bench.run("a", request);
+        assert_eq!(bench.pending(), [], "{request}");
+    }
+    bench.state.feature_level = State::HAND_OVERS - 1;
+    bench.run("a", "BLPOP k 0");
+    assert_eq!(bench.pending(), [], "a node that does not know them is still there");
+}
+
+#[test]
+fn requeued_elements_reach_blocked_clients_in_order() {
+    let mut bench = Harness::new();
+    let lines: Vec<String> = (0..4).map(|i| format!("dead{i}: BLPOP k 0")).collect();
+    lines.iter().for_each(|line| bench.check(&[(line, "")]));
+    bench.run("", "RPUSH k 1 2 3");
+    bench.run("", "RPUSH k 4 5");
+    bench.take_replies();
+    let open = bench.pending();
+    assert_eq!(open.len(), 4);
+    // One of them has got its element.
+    bench.with_unblocker(|service| service.ack_deliveries([open[1]].into_iter()));
+    bench.check(&[("DEL k", ""), ("a: BLPOP k 0", ""), ("b: BRPOP k 0", "")]);
+    bench.put_back(|one| one.ticket != Ticket(0));
+    assert_eq!(bench.take_replies(), r#"a ["k", "1"]; b ["k", "4"]"#);
+    assert_eq!(bench.run("", "LRANGE k 0 -1"), r#"["3"]"#);
+    assert_eq!(bench.pending().len(), 2, "they may be gone as well");
+    // And what is there goes in front of what came later.
+    bench.run("", "RPUSH k 6");
+    bench.put_back(|_| true);
+    assert_eq!(bench.run("", "LRANGE k 0 -1"), r#"["1", "3", "6", "4"]"#);
+}
+
+/// What has happened to a key meanwhile is respected.
+#[test]
+fn putting_back_respects_later_changes() {
+    for (before, takes, meanwhile, look, expected) in [
+        ("RPUSH k 1", "BLPOP k 0", "SET k v", "GET k", r#""v""#),
+        ("RPUSH k 1", "BLPOP k 0", "FLUSHALL", "EXISTS k", "(integer) 0"),
+        ("RPUSH k 1", "BLPOP k 0", "FLUSHDB", "EXISTS k", "(integer) 0"),
+        ("RPUSH k 1", "BLPOP k 0", "SWAPDB 0 1", "EXISTS k", "(integer) 0"),
+        ("RPUSH k 1", "BLPOP k 0", "SWAPDB 1 2", "EXISTS k", "(integer) 1"),
+        ("ZADD k 1 m", "BZPOPMIN k 0", "ZADD k 7 m", "ZSCORE k m", r#""7""#),
+        ("ZADD k 1 m", "BZPOPMIN k 0", "SET k v", "GET k", r#""v""#),
+        // Whoever has taken it from there sees to it.
+        ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "LREM d 1 1", "EXISTS k d", "(integer) 0"),
+        ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "LPUSH d 2 3", "LRANGE k 0 -1", r#"["1"]"#),
+        ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "SET k v", "LRANGE d 0 -1", r#"["1"]"#),
+    ] {
+        let mut bench = Harness::new();
+        for request in [before, takes, meanwhile] {
+            bench.run("a", request);
+        }
+        bench.put_back(|_| true);
+        assert_eq!(bench.run("", look), expected, "{takes}, {meanwhile}");
+    }
+    // Nothing outlives the time that its key had.
+    let mut bench = Harness::new();
+    for request in ["RPUSH k 1", "PEXPIRE k 50", "BLPOP k 0"] {
+        bench.run("a", request);
+    }
+    bench.state.begin(Millis(51), u32::MAX);
+    bench.put_back(|_| true);
+    assert_eq!(bench.run("", "EXISTS k"), "(integer) 0");
+}
+
+/// A group reads on: what it cannot give out again stays pending, for a consumer that claims it.
+#[test]
+fn entries_stay_pending_if_the_group_has_advanced() {
+    let read = |consumer: &str| format!("XREADGROUP GROUP g {consumer} COUNT 1 BLOCK 0 STREAMS s >");
+    for meanwhile in
+        [&read("other") as &str, "XACK s g 1-1", "XCLAIM s g other 0 1-1", "XGROUP DESTROY s g", "DEL s"]
+    {
+        let mut bench = Harness::new();
+        for request in ["XADD s 1-1 f v", "XADD s 2-1 f v", "XGROUP CREATE s g 0", &read("gone"), meanwhile] {
+            bench.run("a", request);
+        }
+        let pending = bench.run("", "XPENDING s g");
+        bench.put_back(|one| one.ticket == Ticket((1 << 20) + 4));
+        assert_eq!(bench.run("", "XPENDING s g"), pending, "{meanwhile}");
+    }
+    // Who waits for the group gets what comes back.
+    let mut bench = Harness::new();
+    for request in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", &read("gone")] {
+        bench.run("a", request);
+    }
+    bench.check(&[(&format!("b: {}", read("b")), "")]);
+    bench.put_back(|_| true);
+    assert_eq!(bench.take_replies(), r#"b [["s", [["1-1", ["f", "v"]]]]]"#);
+}
+
+/// What is open is bounded: what is beyond that is given for good.
+#[test]
+fn pending_deliveries_are_bounded_and_count_as_memory() {
+    let mut bench = Harness::new();
+    let (large, empty) = ("x".repeat(20 << 20), bench.state.used_bytes());
+    for round in 1..5 {
+        bench.run("", &format!("RPUSH k {large}"));
+        bench.run("a", "BLPOP k 0");
+        assert_eq!(bench.pending().len(), round.min(3));
+        let taken = bench.state.used_bytes() - empty;
+        assert!((round.min(3) * large.len()..=64 << 20).contains(&taken), "{round}: {taken}");
+    }
+}
+
+#[test]
+fn at_most_once_requeues_only_elements_that_certainly_were_not_delivered() {
+    for (mode, unconfirmed) in [("at-least-once", 1), ("at-most-once", 0)] {
+        let len = |state: &State| state.keyspace.db(quorate_keyspace::DbIndex::ZERO).len();
+        let mut bench = Harness::new();
+        bench.run("", &format!("CONFIG SET blocking-pop-delivery {mode}"));
+        bench.run("", "RPUSH k token");
+        bench.run("gone", "BLPOP k 0");
+        bench.put_back(|_| true);
+        assert_eq!(len(&bench.state), 1, "{mode}: the node has reported that it sent no reply");
+
+        bench.run("unknown", "BLPOP k 0");
+        let mut backup = quorate_commands::StateDecoder::new();
+        bench.state.capture().encode().for_each(|block| backup.push(&block).expect("a valid block"));
+        assert_eq!(
+            len(&backup.finish_without_connections().expect("a state")),
+            unconfirmed,
+            "{mode}: backup"
+        );
+        bench.with_unblocker(|service| service.end_unconfirmed(|_| true));
+        assert_eq!((len(&bench.state), bench.pending().len()), (unconfirmed, 0), "{mode}");
+    }
+}

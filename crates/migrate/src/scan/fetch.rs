@@ -1,0 +1,356 @@
+//! What a server holds under some keys at this moment.
+//!
+//! For: values as payloads of `DUMP`, or by their type where the server refuses that, and their expiries, for many keys in
+//! a few round trips. Leaves to others: what is done with them.
+//! Invariant: [`GROUP_BYTES`] and one value are held; what is larger than [`LARGE_BYTES`] is left to be read in parts.
+
+use bytes::Bytes;
+use quorate_resp::Value;
+
+use super::pieces::{Details, Piece, PiecesDigest, ValueReader, bytes_of};
+use crate::compare::{Fingerprint, of_payload_with};
+use crate::error::quoted;
+use crate::rejection::Rejection;
+use crate::{Connection, Error};
+
+/// Bytes of a value from which on it is read in parts.
+const LARGE_BYTES: usize = 4 << 20;
+/// Bytes of values that are asked for at once.
+const GROUP_BYTES: usize = 8 << 20;
+/// What an element is taken to need, of a server that does not say.
+const ELEMENT_BYTES: usize = 2048;
+/// Round trips in which values are read by their type side by side.
+const ROUNDS: usize = 8;
+/// Bytes behind the value in a payload: its version and its checksum.
+pub(super) const FOOTER_BYTES: usize = 10;
+/// A key that nobody has.
+const PROBE_KEY: &[u8] = b"quorate:import:nobody";
+
+/// How a server can be asked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Capabilities {
+    /// `DUMP`.
+    pub(super) dump: bool,
+    /// `MEMORY USAGE`.
+    memory: bool,
+    /// `PEXPIRETIME`; an older server says how long a key has to live.
+    pub(super) absolute: bool,
+    pub(super) details: Details,
+}
+
+impl Capabilities {
+    /// Finds out by asking for a key that is not there, which changes nothing and costs nothing.
+    pub(crate) fn probe(server: &mut Connection) -> Result<Capabilities, Error> {
+        let version = server.info("server").or_else(|error| match error {
+            Error::Rejected { .. } => Ok(Vec::new()),
+            error => Err(error),
+        })?;
+        let version = version.iter().find(|(name, _)| name == "redis_version");
+        let major = version.and_then(|(_, version)| version.split('.').next()?.parse::<u32>().ok());
+        // A server that refuses a command of 7.0 knows it.
+        let is_new = match server.call(&[b"PEXPIRETIME", PROBE_KEY]) {
+            Err(error @ Error::Rejected { .. }) => error.rejection() != Some(Rejection::UnknownCommand),
+            reply => reply.map(|_| true)?,
+        };
+        let mut has = |args: &[&[u8]]| match server.call(args) {
+            Ok(_) => Ok(true),
+            // The user may be kept to some keys, of which this is none.
+            Err(error @ Error::Rejected { .. }) => Ok(error.rejection() == Some(Rejection::KeyForbidden)),
+            Err(error) => Err(error),
+        };
+        Ok(Capabilities {
+            dump: has(&[b"DUMP", PROBE_KEY])?,
+            memory: has(&[b"MEMORY", b"USAGE", PROBE_KEY])?,
+            absolute: has(&[b"PEXPIRETIME", PROBE_KEY])?,
+            details: Details {
+                field_expiries: has(&[b"HPEXPIRETIME", PROBE_KEY, b"FIELDS", b"1", b"a"])?,
+                counters: major.map_or(is_new, |major| major >= 7),
+            },
+        })
+    }
+
+    /// How another server is asked to be compared with this one.
+    pub(super) fn comparable(self, other: Capabilities) -> Capabilities {
+        let field_expiries = self.details.field_expiries && other.details.field_expiries;
+        Capabilities {
+            dump: self.dump && other.dump,
+            details: Details { field_expiries, ..self.details },
+            ..other
+        }
+    }
+}
+
+/// What is there.
+#[derive(Debug)]
+pub(super) enum Fetched {
+    /// Nothing.
+    Missing,
+    /// A value, and when it expires.
+    Payload(Bytes, Option<i64>),
+    /// The same, by its type.
+    Pieces(Vec<Piece>, Option<i64>),
+    /// A value that is to be read in parts.
+    Large(Option<i64>),
+}
+
+impl Fetched {
+    pub(super) fn expires(&self) -> Option<i64> {
+        match self {
+            Fetched::Missing => None,
+            Fetched::Payload(_, at) | Fetched::Pieces(_, at) | Fetched::Large(at) => *at,
+        }
+    }
+
+    /// Whether both are kept in the same bytes, without a look at what they mean.
+    pub(super) fn is_same_payload(&self, other: &Fetched) -> bool {
+        let value = |payload: &Bytes| payload.len().checked_sub(FOOTER_BYTES).map(|end| payload.slice(..end));
+        match (self, other) {
+            (Fetched::Payload(one, _), Fetched::Payload(other, _)) => value(one) == value(other),
+            _ => false,
+        }
+    }
+
+    /// The value as one number, if it can be told from what is here. Fields that have expired by `now` do not count: one side
+    /// may still store them.
+    pub(super) fn digest(&self, now: i64) -> Option<Fingerprint> {
+        match self {
+            Fetched::Payload(payload, _) => of_payload_with(payload, &|at| (at > now).then_some(at)).ok(),
+            Fetched::Pieces(pieces, _) => {
+                let mut digest = PiecesDigest::default();
+                pieces.iter().for_each(|piece| digest.add(piece));
+                Some(Fingerprint::from_digest(digest.finish()))
+            }
+            Fetched::Missing | Fetched::Large(_) => None,
+        }
+    }
+}
+
+/// Looks at keys of the database that is selected; gives the server's time as well.
+pub(super) fn fetch(
+    server: &mut Connection,
+    capabilities: &Capabilities,
+    keys: &[Vec<u8>],
+) -> Result<(Vec<Fetched>, i64), Error> {
+    if !capabilities.dump {
+        return by_type(server, capabilities, keys);
+    }
+    let sizes = if capabilities.memory { memory(server, keys)? } else { lengths(server, keys)? };
+    let mut found = Vec::with_capacity(keys.len());
+    let mut now = 0;
+    while found.len() < keys.len() {
+        let (mut bytes, from) = (0, found.len());
+        let fits = |size: &&usize| {
+            bytes += **size;
+            bytes <= GROUP_BYTES
+        };
+        let count = sizes[from..].iter().take_while(fits).count().max(1);
+        let group = from..from + count;
+        server.queue(&[b"TIME"])?;
+        for (key, size) in keys[group.clone()].iter().zip(&sizes[group.clone()]) {
+            server.queue(&[expiry_command(capabilities), key])?;
+            if *size < LARGE_BYTES {
+                server.queue(&[b"DUMP", key])?;
+            }
+        }
+        server.flush()?;
+        now = time(server)?;
+        for (key, size) in keys[group.clone()].iter().zip(&sizes[group]) {
+            let expires = expiry(server, capabilities, key, now)?;
+            if *size >= LARGE_BYTES {
+                found.push(Fetched::Large(expires));
+                continue;
+            }
+            let reply = server.receive()?;
+            found.push(match server.checked(reply, || format!("DUMP {}", quoted(key)))? {
+                Value::Bulk(payload) => Fetched::Payload(payload, expires),
+                _ => Fetched::Missing,
+            });
+        }
+    }
+    Ok((found, now))
+}
+
+/// Bytes that values need.
+fn memory(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error> {
+    let sizes = query_each(server, keys, |_| &[b"MEMORY", b"USAGE"])?;
+    Ok(sizes.iter().map(size).collect())
+}
+
+/// The same of a server that does not know it, by the number of elements.
+fn lengths(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error> {
+    let kinds = query_each(server, keys, |_| &[b"TYPE"])?;
+    let lengths = query_each(server, keys, |i| match kinds[i].as_bytes().unwrap_or_default() {
+        b"string" => &[b"STRLEN"],
+        b"list" => &[b"LLEN"],
+        b"set" => &[b"SCARD"],
+        b"hash" => &[b"HLEN"],
+        b"zset" => &[b"ZCARD"],
+        b"stream" => &[b"XLEN"],
+        _ => &[b"EXISTS"],
+    })?;
+    let bytes = |(kind, length): (&Value, &Value)| match kind.as_bytes() {
+        Some(b"string") => size(length),
+        _ => size(length).saturating_mul(ELEMENT_BYTES),
+    };
+    Ok(kinds.iter().zip(&lengths).map(bytes).collect())
+}
+
+fn size(reply: &Value) -> usize {
+    reply.as_integer().and_then(|size| usize::try_from(size).ok()).unwrap_or_default()
+}
+
+/// One question for each key, all at once.
+fn query_each<'a>(
+    server: &mut Connection,
+    keys: &[Vec<u8>],
+    command: impl Fn(usize) -> &'a [&'a [u8]],
+) -> Result<Vec<Value>, Error> {
+    for (i, key) in keys.iter().enumerate() {
+        server.queue(&[command(i), &[key]].concat())?;
+    }
+    server.flush()?;
+    let mut replies = Vec::with_capacity(keys.len());
+    for (i, key) in keys.iter().enumerate() {
+        let reply = server.receive()?;
+        let name = || format!("{} {}", String::from_utf8_lossy(command(i)[0]), quoted(key));
+        replies.push(server.checked(reply, name)?);
+    }
+    Ok(replies)
+}
+
+fn expiry_command(capabilities: &Capabilities) -> &'static [u8] {
+    if capabilities.absolute { b"PEXPIRETIME" } else { b"PTTL" }
+}
+
+fn expiry(
+    server: &mut Connection,
+    capabilities: &Capabilities,
+    key: &[u8],
+    now: i64,
+) -> Result<Option<i64>, Error> {
+    let reply = server.receive()?;
+    let name = || format!("{} {}", String::from_utf8_lossy(expiry_command(capabilities)), quoted(key));
+    let millis = server.checked(reply, name)?.as_integer().filter(|millis| *millis >= 0);
+    Ok(millis.map(|millis| if capabilities.absolute { millis } else { now + millis }))
+}
+
+fn time(server: &mut Connection) -> Result<i64, Error> {
+    crate::compare::read_time(server)
+}
+
+/// Values by their type. The small ones are read side by side, as each takes a round trip or more.
+fn by_type(
+    server: &mut Connection,
+    capabilities: &Capabilities,
+    keys: &[Vec<u8>],
+) -> Result<(Vec<Fetched>, i64), Error> {
+    server.queue(&[b"TIME"])?;
+    for key in keys {
+        server.queue(&[expiry_command(capabilities), key])?;
+        server.queue(&[b"TYPE", key])?;
+    }
+    server.flush()?;
+    let now = time(server)?;
+    let mut found = Vec::with_capacity(keys.len());
+    let mut open = Vec::new();
+    for (i, key) in keys.iter().enumerate() {
+        let expires = expiry(server, capabilities, key, now)?;
+        let kind = server.receive()?;
+        let kind = bytes_of(&server.checked(kind, || format!("TYPE {}", quoted(key)))?);
+        if &kind[..] == b"none" {
+            found.push(Fetched::Missing);
+            continue;
+        }
+        found.push(Fetched::Pieces(Vec::new(), expires));
+        open.push((i, walk_of(key, &kind, capabilities.details)?));
+    }
+    let mut bytes = 0;
+    for _ in 0..ROUNDS {
+        let mut asked = Vec::with_capacity(open.len());
+        for (_, walk) in &open {
+            asked.push(walk.queue_requests(server)?);
+        }
+        server.flush()?;
+        for ((i, walk), count) in open.iter_mut().zip(asked) {
+            let pieces = take(server, walk, &keys[*i], count)?;
+            bytes += pieces.iter().map(Piece::len).sum::<usize>();
+            if let Fetched::Pieces(all, _) = &mut found[*i] {
+                all.extend(pieces);
+            }
+        }
+        open.retain(|(_, walk)| !walk.is_done());
+        if open.is_empty() || bytes > GROUP_BYTES {
+            break;
+        }
+    }
+    for (i, _) in open {
+        found[i] = Fetched::Large(found[i].expires());
+    }
+    Ok((found, now))
+}
+
+/// Reads a value of any size in parts; false if there is none.
+pub(super) fn read_in_parts(
+    server: &mut Connection,
+    details: Details,
+    key: &[u8],
+    each: &mut dyn FnMut(Piece) -> Result<(), Error>,
+) -> Result<bool, Error> {
+    let kind = bytes_of(&server.call(&[b"TYPE", key])?);
+    if &kind[..] == b"none" {
+        return Ok(false);
+    }
+    let mut walk = walk_of(key, &kind, details)?;
+    while !walk.is_done() {
+        let count = walk.queue_requests(server)?;
+        server.flush()?;
+        take(server, &mut walk, key, count)?.into_iter().try_for_each(&mut *each)?;
+    }
+    Ok(true)
+}
+
+/// The digest of a value of any size; none if there is no value.
+pub(super) fn digest_in_parts(
+    server: &mut Connection,
+    details: Details,
+    key: &[u8],
+) -> Result<Option<Fingerprint>, Error> {
+    let mut digest = PiecesDigest::default();
+    let is_there = read_in_parts(server, details, key, &mut |piece| {
+        digest.add(&piece);
+        Ok(())
+    })?;
+    Ok(is_there.then(|| Fingerprint::from_digest(digest.finish())))
+}
+
+fn walk_of(key: &[u8], kind: &[u8], details: Details) -> Result<ValueReader, Error> {
+    ValueReader::new(key, kind, details).ok_or_else(|| {
+        let kind = String::from_utf8_lossy(kind);
+        Error::WrongFormat(format!(
+            "key {} has the unsupported type {kind}; delete it on the source, or import an RDB \
+                                file with --skip-unsupported",
+            quoted(key)
+        ))
+    })
+}
+
+fn take(
+    server: &mut Connection,
+    walk: &mut ValueReader,
+    key: &[u8],
+    count: usize,
+) -> Result<Vec<Piece>, Error> {
+    let mut replies = Vec::with_capacity(count);
+    let mut failed = None;
+    for _ in 0..count {
+        // All are taken, so that the connection owes none.
+        match server.receive()? {
+            reply if reply.as_error().is_some() => failed = Some(reply),
+            reply => replies.push(reply),
+        }
+    }
+    if let Some(failed) = failed {
+        server.checked(failed, || format!("a read of key {}", quoted(key)))?;
+    }
+    Ok(walk.take(replies))
+}

@@ -1,0 +1,357 @@
+//! What all sessions of a node share: who is connected, what was counted, which settings hold.
+//!
+//! For: one place that the node makes once and every session and listener looks at.
+//! Leaves to others: the parts (`registry`, `stats`, `pause`, `slowlog`), and the replicated settings
+//! themselves, of which [`Tunables`] are this node's last copy.
+//!
+//! Invariant: settings and users hold for all requests that sessions of a node take after it has applied the change,
+//! and for a session's own next request in any case.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+use quorate_commands::settings::{SettingId, Value};
+use quorate_commands::{Settings, State, Users};
+
+use super::host_hooks::HostHooks;
+use super::key_access::KeyAccesses;
+use super::latency::LatencyMonitor;
+use super::node_memory::NodeMemory;
+use super::pause::Pause;
+use super::permissions::Denials;
+use super::push_queue::OutputLimits;
+use super::registry::ClientRegistry;
+use super::saves::SaveStatus;
+use super::slowlog::Slowlog;
+use super::stats::Stats;
+use crate::clients::notifications::Notifications;
+use crate::clients::replicas::RedisReplicas;
+
+const REPL_BACKLOG_SIZE: SettingId = SettingId::of("repl-backlog-size");
+const REPL_BACKLOG_TTL: SettingId = SettingId::of("repl-backlog-ttl");
+const ACLLOG_MAX_LEN: SettingId = SettingId::of("acllog-max-len");
+const CLIENT_OUTPUT_BUFFER_LIMIT: SettingId = SettingId::of("client-output-buffer-limit");
+const CLIENT_QUERY_BUFFER_LIMIT: SettingId = SettingId::of("client-query-buffer-limit");
+const ENABLE_DEBUG_COMMAND: SettingId = SettingId::of("enable-debug-command");
+const LATENCY_MONITOR_THRESHOLD: SettingId = SettingId::of("latency-monitor-threshold");
+const LATENCY_TRACKING: SettingId = SettingId::of("latency-tracking");
+const LATENCY_TRACKING_INFO_PERCENTILES: SettingId = SettingId::of("latency-tracking-info-percentiles");
+const MAXCLIENTS: SettingId = SettingId::of("maxclients");
+const PROTECTED_MODE: SettingId = SettingId::of("protected-mode");
+const SLOWLOG_MAX_LEN: SettingId = SettingId::of("slowlog-max-len");
+const SLOWLOG_LOG_SLOWER_THAN: SettingId = SettingId::of("slowlog-log-slower-than");
+const TCP_BACKLOG: SettingId = SettingId::of("tcp-backlog");
+const TCP_KEEPALIVE: SettingId = SettingId::of("tcp-keepalive");
+const TRACKING_TABLE_MAX_KEYS: SettingId = SettingId::of("tracking-table-max-keys");
+const TIMEOUT: SettingId = SettingId::of("timeout");
+
+/// For how long a peak is remembered at most.
+const PEAK_SECONDS: u64 = 10;
+
+/// What all sessions of a node share.
+#[derive(Debug)]
+pub struct ServerContext {
+    /// The open connections.
+    pub clients: Arc<ClientRegistry>,
+    /// What was counted.
+    pub stats: Stats,
+    /// `CLIENT PAUSE`.
+    pub pause: Pause,
+    /// The slow log.
+    pub slowlog: Slowlog,
+    /// What took long.
+    pub delays: LatencyMonitor,
+    /// The node's own settings, fixed at start.
+    pub node_settings: Settings,
+    /// When the node started.
+    pub started: Instant,
+    /// Messages on their way to connections.
+    pub(crate) notifications: Arc<Notifications>,
+    /// Stock replicas that follow this node.
+    pub(crate) replicas: Arc<RedisReplicas>,
+    /// Memory that only this node holds.
+    pub(crate) memory: NodeMemory,
+    /// What clients have asked to be saved.
+    pub(crate) saves: SaveStatus,
+    /// Reads that count as uses of keys.
+    pub(crate) key_accesses: KeyAccesses,
+    /// What was denied.
+    pub(crate) denials: Denials,
+    /// What the program around the node does for its clients.
+    pub(crate) hooks: HostHooks,
+    tunables: RwLock<Arc<Tunables>>,
+    version: AtomicU64,
+    /// The cluster's feature level, so that `HELLO` need not lock the state.
+    feature_level: AtomicU32,
+    peak_bytes: AtomicU64,
+    output_bytes: AtomicUsize,
+    /// The number of the [`PEAK_SECONDS`] since the start that the peaks of buffers are of.
+    peak_period: AtomicU64,
+    /// How long a request runs that is to be noted anywhere.
+    slow_threshold_micros: AtomicU64,
+    /// Most connections that this node has room for, whatever the setting says.
+    client_capacity: AtomicUsize,
+}
+
+/// Settings in the form in which sessions and listeners need them.
+#[derive(Debug, Clone)]
+pub struct Tunables {
+    settings: Settings,
+    /// Who may do what.
+    pub users: Users,
+    /// Whether connections begin with all that the default user may do.
+    pub default_is_open: bool,
+    /// Whether the default user has a password.
+    pub has_password: bool,
+    /// Whether clients of other hosts are refused while there is no password.
+    pub protected_mode: bool,
+    /// Most connections, if there is room for them: see [`ServerContext::clients_max`].
+    clients_max: usize,
+    /// Idle time after which a connection is closed.
+    pub idle_max: Option<Duration>,
+    /// Time between keep-alive probes.
+    pub keepalive: Option<Duration>,
+    /// Longest request in bytes.
+    pub request_bytes_max: usize,
+    /// Longest argument in bytes.
+    pub bulk_bytes_max: usize,
+    /// When clients that do not read are disconnected.
+    pub output_limits: OutputLimits,
+    /// Most keys that are remembered for clients' caches; 0: any number.
+    pub(crate) tracked_keys_max: usize,
+    /// Running time from which a request is noted in the slow log.
+    pub slow: Option<Duration>,
+    /// Running time from which a request counts as a delay.
+    pub delay_min: Option<Duration>,
+    /// Whether the times of calls are collected.
+    pub tracks_latency: bool,
+    /// Most entries of the slow log.
+    pub slow_entries_max: usize,
+    /// Bytes of its stream that a replica may ask for again.
+    pub(crate) replica_backlog_bytes: usize,
+    /// How long a replica may be away and go on where it was; nothing: for as long as the node runs.
+    pub(crate) replica_backlog_ttl: Option<Duration>,
+    /// Most entries of the log of what was denied.
+    pub(crate) denials_max: usize,
+}
+
+impl ServerContext {
+    /// The shared part of a node with these settings of its own.
+    pub fn new(node_settings: Settings) -> ServerContext {
+        let clients = Arc::<ClientRegistry>::default();
+        let tunables = Tunables::of(&Settings::default(), &Users::default());
+        ServerContext {
+            notifications: Arc::new(Notifications::new(Arc::clone(&clients))),
+            clients,
+            stats: Stats::default(),
+            pause: Pause::default(),
+            slowlog: Slowlog::default(),
+            delays: LatencyMonitor::default(),
+            node_settings,
+            started: Instant::now(),
+            replicas: Arc::default(),
+            memory: NodeMemory::default(),
+            saves: SaveStatus::default(),
+            key_accesses: KeyAccesses::default(),
+            denials: Denials::default(),
+            hooks: HostHooks::default(),
+            slow_threshold_micros: AtomicU64::new(tunables.slow_threshold_micros()),
+            tunables: RwLock::new(Arc::new(tunables)),
+            version: AtomicU64::new(0),
+            feature_level: AtomicU32::new(0),
+            peak_bytes: AtomicU64::new(0),
+            output_bytes: AtomicUsize::new(0),
+            peak_period: AtomicU64::new(0),
+            client_capacity: AtomicUsize::new(usize::MAX),
+        }
+    }
+
+    /// As it is, with a file that clients may have written.
+    #[must_use]
+    pub fn with_rdb_file(self, file: Option<PathBuf>) -> ServerContext {
+        ServerContext { saves: SaveStatus::new(file), ..self }
+    }
+
+    /// Takes over the replicated settings and users, if they have changed. Cheap if they have not.
+    pub fn refresh(&self, state: &State) {
+        // All connections call this, so avoid writing to the shared cache line.
+        if self.feature_level() != state.feature_level {
+            self.feature_level.store(state.feature_level, Ordering::Relaxed);
+        }
+        let is_current = |known: &Tunables| {
+            known.settings == state.settings
+                && (known.users.is_same(&state.users) || known.users == state.users)
+        };
+        if is_current(&self.tunables.read()) {
+            return;
+        }
+        let mut tunables = self.tunables.write();
+        if is_current(&tunables) {
+            return;
+        }
+        self.key_accesses.refresh(&state.settings);
+        let next = Arc::new(Tunables::of(&state.settings, &state.users));
+        self.stats.track_latency(next.tracks_latency);
+        self.slow_threshold_micros.store(next.slow_threshold_micros(), Ordering::Relaxed);
+        self.notifications.tracking.limit(next.tracked_keys_max, &next.output_limits);
+        let before = std::mem::replace(&mut *tunables, next);
+        self.version.fetch_add(1, Ordering::Release);
+        drop(tunables);
+        if !before.users.is_same(&state.users) {
+            self.apply_user_changes(&before.users, &state.users);
+        }
+    }
+
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.feature_level.load(Ordering::Relaxed)
+    }
+
+    /// Notes how many connections this node has room for at most.
+    pub fn limit_clients(&self, max: usize) {
+        self.client_capacity.store(max, Ordering::Relaxed);
+    }
+
+    /// Most connections: the setting, or what there is room for.
+    pub fn clients_max(&self, tunables: &Tunables) -> usize {
+        tunables.clients_max.min(self.client_capacity())
+    }
+
+    pub(crate) fn client_capacity(&self) -> usize {
+        self.client_capacity.load(Ordering::Relaxed)
+    }
+
+    /// Whether a request that has run for so long is to be noted anywhere.
+    pub(super) fn is_slow(&self, took: Duration) -> bool {
+        took.as_micros() >= u128::from(self.slow_threshold_micros.load(Ordering::Relaxed))
+    }
+
+    /// The settings in force.
+    pub fn tunables(&self) -> Arc<Tunables> {
+        Arc::clone(&self.tunables.read())
+    }
+
+    /// Changes whenever the tunables do.
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// What is done regularly, about every 100 ms: samples rates and lets old peaks go.
+    pub fn tick(&self, now: Instant) {
+        self.stats.sample(now);
+        let period = now.saturating_duration_since(self.started).as_secs() / PEAK_SECONDS;
+        if self.peak_period.swap(period, Ordering::Relaxed) != period {
+            self.stats.input_buffer_bytes_peak.store(0, Ordering::Relaxed);
+            self.stats.output_buffer_bytes_peak.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Bytes of replies that wait to be written, of all connections.
+    pub fn output_bytes(&self) -> usize {
+        self.output_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Notes that a connection's bytes of unwritten replies have changed.
+    pub fn change_output_bytes(&self, before: usize, after: usize) {
+        if after > before {
+            self.output_bytes.fetch_add(after - before, Ordering::Relaxed);
+            self.stats.output_buffer_bytes_peak.fetch_max(after as u64, Ordering::Relaxed);
+        } else if before > after {
+            self.output_bytes.fetch_sub(before - after, Ordering::Relaxed);
+        }
+    }
+
+    /// Brings messages to connections for as long as it is awaited. The owner of the connections runs it, as their
+    /// tasks are woken by it.
+    pub async fn deliver_pushes(&self) {
+        loop {
+            self.notifications.arrived().await;
+            let limits = self.tunables().output_limits;
+            while self.notifications.deliver_batch(&limits) {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Connections that may wait to be accepted.
+    pub fn backlog(&self) -> i32 {
+        i32::try_from(self.node_settings.number(TCP_BACKLOG)).unwrap_or(i32::MAX)
+    }
+
+    /// Who may use `DEBUG`.
+    pub(crate) fn debug_allowed(&self, local: bool) -> bool {
+        match self.node_settings.choice(ENABLE_DEBUG_COMMAND) {
+            "yes" => true,
+            "local" => local,
+            _ => false,
+        }
+    }
+
+    /// Notes the memory in use and gives the most that was ever noted.
+    pub(crate) fn peak_bytes(&self, used: u64) -> u64 {
+        self.peak_bytes.fetch_max(used, Ordering::Relaxed).max(used)
+    }
+}
+
+impl Tunables {
+    fn of(settings: &Settings, users: &Users) -> Tunables {
+        let default = users.default_user();
+        let size = |id| usize::try_from(settings.number(id)).unwrap_or(usize::MAX);
+        let seconds = |id| u64::try_from(settings.number(id)).ok().filter(|&seconds| seconds > 0);
+        let output_limits = match settings.value(CLIENT_OUTPUT_BUFFER_LIMIT) {
+            Value::OutputLimits(limits) => OutputLimits::new(*limits),
+            _ => OutputLimits::new(Default::default()),
+        };
+        Tunables {
+            users: users.clone(),
+            default_is_open: default.needs_no_password() && default.is_enabled(),
+            has_password: !default.needs_no_password(),
+            protected_mode: settings.switch(PROTECTED_MODE),
+            clients_max: size(MAXCLIENTS),
+            idle_max: seconds(TIMEOUT).map(Duration::from_secs),
+            keepalive: seconds(TCP_KEEPALIVE).map(Duration::from_secs),
+            request_bytes_max: size(CLIENT_QUERY_BUFFER_LIMIT),
+            bulk_bytes_max: settings.proto_max_bulk_len(),
+            output_limits,
+            tracked_keys_max: size(TRACKING_TABLE_MAX_KEYS),
+            slow: u64::try_from(settings.number(SLOWLOG_LOG_SLOWER_THAN)).ok().map(Duration::from_micros),
+            delay_min: u64::try_from(settings.number(LATENCY_MONITOR_THRESHOLD))
+                .ok()
+                .filter(|millis| *millis > 0)
+                .map(Duration::from_millis),
+            tracks_latency: settings.switch(LATENCY_TRACKING),
+            slow_entries_max: size(SLOWLOG_MAX_LEN),
+            replica_backlog_bytes: size(REPL_BACKLOG_SIZE),
+            replica_backlog_ttl: seconds(REPL_BACKLOG_TTL).map(Duration::from_secs),
+            denials_max: size(ACLLOG_MAX_LEN),
+            settings: settings.clone(),
+        }
+    }
+
+    fn slow_threshold_micros(&self) -> u64 {
+        let least = [self.slow, self.delay_min].into_iter().flatten().min();
+        least.map_or(u64::MAX, |least| u64::try_from(least.as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// The percentiles of the times of calls that `INFO` shows, as they are written and as numbers.
+    pub(crate) fn percentiles(&self) -> impl Iterator<Item = (&str, f64)> {
+        let words = self.settings.text(LATENCY_TRACKING_INFO_PERCENTILES).split_ascii_whitespace();
+        words.filter_map(|word| Some((word, word.parse().ok()?)))
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Memory limit of the data in bytes; 0: none.
+    pub fn maxmemory(&self) -> usize {
+        self.settings.maxmemory()
+    }
+
+    /// The name of the policy at the memory limit.
+    pub fn maxmemory_policy(&self) -> &'static str {
+        self.settings.maxmemory_policy()
+    }
+}

@@ -1,0 +1,340 @@
+//! A node without log, disk or peers, in memory: its pipeline and its machine, and nothing between the two.
+//!
+//! ```text
+//!  write ─► pipeline ─► sent ─► stamped as by a leader ─► machine ─► replies
+//! ```
+//!
+//! For: tests of sessions and listeners, and measuring what a connection costs without replication.
+//! Leaves to others: everything that makes data safe. Nothing of it outlives the process.
+//! Invariant: what the pipeline sends is applied by the request that made it send, in order, unless it is held up.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::future::poll_fn;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Waker};
+
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+use quorate_commands::{Settings, State, Ticket};
+use quorate_keyspace::{DbIndex, Millis, Seed};
+use quorate_raft::{Committed, LogId, NodeId, Payload, StateMachine};
+
+use super::backend::{Admission, Backend, NodeFacts, ReadMode};
+use super::context::ServerContext;
+use crate::clients::blocked::{BlockedClients, Reader};
+use crate::clients::notifications::counts;
+use crate::host::clock::unix_time;
+use crate::log::batch::{self, Origin, Timestamp};
+use crate::membership::level::LEVEL;
+use crate::requests::batcher::{Batcher, LeaderLink, Limits};
+use crate::requests::group::{Failure, RequestGroup, Slot};
+use crate::requests::internal_requests::unblock_group;
+use crate::state::machine::{Machine, SharedState};
+use crate::state::reclaim::Reclaimer;
+
+/// Who sends its batches.
+const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
+
+/// One node, in memory.
+pub struct InMemoryBackend {
+    context: Arc<ServerContext>,
+    blocked_clients: Arc<BlockedClients>,
+    shared: Arc<SharedState>,
+    batcher: Arc<Batcher>,
+    log: Mutex<Log>,
+    barriers: AtomicU64,
+    groups: AtomicU64,
+    stopped: AtomicBool,
+    admission: Mutex<Admission>,
+    failures: Mutex<VecDeque<Failure>>,
+    held: AtomicBool,
+    facts: Mutex<NodeFacts>,
+}
+
+/// What stands in for consensus: all that is sent is committed.
+struct Log {
+    sent: mpsc::Receiver<BytesMut>,
+    machine: Machine,
+    last: u64,
+}
+
+impl LeaderLink for mpsc::Sender<BytesMut> {
+    fn send(&mut self, data: BytesMut) -> bool {
+        mpsc::Sender::send(self, data).is_ok()
+    }
+}
+
+impl Log {
+    fn stamp(&self) -> Timestamp {
+        Timestamp { time: now(), seed: self.last }
+    }
+
+    fn apply(&mut self, data: Bytes) {
+        self.last += 1;
+        let entry = Committed { id: LogId::new(1, ORIGIN.node.0, self.last), payload: Payload::Data(data) };
+        self.machine.apply(vec![entry]).expect("this node encoded the batch");
+    }
+}
+
+impl fmt::Debug for InMemoryBackend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Solo").field("applied", &self.shared.applied()).finish_non_exhaustive()
+    }
+}
+
+impl Default for InMemoryBackend {
+    fn default() -> InMemoryBackend {
+        InMemoryBackend::new(Settings::default())
+    }
+}
+
+impl InMemoryBackend {
+    /// A node with these settings of its own.
+    pub fn new(node_settings: Settings) -> InMemoryBackend {
+        InMemoryBackend::with_context(ServerContext::new(node_settings))
+    }
+
+    /// A node whose clients may have this file written.
+    pub fn with_rdb_file(file: PathBuf) -> InMemoryBackend {
+        InMemoryBackend::with_context(ServerContext::new(Settings::default()).with_rdb_file(Some(file)))
+    }
+
+    fn with_context(context: ServerContext) -> InMemoryBackend {
+        let (context, blocked_clients, shared) =
+            (Arc::new(context), Arc::<BlockedClients>::default(), SharedState::new());
+        {
+            let mut replicated = shared.write();
+            replicated.state = State::new(Seed([7; 16]));
+            (replicated.seeded, replicated.level) = (true, LEVEL);
+        }
+        let batcher = Batcher::new(ORIGIN, Limits::default());
+        let (link, sent) = mpsc::channel();
+        batcher.connect(Some(Box::new(link)));
+        let machine = Machine::new(
+            Arc::clone(&shared),
+            Arc::clone(&batcher),
+            Arc::clone(&context),
+            Arc::clone(&blocked_clients),
+            Reclaimer::inline(),
+            Arc::default(),
+            LEVEL,
+        );
+        InMemoryBackend {
+            context,
+            blocked_clients,
+            shared,
+            batcher,
+            log: Mutex::new(Log { sent, machine, last: 0 }),
+            barriers: AtomicU64::new(0),
+            groups: AtomicU64::new(0),
+            stopped: AtomicBool::new(false),
+            admission: Mutex::default(),
+            failures: Mutex::default(),
+            held: AtomicBool::new(false),
+            facts: Mutex::new(NodeFacts { node: ORIGIN.node.0, ..NodeFacts::default() }),
+        }
+    }
+
+    /// Barriers and groups so far.
+    pub fn rounds(&self) -> (u64, u64) {
+        (self.barriers.load(Relaxed), self.groups.load(Relaxed))
+    }
+
+    /// Lets the next barrier or group fail; several calls queue up.
+    pub fn fail_next(&self, failure: Failure) {
+        self.failures.lock().push_back(failure);
+    }
+
+    /// Holds up what is sent until [`InMemoryBackend::release`].
+    pub fn hold(&self) {
+        self.held.store(true, Relaxed);
+    }
+
+    /// Lets what was held up go on.
+    pub fn release(&self) {
+        self.held.store(false, Relaxed);
+        self.apply_sent();
+    }
+
+    /// Changes whether requests are taken.
+    pub fn set_admission(&self, admission: Admission) {
+        *self.admission.lock() = admission;
+    }
+
+    /// Changes what the node tells of itself.
+    pub fn set_facts(&self, facts: NodeFacts) {
+        *self.facts.lock() = facts;
+    }
+
+    /// Lets time pass for those who wait, as a cluster's leader does by itself.
+    pub fn tick(&self) {
+        {
+            let mut log = self.log.lock();
+            let tick = batch::tick(log.stamp());
+            log.apply(tick);
+        }
+        self.apply_sent();
+    }
+
+    /// Whether a client has stopped the node.
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Relaxed)
+    }
+
+    /// Changes cluster settings.
+    ///
+    /// # Panics
+    /// They are refused.
+    pub fn configure(&self, pairs: &[(&str, &str)]) {
+        let pairs: Vec<_> = pairs.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
+        let state = &mut self.shared.write().state;
+        state.configure(&pairs).expect("the caller gives valid settings");
+        self.context.refresh(state);
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.failures.lock().pop_front()
+    }
+
+    /// Applies what was sent and what follows from it; whether there was anything.
+    fn apply_sent(&self) -> bool {
+        let mut has_applied = false;
+        loop {
+            let mut log = self.log.lock();
+            while !self.held.load(Relaxed)
+                && let Ok(mut data) = log.sent.try_recv()
+            {
+                batch::set_timestamp(&mut data, log.stamp()).expect("the pipeline sends batches");
+                log.apply(data.freeze());
+                has_applied = true;
+            }
+            drop(log);
+            if !self.run_background_work() {
+                return has_applied;
+            }
+        }
+    }
+
+    /// Tells clients what they are to hear, and the log what a node's own tasks tell it; whether that was anything.
+    fn run_background_work(&self) -> bool {
+        let ServerContext { notifications, .. } = &*self.context;
+        notifications.catch_up(&self.context.tunables().output_limits);
+        let mut slots = unblock_group(&self.blocked_clients.take_abandoned()).slots;
+        let owed = notifications.take_unlogged(usize::MAX);
+        if !owed.is_empty() {
+            slots.push(Slot::Internal(counts::count(&owed)));
+        }
+        slots.extend(self.batcher.acks().take().map(Slot::Internal));
+        if slots.is_empty() {
+            return false;
+        }
+        // It goes out as the future is dropped, whose replies nobody waits for.
+        let mut writing = pin!(self.batcher.write(slots.into()));
+        writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending()
+    }
+}
+
+fn now() -> Millis {
+    Millis(i64::try_from(unix_time().as_millis()).unwrap_or(i64::MAX))
+}
+
+impl Backend for InMemoryBackend {
+    async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
+        self.groups.fetch_add(1, Relaxed);
+        if let Some(failure) = self.failure() {
+            return Err(failure);
+        }
+        self.apply_sent();
+        let mut writing = pin!(self.batcher.write(group));
+        poll_fn(|context| {
+            let polled = writing.as_mut().poll(context);
+            if polled.is_pending() && self.apply_sent() { writing.as_mut().poll(context) } else { polled }
+        })
+        .await
+    }
+
+    async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
+        // A local read asks nobody.
+        self.barriers.fetch_add(u64::from(mode != ReadMode::Local), Relaxed);
+        match self.failure() {
+            Some(failure) => Err(failure),
+            None => Ok(now()),
+        }
+    }
+
+    fn time(&self) -> Millis {
+        now()
+    }
+
+    fn abandon(&self, ticket: Ticket) {
+        self.blocked_clients.abandon(ticket);
+        self.apply_sent();
+    }
+
+    fn settle(&self, ticket: Ticket, is_received: bool) {
+        self.batcher.acks().ack(ticket, is_received);
+        self.apply_sent();
+    }
+
+    fn dismiss(&self) {
+        self.blocked_clients.dismiss();
+        self.apply_sent();
+    }
+
+    fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader {
+        self.blocked_clients.readers().register(db, keys)
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_stopped() || self.blocked_clients.is_closing()
+    }
+
+    fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R {
+        self.shared.read(|replicated| f(&replicated.state))
+    }
+
+    fn front(&self) -> &ServerContext {
+        &self.context
+    }
+
+    fn admission(&self) -> Admission {
+        *self.admission.lock()
+    }
+
+    async fn snapshot(&self) -> Result<(), String> {
+        let mut facts = self.facts.lock();
+        facts.snapshots += 1;
+        facts.snapshot_unix_seconds = unix_time().as_secs();
+        Ok(())
+    }
+
+    async fn durable(
+        &self,
+        _here: bool,
+        others: usize,
+        until: Option<tokio::time::Instant>,
+    ) -> (bool, usize) {
+        let count = || self.facts.lock().others().count();
+        if count() < others {
+            match until {
+                Some(until) => tokio::time::sleep_until(until).await,
+                None => std::future::pending().await,
+            }
+        }
+        (true, count())
+    }
+
+    fn shutdown(&self) {
+        self.stopped.store(true, Relaxed);
+    }
+
+    fn facts(&self) -> NodeFacts {
+        let facts = self.facts.lock().clone();
+        let (applied, uptime) = (self.shared.applied(), self.context.started.elapsed());
+        NodeFacts { applied, uptime, ..facts }
+    }
+}

@@ -1,0 +1,105 @@
+//! What clients ask of clients that other nodes have.
+//!
+//! ```text
+//! request, as in RESP        answer, i64 (LE)
+//! CLIENT KILL …              how many were ended
+//! CLIENT UNBLOCK id [how]    1 if it waited
+//! KNOWS id                   1 if there is such a client
+//! CHANGED id [key …]         1 if it was told of these keys, or that all may have changed
+//! WATCHES number             1; what clients run here is shown to that node for a while
+//! RAN line                   1; those who watch here are shown a command of the asker's
+//! MISSED                     1; those who watch here have missed some, and are disconnected
+//! TLSPORT                    the TLS port that this node advertises to Redis Cluster clients, or 0
+//! ```
+//!
+//! For: both ends of these. Leaves to others: the way (`Backend::ask_elsewhere`, `crate::node::relay`), and what a
+//! client sees of it (`client`, `blocking`, `tracking`, `monitor`).
+//! Invariant: who is not known here is answered with 0; only a message that cannot be read is an error.
+
+use bytes::{Bytes, BytesMut};
+use quorate_commands::Args;
+use quorate_resp::{Decoder, Limits, Request, encode_request};
+
+use super::backend::Backend;
+use super::{blocking, client};
+use crate::clients::notifications::outbox::Outgoing;
+use crate::clients::notifications::tracking;
+
+/// Carries out what another node asks of this one's clients, in order.
+pub(crate) async fn handle_requests<B: Backend>(backend: &B, body: &[u8]) -> Result<Bytes, String> {
+    let (mut body, mut decoder) = (BytesMut::from(body), Decoder::new(Limits::default()));
+    let mut answers = BytesMut::new();
+    while !body.is_empty() {
+        let request = decoder.decode(&mut body).ok().flatten().ok_or("the message is malformed")?;
+        answers.extend_from_slice(&handle_request(backend, &request).await.to_le_bytes());
+    }
+    Ok(answers.freeze())
+}
+
+async fn handle_request<B: Backend>(backend: &B, request: &Request) -> i64 {
+    let args: Vec<&[u8]> = request.args().collect();
+    let (args, front) = (Args::new(&args), backend.front());
+    let number = |at: usize| args.get(at).and_then(quorate_resp::parse_u64).unwrap_or(0);
+    let limits = || front.tunables().output_limits;
+    match args.at(0) {
+        // As the client has written it.
+        name if name.eq_ignore_ascii_case(b"CLIENT") && args.is(1, "KILL") => {
+            client::kill_for_peer(front, args)
+        }
+        name if name.eq_ignore_ascii_case(b"CLIENT") => blocking::unblock_for_peer(backend, args).await,
+        b"KNOWS" => {
+            i64::from(front.clients.get(number(1)).is_some_and(|client| !client.is_push_queue_closed()))
+        }
+        b"CHANGED" => {
+            let keys = Some(args.from(2)).filter(|keys| !keys.is_empty());
+            i64::from(tracking::notify_redirect_target(&front.clients, number(1), keys, &limits()))
+        }
+        b"WATCHES" => {
+            let watches = u32::try_from(number(1)).ok().filter(|number| *number != front.clients.number());
+            watches.into_iter().for_each(|number| front.notifications.monitors.add_remote(number));
+            1
+        }
+        b"RAN" => {
+            let line = Bytes::copy_from_slice(args.get(1).unwrap_or_default());
+            front.notifications.monitors.feed_local(&line, &limits());
+            1
+        }
+        b"MISSED" => {
+            front.notifications.monitors.disconnect_all();
+            1
+        }
+        b"TLSPORT" => front.cluster_emulation().map_or(0, |emulation| emulation.tls_port().into()),
+        // Of a later version.
+        _ => 0,
+    }
+}
+
+/// A question as it is sent.
+pub(crate) fn encode(args: &[&[u8]]) -> Bytes {
+    let mut body = BytesMut::new();
+    encode_request(args, &mut body);
+    body.freeze()
+}
+
+/// Says that clients of this node watch.
+pub(crate) fn encode_monitor_announcement(number: u32) -> Bytes {
+    encode(&[b"WATCHES", number.to_string().as_bytes()])
+}
+
+/// What is to be told, as it is sent.
+pub(crate) fn encode_outgoing(messages: &[Outgoing]) -> Bytes {
+    let mut body = BytesMut::new();
+    for message in messages {
+        match message {
+            Outgoing::Invalidation { to, keys, .. } => {
+                let to = to.to_string();
+                let keys = keys.iter().flatten().map(|key| &**key);
+                let args: Vec<&[u8]> = [b"CHANGED", to.as_bytes()].into_iter().chain(keys).collect();
+                encode_request(args, &mut body);
+            }
+            Outgoing::MonitorLine(line) => encode_request([b"RAN", &line[..]], &mut body),
+            Outgoing::MonitorGap => encode_request([b"MISSED"], &mut body),
+        }
+    }
+    body.freeze()
+}

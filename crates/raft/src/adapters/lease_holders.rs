@@ -1,0 +1,247 @@
+//! Followers that answer reads alone, and what their leader holds back for them.
+//!
+//! A follower with a lease answers a read as soon as it has applied all that it has received. So nothing may be
+//! acknowledged anywhere before each of them has received it. An entry is committed only once a follower has confirmed it.
+//! The leader therefore tells openraft of a confirmation only when every reader has confirmed that entry as well, or when
+//! its lease is over.
+//!
+//! Leaves to others: how long a lease lasts, and whether this node may give one (`raft/read_index.rs`).
+//!
+//! Invariant: of an entry above `counted` nothing has been committed in this term. A reader has received all up to there
+//! before its lease counts.
+//!
+//! Called by: the streams of append messages, and whoever gives leases.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use parking_lot::Mutex;
+use quorate_mutations::Mutation;
+use quorate_storage::{NodeId, Vote};
+use tokio::{sync::Notify, time::Instant};
+
+/// A reader that confirms entries so much later than another follower gets no new lease.
+const LAG_MAX: Duration = Duration::from_millis(20);
+/// For how long it gets none.
+const LAG_BACKOFF: Duration = Duration::from_secs(1);
+
+/// What a leader knows of its followers' reads.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseHolders {
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The leadership that all this is of.
+    vote: Option<Vote>,
+    /// The last entry that openraft was told a follower has.
+    counted: u64,
+    followers: BTreeMap<NodeId, Follower>,
+    /// When the leader's own lease is over.
+    own_until: Option<Instant>,
+    /// Changes of the membership under way: no lease is given meanwhile.
+    changes: u32,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    /// The last entry that it has confirmed.
+    acknowledged: u64,
+    /// When its lease is over, if it has one.
+    until: Option<Instant>,
+    /// The first entry for which others had to wait, and since when.
+    behind: Option<(u64, Instant)>,
+    /// It was too slow, and gets no lease before this.
+    not_before: Option<Instant>,
+}
+
+impl State {
+    /// Begins anew with a later leadership. Not for an earlier one, of which somebody may still speak.
+    fn enter_term(&mut self, vote: Vote) -> bool {
+        if self.vote.is_none_or(|known| known.leader < vote.leader) {
+            *self = State { vote: Some(vote), changes: self.changes, ..State::default() };
+        }
+        self.vote == Some(vote)
+    }
+
+    /// # Errors
+    /// When to look again at the latest, as a reader has not confirmed this entry.
+    fn count(&mut self, index: u64) -> Result<(), Instant> {
+        let now = Instant::now();
+        let mut over = None;
+        for follower in self.followers.values_mut() {
+            match follower.until {
+                Some(until) if until <= now => follower.until = None,
+                Some(until) if follower.acknowledged < index && !Mutation::ReaderOverlooked.is_on() => {
+                    follower.behind.get_or_insert((index, now));
+                    over = over.min(Some(until)).or(Some(until));
+                }
+                _ => {}
+            }
+        }
+        match over {
+            Some(over) => Err(over),
+            None => {
+                self.counted = self.counted.max(index);
+                Ok(())
+            }
+        }
+    }
+}
+
+impl LeaseHolders {
+    /// A follower has confirmed an entry to the leader of this vote. Whether openraft may hear of it now; else
+    /// [`Readers::countable`] says when.
+    pub(crate) fn acknowledge(&self, vote: Vote, node: NodeId, index: u64) -> bool {
+        let mut state = self.state.lock();
+        if !state.enter_term(vote) {
+            return true;
+        }
+        let follower = state.followers.entry(node).or_default();
+        follower.acknowledged = follower.acknowledged.max(index);
+        if let Some((_, since)) = follower.behind.take_if(|(first, _)| *first <= index)
+            && since.elapsed() > LAG_MAX
+        {
+            follower.not_before = Some(Instant::now() + LAG_BACKOFF);
+        }
+        if follower.until.is_some() {
+            self.changed.notify_waiters();
+        }
+        state.count(index).is_ok()
+    }
+
+    /// Waits until openraft may hear that a follower has this entry.
+    pub(crate) async fn countable(&self, index: u64) {
+        loop {
+            let changed = self.changed.notified();
+            let Err(over) = self.state.lock().count(index) else { return };
+            tokio::select! {
+                () = changed => {}
+                () = tokio::time::sleep_until(over) => {}
+            }
+        }
+    }
+
+    /// Lets a follower read alone until then. Gives the entry that it must have received first; nothing if it would keep
+    /// writers waiting, or the membership changes.
+    pub(crate) fn grant(&self, vote: Vote, node: NodeId, until: Instant) -> Option<u64> {
+        let now = Instant::now();
+        let mut state = self.state.lock();
+        if !state.enter_term(vote) {
+            return None;
+        }
+        let (counted, is_changing) = (state.counted, state.changes > 0);
+        let follower = state.followers.entry(node).or_default();
+        let is_behind = follower.behind.is_some_and(|(_, since)| now - since > LAG_MAX);
+        if is_changing || is_behind || follower.not_before.is_some_and(|from| now < from) {
+            return None;
+        }
+        follower.until = follower.until.max(Some(until));
+        Some(counted)
+    }
+
+    /// Lets the leader of this vote read alone until then, unless the membership changes: other voters might elect another
+    /// leader, and they have promised nothing.
+    pub(crate) fn grant_to_leader(&self, vote: Vote, until: Instant) -> bool {
+        let mut state = self.state.lock();
+        let may_read = state.enter_term(vote) && state.changes == 0;
+        if may_read {
+            state.own_until = state.own_until.max(Some(until));
+        }
+        may_read
+    }
+
+    /// Gives no lease until what this returns is dropped, and waits until those that were given are over.
+    pub(crate) async fn suspend(&self) -> LeaseSuspension<'_> {
+        self.state.lock().changes += 1;
+        let none = LeaseSuspension(self);
+        let last = {
+            let state = self.state.lock();
+            state.followers.values().map(|follower| follower.until).max().max(Some(state.own_until)).flatten()
+        };
+        if let Some(last) = last {
+            tokio::time::sleep_until(last).await;
+        }
+        none
+    }
+}
+
+/// While it lives, nobody reads alone.
+pub(crate) struct LeaseSuspension<'a>(&'a LeaseHolders);
+
+impl Drop for LeaseSuspension<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().changes -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use quorate_storage::LeaderId;
+
+    use super::*;
+
+    const LEASE: Duration = Duration::from_millis(200);
+    const A: NodeId = NodeId(2);
+    const B: NodeId = NodeId(3);
+
+    fn vote(term: u64) -> Vote {
+        Vote { leader: LeaderId { term, node: 1 }, committed: true }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_counts_once_every_holder_has_it() {
+        let readers = LeaseHolders::default();
+        assert!(readers.acknowledge(vote(1), A, 5), "nobody reads");
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(5));
+        assert!(!readers.acknowledge(vote(1), A, 6));
+        assert!(readers.countable(6).now_or_never().is_none());
+        assert!(readers.acknowledge(vote(1), B, 6));
+        assert!(readers.countable(6).now_or_never().is_some());
+        assert_eq!(readers.grant(vote(1), A, Instant::now() + LEASE), Some(6));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dead_holder_delays_commits_for_one_lease() {
+        let readers = LeaseHolders::default();
+        readers.grant(vote(1), B, Instant::now() + LEASE);
+        assert!(!readers.acknowledge(vote(1), A, 1));
+        let began = Instant::now();
+        readers.countable(1).await;
+        assert!(began.elapsed() >= LEASE && began.elapsed() < LEASE * 2);
+        assert!(readers.acknowledge(vote(1), A, 2), "its lease is over");
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None, "it is behind");
+        assert!(readers.acknowledge(vote(1), B, 2));
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None, "and was so a moment ago");
+        tokio::time::advance(LAG_BACKOFF).await;
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn acknowledgements_of_an_earlier_term_are_forgotten() {
+        let readers = LeaseHolders::default();
+        assert!(readers.acknowledge(vote(1), B, 9));
+        assert_eq!(readers.grant(vote(2), B, Instant::now() + LEASE), Some(0));
+        assert!(!readers.acknowledge(vote(2), A, 7));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_lease_is_granted_during_a_membership_change() {
+        let readers = LeaseHolders::default();
+        readers.grant(vote(1), B, Instant::now() + LEASE);
+        let began = Instant::now();
+        let change = readers.suspend().await;
+        assert!(began.elapsed() >= LEASE);
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), None);
+        assert!(!readers.grant_to_leader(vote(1), Instant::now() + LEASE));
+        drop(change);
+        assert_eq!(readers.grant(vote(1), B, Instant::now() + LEASE), Some(0));
+        // The leader's own lease is waited for as well.
+        assert!(readers.grant_to_leader(vote(1), Instant::now() + LEASE * 2));
+        let began = Instant::now();
+        readers.suspend().await;
+        assert!(began.elapsed() >= LEASE * 2);
+    }
+}

@@ -1,0 +1,260 @@
+//! openraft's log over `storage::Log`.
+//!
+//! Durability: an append is reported on the log's writer, after the sync returned, to those who wait for it
+//! ([`super::completions`]); a vote has been synced when `save_vote` returns. Truncations and purges are given to the log in order and not waited for: whatever is
+//! reported as durable after them implies them, as all go through one writer into one file. Entries can be read when
+//! `append` returns. The committed position is written lazily.
+//!
+//! A full disk: the log (opened with `WhenFull::Wait`) holds an append until there is room and keeps its entries readable,
+//! so openraft sees a slow disk, not a failed one. The policy task frees space meanwhile, or has writes rejected; on a
+//! follower the replication window bounds what is held. A vote does not wait behind such appends: openraft's core waits
+//! for the vote, and only the core can start the snapshot and the purge that free space. openraft then takes those appends
+//! for durable, so its replies to a leader pass through [`may_acknowledge`].
+//! Any other failure poisons the log: the callback carries it to openraft, whose core stops, once, with that reason.
+
+use std::{
+    fmt::Debug,
+    io,
+    ops::{Bound, Range, RangeBounds},
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft::{
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
+};
+use quorate_mutations::Mutation;
+use quorate_storage::Entry;
+use tokio::{sync::oneshot, time::Instant};
+
+use super::Shared;
+use crate::{
+    Fault,
+    types::{self, OEntry, OLogId, OVote, TypeConfig},
+};
+
+/// Bytes that one step of applying reads from the log.
+const APPLY_BYTES_MAX: usize = 4 << 20;
+/// Entries that one step of applying reads from the log.
+const APPLY_ENTRIES_MAX: u64 = 4096;
+
+/// The log as openraft sees it; clones are its readers.
+#[derive(Clone)]
+pub(crate) struct LogStore(pub(crate) Arc<Shared>);
+
+fn failed(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+    io::Error::other(error)
+}
+
+/// Keeps the reason for the metrics, and wraps it for openraft.
+fn faulted(shared: &Shared, error: &Arc<quorate_storage::Error>) -> io::Error {
+    shared.fault(Fault::new(Arc::clone(error)));
+    io::Error::other(Arc::clone(error))
+}
+
+impl LogStore {
+    fn range(&self, range: impl RangeBounds<u64>) -> Range<u64> {
+        let start = match range.start_bound() {
+            Bound::Included(start) => *start,
+            Bound::Excluded(before) => before.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(last) => last.saturating_add(1),
+            Bound::Excluded(end) => *end,
+            Bound::Unbounded => u64::MAX,
+        };
+        start..end.max(start)
+    }
+
+    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<OEntry>> {
+        let entries = self.0.log.read(range, bytes_max).map_err(failed)?;
+        entries.into_iter().map(|entry| types::o_entry(entry).map_err(failed)).collect()
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
+    async fn try_get_log_entries<RB>(&mut self, range: RB) -> Result<Vec<OEntry>, io::Error>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        self.read(self.range(range), usize::MAX)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<OEntry>, io::Error> {
+        self.read(start..end, self.0.options.append_bytes_max)
+    }
+
+    /// What apply reads: in steps of bounded size, however far behind the machine is.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<OEntry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let range = self.range(range);
+        let reader = self.clone();
+        stream::unfold((reader, range), |(reader, mut range)| async move {
+            if range.is_empty() {
+                return None;
+            }
+            let end = range.end.min(range.start.saturating_add(APPLY_ENTRIES_MAX));
+            let items: Vec<_> = match reader.read(range.start..end, APPLY_BYTES_MAX) {
+                // The end of the log. Whether that is too early is seen where the entries are applied.
+                Ok(entries) if entries.is_empty() => return None,
+                Ok(entries) => {
+                    range.start += entries.len() as u64;
+                    entries.into_iter().map(Ok).collect()
+                }
+                Err(error) => {
+                    range.start = range.end;
+                    vec![Err(error)]
+                }
+            };
+            Some((stream::iter(items), (reader, range)))
+        })
+        .flatten()
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<OVote>, io::Error> {
+        Ok(self.0.log.state().vote.map(types::o_vote))
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let state = self.0.log.state();
+        Ok(LogState {
+            last_purged_log_id: state.purged.map(types::o_log_id),
+            last_log_id: state.last.map(types::o_log_id),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> Self::LogReader {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &OVote) -> Result<(), io::Error> {
+        let vote = types::vote(vote);
+        self.0.completions.deliver_eagerly();
+        // From here on nothing more is promised to the leader before.
+        self.0.votes.lock().submitted = Some(vote);
+        if Mutation::VoteUnsaved.is_on() {
+            self.0.votes.lock().durable = Some(vote);
+            return Ok(());
+        }
+        self.0.election_backoff.saving();
+        if !vote.committed {
+            self.0.embargo_over().await;
+        }
+        let (sender, saved) = oneshot::channel();
+        let began = Instant::now();
+        self.0.log.save_vote(vote, move |result| {
+            let _ = sender.send(result);
+        });
+        match saved.await {
+            Ok(Ok(())) => {
+                self.0.votes.lock().durable = Some(vote);
+                self.0.election_backoff.saved(vote, began.elapsed(), &self.0.options);
+                self.0.written.notify_waiters();
+                Ok(())
+            }
+            Ok(Err(error)) => Err(faulted(&self.0, &error)),
+            Err(_) => Err(io::Error::other("the log was closed")),
+        }
+    }
+
+    async fn save_committed(&mut self, committed: Option<OLogId>) -> Result<(), io::Error> {
+        if let Some(committed) = committed {
+            self.0.log.save_committed(types::log_id(&committed));
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<OLogId>, io::Error> {
+        Ok(self.0.log.state().committed.map(types::o_log_id))
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = OEntry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let entries: Vec<Entry> = entries.into_iter().map(types::stored_entry).collect();
+        if entries.iter().any(types::is_membership) {
+            // Until it is known whose help the next entries need.
+            self.0.completions.set_needs_others(false);
+        }
+        self.0.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
+        let last = entries.last().map(|entry| entry.id);
+        if let Some(last) = last {
+            // Before the leader can hear that they are here: reads of this node wait for what it has received.
+            self.0.commit_notices.appended(last.index);
+        }
+        let shared = Arc::clone(&self.0);
+        if Mutation::ConfirmedEarly.is_on() {
+            callback.io_completed(Ok(()));
+            self.0.log.append(entries, |_| {});
+            return Ok(());
+        }
+        self.0.log.append(entries, move |result| {
+            match (result, last) {
+                (Ok(()), Some(last)) => shared.completions.synced(last, shared.durable_vote(), callback),
+                (result, _) => callback.io_completed(result.map_err(|error| faulted(&shared, &error))),
+            }
+            shared.written.notify_waiters();
+        });
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<OLogId>) -> Result<(), io::Error> {
+        self.0.completions.deliver_eagerly();
+        if Mutation::ConflictKept.is_on() {
+            return Ok(());
+        }
+        let last = last.as_ref().map(types::log_id);
+        self.0.commit_notices.appended(last.map_or(0, |id| id.index));
+        let shared = Arc::clone(&self.0);
+        self.0.log.truncate_after(last, move |result| {
+            if let Err(error) = result {
+                shared.fault(Fault::new(error));
+            }
+        });
+        Ok(())
+    }
+
+    async fn purge(&mut self, upto: OLogId) -> Result<(), io::Error> {
+        let shared = Arc::clone(&self.0);
+        self.0.space.pending_purges.fetch_add(1, Relaxed);
+        self.0.log.purge(types::log_id(&upto), move |result| {
+            shared.space.pending_purges.fetch_sub(1, Relaxed);
+            if let Err(error) = result {
+                shared.fault(Fault::new(error));
+            }
+        });
+        // Entries that wait for space are durable in the snapshot.
+        self.0.written.notify_waiters();
+        Ok(())
+    }
+}
+
+/// Waits until an entry that openraft has acknowledged to a leader is durable. `overtaking_votes` is the log's count from
+/// when the leader's stream began. False if a vote has overtaken appends since: they may be replaced before they are
+/// written, so the stream must end without a reply.
+pub(crate) async fn may_acknowledge(shared: &Shared, entry: Option<OLogId>, overtaking_votes: u64) -> bool {
+    loop {
+        let written = shared.written.notified();
+        let log = shared.log.state();
+        if log.overtaking_votes != overtaking_votes {
+            return false;
+        }
+        if overtaking_votes == 0 || log.durable.map(|id| id.index) >= entry.map(|id| id.index) {
+            return true;
+        }
+        written.await;
+    }
+}

@@ -1,0 +1,381 @@
+//! openraft's state machine over the node's, and snapshots of it.
+//!
+//! The machine is not durable: at start [`MachineStore::restore`] installs the latest snapshot and applies what the log
+//! knows to be committed. A capture is taken on the apply path in O(1) and written by another task. A snapshot is
+//! finished in the store (synced, renamed, folder synced) before openraft hears of it, so a purge never comes too early.
+
+use std::{future::poll_fn, io, sync::Arc, task::Poll, time::Duration};
+
+use futures_util::{FutureExt, Stream, StreamExt};
+use openraft::{
+    EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot,
+    storage::{EntryResponder, RaftStateMachine},
+};
+use parking_lot::Mutex;
+use quorate_mutations::Mutation;
+use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
+use tokio::time::Instant;
+
+use super::{Shared, blocking};
+use crate::{
+    Capture, Committed, Fault, Members, Payload, StateMachine, runtime,
+    types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
+    wire::membership,
+};
+
+/// Entries that the machine is given at once.
+const CHUNK_ENTRIES_MAX: usize = 1024;
+/// A chunk takes no further entry once it holds this many bytes.
+const CHUNK_BYTES_MAX: usize = 4 << 20;
+/// Entries that a start applies before other tasks run, such as the one that stops the node.
+const REPLAY_ENTRIES_MAX: u64 = 64;
+
+/// A finished snapshot, open for reading. Without one where openraft must be given something that it then ignores.
+pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
+
+pub(crate) type OSnapshot = Snapshot<types::OLeaderId, u64, types::ONode, SnapshotFile>;
+
+/// The replicated state, of whatever type it is.
+pub(crate) type Machine = Arc<Mutex<dyn StateMachine>>;
+
+/// What openraft applies to.
+pub(crate) struct MachineStore {
+    shared: Arc<Shared>,
+    machine: Machine,
+    applied: Option<OLogId>,
+    membership: OStoredMembership,
+    /// Always, but for openraft's own suite, which applies entries with gaps.
+    pub(crate) rejects_gaps: bool,
+}
+
+impl MachineStore {
+    pub(crate) fn new(shared: Arc<Shared>, machine: Machine) -> Self {
+        Self { shared, machine, applied: None, membership: OStoredMembership::default(), rejects_gaps: true }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared)
+    }
+
+    /// # Errors
+    /// If the entry does not follow the last applied one: skipping any would make this state another than its peers'.
+    fn advance(&mut self, entry: OEntry) -> Result<Committed, Fault> {
+        let id = types::log_id(&entry.log_id);
+        if let Some(applied) =
+            self.applied.filter(|applied| self.rejects_gaps && applied.index + 1 != id.index)
+        {
+            return Err(Fault::new(format!("entry {id} cannot be applied after {applied}")));
+        }
+        self.applied = Some(entry.log_id);
+        if let EntryPayload::Membership(membership) = &entry.payload {
+            self.membership = OStoredMembership::new(Some(entry.log_id), membership.clone());
+        }
+        Ok(committed(entry))
+    }
+
+    /// Installs the latest snapshot and applies the entries that the log knows to be committed. openraft would do the same,
+    /// but it reads a fixed number of entries of any size at once, and cannot be cancelled meanwhile.
+    ///
+    /// # Errors
+    /// Corruption, or a fault of the machine.
+    pub(crate) async fn restore(&mut self) -> Result<(), Fault> {
+        let shared = Arc::clone(&self.shared);
+        let fault = |error: io::Error| shared.fault.lock().clone().unwrap_or_else(|| Fault::new(error));
+        if let Some(reader) = shared.snapshots.latest().map_err(Fault::new)? {
+            let Snapshot { meta, snapshot } = open_snapshot(reader).map_err(fault)?;
+            if meta.last_log_id.is_some() {
+                self.install_snapshot(&meta, snapshot).await.map_err(fault)?;
+            }
+        }
+        let end = shared.log.state().committed.map_or(0, |committed| committed.index + 1);
+        loop {
+            let next = self.applied.map_or(0, |applied| applied.index + 1);
+            if next >= end {
+                return Ok(());
+            }
+            let entries = shared
+                .log
+                .read(next..end.min(next + REPLAY_ENTRIES_MAX), CHUNK_BYTES_MAX)
+                .map_err(Fault::new)?;
+            if entries.first().is_none_or(|first| first.id.index != next) {
+                return Err(Fault::new(format!(
+                    "entry {next} is committed, but is missing from both the log and the snapshots"
+                )));
+            }
+            let entries =
+                entries.into_iter().map(|entry| Ok((types::o_entry(entry).map_err(io::Error::other)?, None)));
+            self.apply(futures_util::stream::iter(entries)).await.map_err(fault)?;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Keeps the reason for the metrics, and wraps it for openraft.
+    fn fault(&self, fault: Fault) -> io::Error {
+        self.shared.fault(fault.clone());
+        io::Error::other(fault)
+    }
+
+    fn builder(&mut self) -> SnapshotBuilder {
+        let capture = self.applied.is_some().then(|| self.machine.lock().capture());
+        SnapshotBuilder {
+            shared: Arc::clone(&self.shared),
+            capture: Mutex::new(capture),
+            apply_time: self.shared.replay.lock().total(),
+            last: self.applied,
+            membership: self.membership.clone(),
+        }
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for MachineStore {
+    type SnapshotData = SnapshotFile;
+    type SnapshotBuilder = SnapshotBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<OLogId>, OStoredMembership), io::Error> {
+        Ok((self.applied, self.membership.clone()))
+    }
+
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
+    where
+        Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        if self.shared.commit_notices.has_eager_follower() {
+            // The message that tells a follower what is committed goes first, so that both apply at the same time.
+            yield_to_ready_tasks().await;
+        }
+        let mut entries = entries.fuse();
+        let mut is_all_data = true;
+        while let Some(first) = entries.next().await {
+            let (mut committed, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
+            for item in std::iter::once(first).chain(ready).take(CHUNK_ENTRIES_MAX) {
+                let (entry, responder) =
+                    item.inspect_err(|error| self.shared.fault(Fault::new(error.to_string())))?;
+                if let EntryPayload::Normal(Data(data)) = &entry.payload {
+                    bytes += data.len();
+                }
+                committed.push(self.advance(entry).map_err(|fault| self.fault(fault))?);
+                responders.extend(responder);
+                if bytes >= CHUNK_BYTES_MAX {
+                    break;
+                }
+            }
+            is_all_data &= committed.iter().all(|entry| matches!(entry.payload, Payload::Data(_)));
+            let last = committed.last().map(|entry| entry.id);
+            self.shared.record_committed(last);
+            let started = Instant::now();
+            let applied = self.machine.lock().apply(committed);
+            applied.map_err(|fault| self.fault(fault))?;
+            self.shared.replay.lock().applied(started.elapsed());
+            *self.shared.applied.lock() = last;
+            for responder in responders {
+                responder.send(());
+            }
+        }
+        // The core is told of it next. Those who wait for data have heard from the machine.
+        runtime::defer_wakeup(u8::from(is_all_data));
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Self::SnapshotBuilder> {
+        Some(self.builder())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
+        self.builder()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &OSnapshotMeta,
+        snapshot: SnapshotFile,
+    ) -> Result<(), io::Error> {
+        let (Some(last), Some(reader)) = (meta.last_log_id, snapshot.0) else {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot to install is empty"));
+        };
+        // After a start it may be all that this node applies before another one asks it.
+        self.shared.record_committed(Some(types::log_id(&last)));
+        let members = types::members(meta.last_membership.membership());
+        let machine = Arc::clone(&self.machine);
+        let store = self.shared.snapshots.clone();
+        let install = move || {
+            adopt(&store, &reader).map_err(Fault::new)?;
+            install(&machine, types::log_id(&last), &members, reader)
+        };
+        blocking(self.shared.executor, install).await.map_err(|fault| self.fault(fault))?;
+        self.applied = Some(last);
+        self.membership = meta.last_membership.clone();
+        let mut replay = self.shared.replay.lock();
+        let so_far = replay.total();
+        replay.covered(so_far, Duration::ZERO);
+        drop(replay);
+        tracing::info!(%last, "snapshot installed");
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<OSnapshot>, io::Error> {
+        let reader = self.shared.snapshots.latest().map_err(io::Error::other)?;
+        reader.map(open_snapshot).transpose()
+    }
+}
+
+/// An entry as the machine takes it.
+pub(crate) fn committed(entry: OEntry) -> Committed {
+    let payload = match entry.payload {
+        EntryPayload::Blank => Payload::Blank,
+        EntryPayload::Normal(Data(bytes)) => Payload::Data(bytes),
+        EntryPayload::Membership(membership) => Payload::Members(types::members(&membership)),
+    };
+    Committed { id: types::log_id(&entry.log_id), payload }
+}
+
+/// Goes behind the tasks that are ready. tokio's `yield_now` would also ask the kernel for events.
+async fn yield_to_ready_tasks() {
+    let mut has_waited = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// What a copy reads at once.
+const COPY_BYTES: usize = 1 << 20;
+
+/// Makes the snapshot one of this node's own, durably, before anything is changed. It is one already when it came through
+/// the peer protocol.
+fn adopt(store: &SnapshotStore, reader: &SnapshotReader) -> Result<(), quorate_storage::Error> {
+    let info = reader.info();
+    if store.list().iter().any(|known| known.id == info.id) {
+        return Ok(());
+    }
+    let mut receiver = store.receive(&info.id, info.file_bytes)?;
+    while receiver.offset() < info.file_bytes {
+        let offset = receiver.offset();
+        receiver.write_at(offset, &reader.read_at(offset, COPY_BYTES)?)?;
+    }
+    receiver.finish().map(drop)
+}
+
+fn install(
+    machine: &Mutex<dyn StateMachine>,
+    last: quorate_storage::LogId,
+    members: &Members,
+    mut reader: SnapshotReader,
+) -> Result<(), Fault> {
+    let mut failed = None;
+    let mut blocks = std::iter::from_fn(|| match reader.next_block() {
+        Ok(block) => block.map(Ok),
+        Err(error) => {
+            failed = Some(error.to_string());
+            Some(Err(Fault::new(error)))
+        }
+    })
+    .fuse();
+    machine.lock().install(last, members, &mut blocks)?;
+    // A machine that ignores a failed read, or does not read to the end, must not be taken for complete.
+    let rest = blocks.next().is_some();
+    match failed {
+        Some(reason) => Err(Fault::new(reason)),
+        None if rest => Err(Fault::new("the state machine did not read the whole snapshot")),
+        None => Ok(()),
+    }
+}
+
+/// The snapshot as openraft knows it.
+pub(crate) fn open_snapshot(reader: SnapshotReader) -> Result<OSnapshot, io::Error> {
+    let meta = meta_of(reader.info())?;
+    Ok(Snapshot { meta, snapshot: SnapshotFile(Some(reader)) })
+}
+
+fn meta_of(info: &SnapshotInfo) -> Result<OSnapshotMeta, io::Error> {
+    let (log_id, members) = membership::decode_stored(&info.manifest.membership).map_err(io::Error::other)?;
+    let membership = types::o_membership(&members).map_err(io::Error::other)?;
+    Ok(OSnapshotMeta {
+        last_log_id: info.manifest.last_log_id.map(types::o_log_id),
+        last_membership: OStoredMembership::new(log_id.map(types::o_log_id), membership),
+    })
+}
+
+/// Writes one capture to the store.
+pub(crate) struct SnapshotBuilder {
+    shared: Arc<Shared>,
+    /// The lock only makes it `Sync`, which openraft asks for.
+    capture: Mutex<Option<Box<dyn Capture>>>,
+    /// The time that applying has taken up to here.
+    apply_time: Duration,
+    last: Option<OLogId>,
+    membership: OStoredMembership,
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> Result<OSnapshot, io::Error> {
+        let Some(capture) = self.capture.lock().take() else { return Ok(empty_snapshot()) };
+        let last = self.last.as_ref().map(types::log_id);
+        let members = types::members(self.membership.membership());
+        let membership =
+            membership::encode_stored(self.membership.log_id().as_ref().map(types::log_id), &members);
+        let shared = Arc::clone(&self.shared);
+        self.shared.snapshot_stats.lock().is_running = true;
+        let started = Instant::now();
+        let write = move || write(&shared, capture, last, membership);
+        let written = blocking(self.shared.executor, write).await;
+        {
+            let mut figures = self.shared.snapshot_stats.lock();
+            figures.is_running = false;
+            figures.has_failed = written.is_err();
+            figures.written += u64::from(written.is_ok());
+        }
+        match written {
+            Ok(reader) => {
+                self.shared.replay.lock().covered(self.apply_time, started.elapsed());
+                open_snapshot(reader)
+            }
+            Err(error) if error.kind() == ErrorKind::DiskFull => {
+                // Not a fault: the log still has everything. openraft ignores a snapshot older than it knows.
+                tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir or grow its volume");
+                self.shared.snapshot_failed.send_modify(|(count, reason)| {
+                    *count += 1;
+                    *reason = error.to_string();
+                });
+                Ok(empty_snapshot())
+            }
+            Err(error) => {
+                let fault = Fault::new(error);
+                self.shared.fault(fault.clone());
+                Err(io::Error::other(fault))
+            }
+        }
+    }
+}
+
+fn empty_snapshot() -> OSnapshot {
+    Snapshot { meta: OSnapshotMeta::default(), snapshot: SnapshotFile(None) }
+}
+
+fn write(
+    shared: &Shared,
+    mut capture: Box<dyn Capture>,
+    last: Option<quorate_storage::LogId>,
+    membership: Vec<u8>,
+) -> Result<SnapshotReader, quorate_storage::Error> {
+    let mut writer = shared.snapshots.create()?;
+    while let Some(block) = capture.next_block() {
+        writer.write_block(&block)?;
+    }
+    let agreed_ms = capture.cluster_time_ms();
+    // The capture holds memory that the state machine has since replaced.
+    drop(capture);
+    let last = if Mutation::SnapshotAhead.is_on() { *shared.committed.lock() } else { last };
+    let info = writer.finish(last, membership.into(), agreed_ms)?;
+    let reader = shared.snapshots.open_snapshot(&info.id)?;
+    shared.snapshots.delete_older(shared.options.snapshots_kept)?;
+    tracing::info!(id = %info.id, bytes = info.file_bytes, "snapshot written");
+    Ok(reader)
+}

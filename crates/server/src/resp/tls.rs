@@ -1,0 +1,127 @@
+//! Clients that use TLS, from the accept to a stream like any other.
+//!
+//! For: the handshake, bounded in time and number. Leaves to others: certificates (`quorate_tls`), and everything
+//! behind the handshake, which is the same for all clients.
+//! Invariants: no handshake holds up the accepting of others; a client that speaks plainly is told so in plain words;
+//! refused clients cost the log one line in [`LOG_INTERVAL`].
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use quorate_tls::{FIRST_BYTE, Server, Stream, explain};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+/// Handshakes under way at a time; further clients are closed.
+const HANDSHAKES_MAX: usize = 1024;
+/// How long a client may take for the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Between two lines about refused clients.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The reply of a TLS port, including the admin port, to a plaintext client.
+///
+/// Do not reword: the command line of every released version recognises a TLS port by exactly these bytes.
+pub const TLS_ONLY: &[u8] = b"-ERR this port takes connections with TLS only\r\n";
+
+/// Accepts the clients of a port that speaks TLS.
+#[derive(Debug, Clone)]
+pub(crate) struct TlsAcceptor {
+    server: Arc<Server>,
+    port: &'static str,
+    permits: Arc<Semaphore>,
+    logged: Arc<Mutex<LogLimiter>>,
+}
+
+/// What the log says of refused clients.
+#[derive(Debug, Default)]
+struct LogLimiter {
+    /// When the last line was written.
+    at: Option<Instant>,
+    /// Refusals since then.
+    suppressed: u64,
+}
+
+/// The right to one handshake.
+pub(crate) struct Permit(OwnedSemaphorePermit);
+
+impl TlsAcceptor {
+    /// For the port that figures and log lines call `port`.
+    pub(crate) fn new(server: Arc<Server>, port: &'static str) -> TlsAcceptor {
+        server.register_port(port);
+        TlsAcceptor {
+            server,
+            port,
+            permits: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
+            logged: Arc::default(),
+        }
+    }
+
+    /// Allows a handshake, unless too many are under way.
+    pub(crate) fn permit(&self) -> Option<Permit> {
+        Arc::clone(&self.permits).try_acquire_owned().ok().map(Permit)
+    }
+
+    /// Shakes hands; `None` if that fails, and then the log says why.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        permit: Permit,
+    ) -> Option<Stream<TcpStream>> {
+        let result = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)).await;
+        drop(permit.0);
+        let failure = match result {
+            Ok(Ok(stream)) => return stream,
+            Ok(Err(error)) => explain(&error),
+            Err(_) => format!("the handshake timed out after {} s", HANDSHAKE_TIMEOUT.as_secs()),
+        };
+        self.server.record_rejection(self.port);
+        self.log(peer, &failure);
+        None
+    }
+
+    async fn handshake(&self, stream: TcpStream) -> io::Result<Option<Stream<TcpStream>>> {
+        let mut first = [0];
+        match stream.peek(&mut first).await? {
+            // A check of a balancer that only connects.
+            0 => return Ok(None),
+            _ if first[0] != FIRST_BYTE => {
+                let _told = stream.try_write(TLS_ONLY);
+                // What it has sent is taken, so that the system does not drop our words with it.
+                let _dropped = stream.try_read(&mut [0; 4096]);
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    "the client sent plaintext instead of a TLS handshake",
+                ));
+            }
+            _ => {}
+        }
+        self.server.accept(stream).await.map(Some)
+    }
+
+    fn log(&self, peer: SocketAddr, failure: &str) {
+        let mut logged = self.logged.lock();
+        let now = Instant::now();
+        if logged.at.is_some_and(|at| now.saturating_duration_since(at) < LOG_INTERVAL) {
+            logged.suppressed += 1;
+            return;
+        }
+        let more = std::mem::take(&mut logged.suppressed);
+        logged.at = Some(now);
+        drop(logged);
+        tracing::info!(%peer, port = self.port, more, "TLS: client handshake failed: {failure}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reply_that_released_command_lines_match_is_unchanged() {
+        assert_eq!(super::TLS_ONLY, b"-ERR this port takes connections with TLS only\r\n");
+    }
+}

@@ -1,0 +1,346 @@
+//! Makes the next segment before it is needed, and takes back those that were purged.
+//!
+//! Filling 64 MiB with zeros takes as long as hundreds of groups, so a thread of its own does it while the segment
+//! before is being written. A purged segment is used again instead, which needs no zeros: its blocks are written.
+//!
+//! Steps, each durable before the next, so that a crash between them leaves a name that recovery knows what to do with:
+//!
+//! ```text
+//! new:       create next.tmp ─► zeros, header, sync ─────────────────┐
+//! recycled:  N.log ─rename─► next.tmp ─► folder sync ─► header, sync ┴─► rename M.log ─► folder sync
+//! ```
+//!
+//! A segment is the unit in which space is freed, so it is at most an eighth of the free space above the reserve.
+//!
+//! Without its thread (simulation) the same steps run when the segment is asked for.
+
+use std::{collections::VecDeque, io, io::IoSlice, sync::Arc, thread};
+
+use parking_lot::{Condvar, Mutex};
+
+use super::{DIR, format::SegmentHeader, index::Segment, segment_path};
+use crate::{disk::Disk, error::Error, log::LogSpace, panics::catch_panic};
+
+const TEMPORARY: &str = "log/next.tmp";
+/// Room that must stay free beside a new segment, for identity, ledger and names.
+const FREE_BYTES_MIN: u64 = 4 << 20;
+/// A new segment takes at most this fraction of the allocatable space.
+const SEGMENTS_MIN: u64 = 8;
+/// Segments do not shrink below this size for lack of space.
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// Hands out segments.
+pub(super) struct SegmentPool {
+    shared: Arc<PoolShared>,
+    thread: Option<thread::JoinHandle<()>>,
+}
+
+/// The segments that are not in use: the next one, and purged ones.
+pub(super) struct PoolShared {
+    disk: Arc<dyn Disk>,
+    segment_bytes: u64,
+    salt_seed: u64,
+    recycled_max: usize,
+    with_thread: bool,
+    state: Mutex<State>,
+    changed: Condvar,
+    /// Held while segments are deleted, so that their space is not missed by an allocation.
+    deleting: Mutex<()>,
+}
+
+/// Where the file of a new segment comes from.
+enum Source {
+    Recycled(Segment),
+    /// A new file of this length.
+    New(u64),
+}
+
+#[derive(Default)]
+struct State {
+    /// The segment to make.
+    wanted: Option<u64>,
+    /// One was made, or could not be.
+    ready: Option<Result<Segment, Error>>,
+    /// Purged segments, oldest first, still under their names.
+    retired: VecDeque<Segment>,
+    /// Bytes of the segment that is being made or deleted, which are neither free nor in the fields above.
+    transit_bytes: u64,
+    /// Free space that segments for entries must leave.
+    reserved_bytes: u64,
+    /// The free space is below the reserve: keep no purged segment.
+    is_short: bool,
+    stop: bool,
+}
+
+impl SegmentPool {
+    pub(super) fn start(
+        disk: Arc<dyn Disk>,
+        segment_bytes: u64,
+        salt_seed: u64,
+        recycled_max: usize,
+        with_thread: bool,
+    ) -> Result<Self, Error> {
+        let state = Mutex::new(State::default());
+        let shared = Arc::new(PoolShared {
+            disk,
+            segment_bytes,
+            salt_seed,
+            recycled_max,
+            with_thread,
+            state,
+            changed: Condvar::new(),
+            deleting: Mutex::new(()),
+        });
+        let thread = if with_thread {
+            let shared = Arc::clone(&shared);
+            let thread = thread::Builder::new().name("quorate-segments".into()).spawn(move || shared.run());
+            Some(thread.map_err(|error| Error::io("start", "the segment thread", error))?)
+        } else {
+            None
+        };
+        Ok(Self { shared, thread })
+    }
+
+    /// Begins to make segment `number`, or offers the one that recovery found ready.
+    pub(super) fn prepare(&self, number: u64, ready: Option<Segment>) {
+        let mut state = self.shared.state.lock();
+        match ready {
+            Some(segment) => state.ready = Some(Ok(segment)),
+            None if self.thread.is_some() => state.wanted = Some(number),
+            None => {}
+        }
+        self.shared.changed.notify_all();
+    }
+
+    /// Segment `number`, with room for at least `file_bytes_min`; then the one after it is begun. A segment that is not
+    /// `for_entries` may come out of the reserve.
+    pub(super) fn take(&self, number: u64, file_bytes_min: u64, for_entries: bool) -> Result<Segment, Error> {
+        let segment = match self.take_ready() {
+            Some(Ok(segment)) if segment.number == number && segment.file_bytes >= file_bytes_min => segment,
+            // Nothing ready, or what is ready is too small: a new file replaces it under the same name. The cause of a
+            // failure may be long past, and nothing of the log is in what it left; if it is not, this attempt says so.
+            ready => match self.shared.source(file_bytes_min) {
+                Ok(source) => self.shared.make(number, source)?,
+                Err(Error::DiskFull { .. }) if !for_entries => {
+                    self.shared.make(number, Source::New(file_bytes_min.next_multiple_of(4096)))?
+                }
+                Err(error) => {
+                    self.shared.state.lock().ready = ready;
+                    return Err(error);
+                }
+            },
+        };
+        self.prepare(number.saturating_add(1), None);
+        Ok(segment)
+    }
+
+    pub(super) fn shared(&self) -> Arc<PoolShared> {
+        Arc::clone(&self.shared)
+    }
+
+    fn take_ready(&self) -> Option<Result<Segment, Error>> {
+        let mut state = self.shared.state.lock();
+        while state.wanted.is_some() && !state.stop {
+            self.shared.changed.wait(&mut state);
+        }
+        state.ready.take()
+    }
+
+    /// Takes purged segments back, to be used again or removed.
+    pub(super) fn retire(&self, segments: Vec<Segment>) -> Result<(), Error> {
+        self.shared.state.lock().retired.extend(segments);
+        if self.thread.is_some() {
+            self.shared.changed.notify_all();
+            return Ok(());
+        }
+        self.shared.remove_surplus(false)
+    }
+}
+
+impl Drop for SegmentPool {
+    fn drop(&mut self) {
+        self.shared.state.lock().stop = true;
+        self.shared.changed.notify_all();
+        if let Some(thread) = self.thread.take() {
+            // A panic there has been reported by the panic hook; what it left behind recovery cleans up.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl State {
+    fn retired_max(&self, recycled_max: usize) -> usize {
+        if self.is_short { 0 } else { recycled_max }
+    }
+}
+
+impl PoolShared {
+    /// Sets the reserve. The result does not count the segment that is being written.
+    pub(super) fn reserve(&self, bytes: u64) -> io::Result<LogSpace> {
+        let free = self.disk.free_bytes()?;
+        let mut state = self.state.lock();
+        (state.reserved_bytes, state.is_short) = (bytes, free < bytes);
+        let spare = state.ready.iter().flatten().map(|segment| segment.file_bytes).sum::<u64>();
+        let retired =
+            state.retired.iter().map(|segment| segment.file_bytes).sum::<u64>() + state.transit_bytes;
+        let allocatable = if state.is_short {
+            self.allocatable(free.saturating_add(retired), bytes)
+        } else {
+            self.allocatable(free, bytes).saturating_add(retired)
+        };
+        let has_surplus = !state.stop && state.retired.len() > state.retired_max(self.recycled_max);
+        drop(state);
+        if has_surplus && self.with_thread {
+            self.changed.notify_all();
+        } else if has_surplus {
+            self.remove_surplus(false).map_err(io::Error::other)?;
+        }
+        Ok(LogSpace::new(free, allocatable.saturating_add(spare), self.segment_bytes))
+    }
+
+    /// The part of `free_bytes` that segments may take: nothing if that is less than the smallest one.
+    fn allocatable(&self, free_bytes: u64, reserved_bytes: u64) -> u64 {
+        let slack = FREE_BYTES_MIN.min(self.segment_bytes / 4);
+        let bytes = free_bytes.saturating_sub(reserved_bytes).saturating_sub(slack);
+        if bytes < self.segment_bytes.min(SMALL_SEGMENT_BYTES) { 0 } else { bytes }
+    }
+
+    fn run(&self) {
+        let mut state = self.state.lock();
+        while !state.stop {
+            if let Some(number) = state.wanted {
+                parking_lot::MutexGuard::unlocked(&mut state, || {
+                    let made = catch_panic("segment creation", || self.make(number, self.source(0)?));
+                    let mut state = self.state.lock();
+                    state.ready = Some(made);
+                    state.wanted = None;
+                    self.changed.notify_all();
+                });
+            } else if state.retired.len() > state.retired_max(self.recycled_max) {
+                let result = parking_lot::MutexGuard::unlocked(&mut state, || {
+                    catch_panic("segment removal", || self.remove_surplus(false))
+                });
+                if let Err(error) = result {
+                    // Nothing is lost: the next start finds the files again and retires them.
+                    tracing::warn!(%error, "cannot remove a purged log segment");
+                    state.retired.clear();
+                }
+            } else {
+                self.changed.wait(&mut state);
+            }
+        }
+    }
+
+    /// Deletes the purged segments that are not kept for reuse, or `all`.
+    fn remove_surplus(&self, all: bool) -> Result<(), Error> {
+        let _deleting = self.deleting.lock();
+        let mut removed = false;
+        loop {
+            let mut state = self.state.lock();
+            if !all && state.retired.len() <= state.retired_max(self.recycled_max) {
+                break;
+            }
+            let Some(segment) = state.retired.pop_front() else { break };
+            state.transit_bytes = segment.file_bytes;
+            drop(state);
+            let result =
+                self.disk.remove(&segment.path).map_err(|error| Error::io("remove", &segment.path, error));
+            // The space is free once the file is closed.
+            drop(segment);
+            self.state.lock().transit_bytes = 0;
+            result?;
+            removed = true;
+        }
+        if removed {
+            self.disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))?;
+        }
+        Ok(())
+    }
+
+    /// Finds the space for a segment of at least `file_bytes_min`. Changes no file but purged segments.
+    fn source(&self, file_bytes_min: u64) -> Result<Source, Error> {
+        let needed_bytes = file_bytes_min.next_multiple_of(4096);
+        let mut may_delete = true;
+        loop {
+            let free = self.disk.free_bytes().map_err(|error| Error::io("measure", DIR, error))?;
+            let mut state = self.state.lock();
+            let allocatable = self.allocatable(free, state.reserved_bytes);
+            let share = (allocatable / SEGMENTS_MIN).max(SMALL_SEGMENT_BYTES);
+            let size = if share >= self.segment_bytes { self.segment_bytes } else { 1 << share.ilog2() };
+            let file_bytes = size.max(needed_bytes);
+            // On a short volume the size changes with the free space; a segment of a similar size will do.
+            let spread = if size == self.segment_bytes { 1 } else { 2 };
+            let sizes = needed_bytes.max(file_bytes / spread)..=file_bytes * spread;
+            let fits = state.retired.iter().position(|segment| sizes.contains(&segment.file_bytes));
+            let fits = fits.filter(|_| free >= state.reserved_bytes);
+            if let Some(segment) = fits.and_then(|position| state.retired.remove(position)) {
+                return Ok(Source::Recycled(segment));
+            }
+            drop(state);
+            if file_bytes <= allocatable {
+                return Ok(Source::New(file_bytes));
+            }
+            if !std::mem::take(&mut may_delete) {
+                return Err(Error::DiskFull { what: "a log segment", needed_bytes: file_bytes });
+            }
+            self.remove_surplus(true)?;
+        }
+    }
+
+    /// Makes a durable segment with a header and nothing else that its salt would recognise.
+    fn make(&self, number: u64, source: Source) -> Result<Segment, Error> {
+        let file_bytes = match &source {
+            Source::Recycled(segment) => segment.file_bytes,
+            Source::New(file_bytes) => *file_bytes,
+        };
+        self.state.lock().transit_bytes = file_bytes;
+        let result = match source {
+            Source::Recycled(segment) => self.recycle(&segment),
+            Source::New(_) => self.fill(file_bytes),
+        };
+        let path = segment_path(number);
+        let salt = salt_of(self.salt_seed, number);
+        let finished = result.and_then(|file| {
+            let header = SegmentHeader { number, salt, file_bytes }.encode();
+            file.write_at(0, &[IoSlice::new(&header)])?;
+            file.sync_data()?;
+            self.disk.rename(TEMPORARY, &path)?;
+            self.disk.sync_dir(DIR)?;
+            Ok(file)
+        });
+        self.state.lock().transit_bytes = 0;
+        match finished.map_err(|error| Error::io("make", path.as_str(), error)) {
+            Ok(file) => Ok(Segment::new(number, path, file, salt, file_bytes)),
+            Err(Error::DiskFull { .. }) => {
+                // Gives the room back that a partial fill took; if that fails, the next attempt replaces the file.
+                let _ = self.disk.remove(TEMPORARY);
+                Err(Error::DiskFull { what: "a log segment", needed_bytes: file_bytes })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn recycle(&self, segment: &Segment) -> io::Result<Arc<dyn crate::disk::File>> {
+        self.disk.rename(&segment.path, TEMPORARY)?;
+        // The old name must be gone for good before its content becomes another segment's.
+        self.disk.sync_dir(DIR)?;
+        let file = self.disk.open(TEMPORARY)?;
+        // A file that does not end in zeros tells recovery that it holds stale records.
+        file.write_at(segment.file_bytes.saturating_sub(8), &[IoSlice::new(&[0xff; 8])])?;
+        Ok(file)
+    }
+
+    fn fill(&self, file_bytes: u64) -> io::Result<Arc<dyn crate::disk::File>> {
+        let file = self.disk.create(TEMPORARY)?;
+        file.zero_fill(0, file_bytes)?;
+        Ok(file)
+    }
+}
+
+/// A salt that an attacker cannot foresee and that no two uses of a file share. Never 0, which is what empty space reads.
+fn salt_of(seed: u64, number: u64) -> u32 {
+    let mut z = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    ((z ^ (z >> 31)) as u32).max(1)
+}

@@ -1,0 +1,219 @@
+//! What a node needs when it cannot vote with what its disk holds: to learn who it was, and to begin anew without
+//! throwing anything away.
+//!
+//! Invariants: the log goes out of the way first and the identity last, so that a crash in between never leaves a log that
+//! passes for a new node's. A move that was begun is known from the disk until it has ended: a log without its beginning
+//! cannot be opened, so the next start has to end it first.
+//!
+//! Called at start, before the data directory is opened, or after its parts were dropped.
+
+use std::{io, io::IoSlice};
+
+use crate::{
+    DataDir, Error, Identity, LedgerCheck,
+    disk::{self, Disk},
+    identity::IDENTITY_PATH,
+    log::SLED_FOLDER,
+};
+
+/// Folders of files that move, in this order.
+const DIRS: [&str; 2] = ["log", "snapshots"];
+/// Folders that belong to a database move as a whole, right after the first of those.
+const DATABASES: [&str; 2] = [SLED_FOLDER, "ledger"];
+/// Data directories set aside in one place; nobody comes this far.
+const QUARANTINES_MAX: u32 = 1000;
+/// Why the data beside it was set aside.
+const REASON: &str = "reason";
+/// The same file while not everything is there yet.
+const MOVING: &str = "moving";
+
+impl Identity {
+    /// The identity in a data directory that nobody has opened yet, if it has one.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is damaged.
+    pub fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
+        match disk.open(IDENTITY_PATH) {
+            Ok(file) => {
+                let bytes =
+                    disk::read_all(file.as_ref()).map_err(|error| Error::io("read", IDENTITY_PATH, error))?;
+                Self::decode(&bytes, IDENTITY_PATH).map(Some)
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::io("open", IDENTITY_PATH, error)),
+        }
+    }
+}
+
+impl LedgerCheck {
+    /// Why this node must not vote with what it found, if so.
+    #[must_use]
+    pub fn rolled_back(&self) -> Option<String> {
+        match self {
+            Self::Consistent | Self::Rebuilt(_) => None,
+            Self::SnapshotLost { purged, snapshot } => Some(format!(
+                "the log begins after entry {}, but the newest snapshot ends at {}",
+                purged.index,
+                snapshot.map_or_else(|| "nothing".to_owned(), |snapshot| format!("entry {}", snapshot.index))
+            )),
+            Self::LogRolledBack { ledger, log } => {
+                Some(format!("the log holds {log:?}, which is older than {ledger:?} recorded in the ledger"))
+            }
+        }
+    }
+}
+
+impl DataDir {
+    /// Why this node must not vote with what it found, if so: its log was rolled back, or lost.
+    #[must_use]
+    pub fn data_loss(&self) -> Option<String> {
+        if self.recovered.is_new && self.identity.incarnation > 1 {
+            return Some("the log is missing".to_owned());
+        }
+        self.verdict.rolled_back()
+    }
+
+    /// Whether data was set aside here and is still there. Its node had a cluster, and must not take part in forming one.
+    #[must_use]
+    pub fn has_quarantine(disk: &dyn Disk) -> bool {
+        (1..=QUARANTINES_MAX).any(|n| quarantine_exists(disk, n))
+    }
+
+    /// Moves everything in a data directory to a folder `aside-N` in it, for a look later, with `reason` beside it.
+    /// The directory must not be open.
+    ///
+    /// # Errors
+    /// A file cannot be moved; [`DataDir::finish_quarantine`] carries on.
+    pub fn quarantine(disk: &dyn Disk, reason: &str) -> Result<(), Error> {
+        if unfinished(disk).is_none() {
+            let aside =
+                (1..QUARANTINES_MAX).find(|n| !quarantine_exists(disk, *n)).unwrap_or(QUARANTINES_MAX);
+            let aside = format!("aside-{aside}");
+            let note = format!("{aside}/{MOVING}");
+            // Durable before anything moves: after a crash nothing else tells that files are missing on purpose.
+            disk.create(&note)
+                .and_then(|file| {
+                    file.write_at(0, &[IoSlice::new(reason.as_bytes())])?;
+                    file.sync_data()
+                })
+                .and_then(|()| disk.sync_dir(&aside))
+                .and_then(|()| disk.sync_dir(""))
+                .map_err(failed(&note))?;
+        }
+        Self::finish_quarantine(disk)
+    }
+
+    /// Carries on where a crash has cut [`DataDir::set_aside`] short, if one has: what it left cannot be opened. Call it
+    /// before anything else at start.
+    ///
+    /// # Errors
+    /// A file cannot be moved; calling it again carries on.
+    pub fn finish_quarantine(disk: &dyn Disk) -> Result<(), Error> {
+        let Some(aside) = unfinished(disk) else { return Ok(()) };
+        for folder in DIRS {
+            for name in disk.list(folder).map_err(failed(folder))? {
+                let (from, to) = (format!("{folder}/{name}"), format!("{aside}/{folder}-{name}"));
+                disk.rename(&from, &to).map_err(failed(&from))?;
+            }
+            disk.sync_dir(folder).map_err(failed(folder))?;
+            let exists = |database: &&str| disk.folder().is_some_and(|root| root.join(database).exists());
+            for database in DATABASES.into_iter().filter(|_| folder == "log").filter(exists) {
+                disk.rename(database, &format!("{aside}/{database}")).map_err(failed(database))?;
+            }
+        }
+        match disk.rename(IDENTITY_PATH, &format!("{aside}/{IDENTITY_PATH}")) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(failed(IDENTITY_PATH)(error));
+            }
+            _ => {}
+        }
+        disk.sync_dir("")
+            .and_then(|()| disk.rename(&format!("{aside}/{MOVING}"), &format!("{aside}/{REASON}")))
+            .and_then(|()| disk.sync_dir(&aside))
+            .map_err(failed(&aside))
+    }
+}
+
+fn failed(path: &str) -> impl FnOnce(io::Error) -> Error {
+    let path = path.to_owned();
+    move |error| Error::io("quarantine", path, error)
+}
+
+/// The folder that a move to has begun and not ended.
+fn unfinished(disk: &dyn Disk) -> Option<String> {
+    (1..=QUARANTINES_MAX)
+        .map(|n| format!("aside-{n}"))
+        .find(|aside| disk.open(&format!("{aside}/{MOVING}")).is_ok())
+}
+
+fn quarantine_exists(disk: &dyn Disk, n: u32) -> bool {
+    disk.open(&format!("aside-{n}/{REASON}")).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{
+        DataDirOptions,
+        LogEngineKind::{Segments, Sled},
+        NodeId, RealDisk,
+    };
+
+    #[test]
+    fn a_quarantined_directory_opens_as_new() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+        assert_eq!(Identity::load(disk.as_ref()).unwrap(), None);
+        let mut old = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(3))).unwrap();
+        old.set_cluster_id(7).unwrap();
+        assert_eq!(old.data_loss(), None);
+        let identity = old.identity;
+        old.log.close().unwrap();
+        drop(old);
+        assert_eq!(Identity::load(disk.as_ref()).unwrap(), Some(identity));
+        assert!(!DataDir::has_quarantine(disk.as_ref()));
+
+        DataDir::quarantine(disk.as_ref(), "for the test").unwrap();
+        assert_eq!(Identity::load(disk.as_ref()).unwrap(), None);
+        assert_eq!(std::fs::read_to_string(folder.path().join("aside-1/reason")).unwrap(), "for the test");
+        let new = DataDir::open(disk.clone(), DataDirOptions::new(NodeId(1003))).unwrap();
+        assert_eq!((new.data_loss(), new.recovered.is_new, new.identity.cluster_id), (None, true, None));
+        assert!(DataDir::has_quarantine(disk.as_ref()));
+    }
+
+    #[test]
+    fn the_log_engine_can_change_only_after_quarantine() {
+        for (first, other) in [(Segments, Sled), (Sled, Segments)] {
+            let folder = tempfile::tempdir().unwrap();
+            let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+            let open = |engine| {
+                DataDir::open(disk.clone(), DataDirOptions { engine, ..DataDirOptions::new(NodeId(3)) })
+            };
+            drop(open(first).unwrap());
+            assert!(matches!(open(other), Err(Error::OtherEngine { .. })));
+            assert_eq!(open(first).unwrap().data_loss(), None);
+            DataDir::quarantine(disk.as_ref(), "for the test").unwrap();
+            assert!(open(other).unwrap().recovered.is_new);
+        }
+    }
+
+    #[test]
+    fn an_identity_without_its_log_must_not_vote() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let open = || {
+            DataDir::open(disk.clone(), DataDirOptions { ledger: false, ..DataDirOptions::new(NodeId(3)) })
+        };
+        let first = open().unwrap();
+        first.log.close().unwrap();
+        drop(first);
+        let second = open().unwrap();
+        assert_eq!(second.data_loss(), None, "a log without entries is still there");
+        second.log.close().unwrap();
+        drop(second);
+        std::fs::remove_dir_all(folder.path().join("log")).unwrap();
+        assert!(open().unwrap().data_loss().is_some());
+    }
+}
