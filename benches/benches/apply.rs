@@ -1,6 +1,6 @@
-//! What a command costs at apply: look-up in the table, execution, reply, on a state of 100,000 keys.
+//! Cost of applying one command (table lookup, execution, reply) to a state of 100,000 keys.
 //!
-//! `cargo bench -p quorate-benches --bench apply`; criterion's time is that of one command.
+//! Run with `cargo bench -p quorate-benches --bench apply`. Criterion reports the time per command.
 
 use std::hint::black_box;
 
@@ -11,13 +11,13 @@ use quorate_commands::{
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
-/// A name, the arguments that vary, and those that do not.
+/// The benchmark's name, the keys to cycle through, and the request template.
 type Case<'a> = (&'a str, Vec<String>, &'a [&'a [u8]]);
 
 const KEYS: usize = 100_000;
 const NOW: Millis = Millis(1_700_000_000_000);
 
-/// A state, and the log position that it has reached.
+/// A state and the log position that it has reached.
 struct Node {
     state: State,
     version: Version,
@@ -48,7 +48,7 @@ impl Node {
 
     fn run(&mut self, args: &[&[u8]]) {
         let args = Args::new(args);
-        let command = resolve(args).expect("the bench sends what there is");
+        let command = resolve(args).expect("a known command");
         self.version.0 += 1;
         let (db, now) = (DbIndex::ZERO, NOW);
         if matches!(command.route, Route::Read(_)) {
@@ -74,7 +74,7 @@ impl Node {
     }
 }
 
-/// Keys in an order that no cache foresees, made before the clock runs.
+/// Returns keys in a cache-unfriendly order. They are generated before the measurement starts.
 fn keys(prefix: &str, step: usize) -> Vec<String> {
     (0..KEYS).map(|i| format!("{prefix}:{:012}", i * 40_503 % KEYS / step * step)).collect()
 }

@@ -1,6 +1,6 @@
-//! The RESP codec: requests in, replies out, replies read by a client.
+//! Benchmarks of the RESP codec: decoding requests, encoding replies, and decoding replies as a client.
 //!
-//! Each figure is for a whole buffer as a busy socket gives it; divide by the elements that criterion reports.
+//! Each result covers a whole buffer, as read from a busy socket. Divide by the element count that criterion reports.
 
 use std::hint::black_box;
 
@@ -12,7 +12,7 @@ use quorate_resp::{
 
 const PIPELINE: usize = 128;
 
-/// Pipelined commands with a value of so many bytes, back to back in one buffer.
+/// Returns a buffer of pipelined `SET` commands with values of `value_bytes`.
 fn pipeline(value_bytes: usize) -> BytesMut {
     let mut out = BytesMut::new();
     let value = vec![b'v'; value_bytes];
@@ -69,7 +69,7 @@ fn requests(c: &mut Criterion) {
     group.finish();
 }
 
-/// As a socket does it: append what has come, decode, until the request is whole.
+/// Decodes one request that arrives in 16 KiB reads, as from a socket.
 fn decode_in_chunks(stream: &Bytes) -> usize {
     let (mut decoder, mut buf) = (Decoder::new(Limits::default()), BytesMut::new());
     for part in stream.chunks(16 * 1024) {

@@ -1,8 +1,8 @@
-//! The positional tree at a million items of 24 bytes, as an ordered set keeps them: access by
-//! position, search, changes at the ends and in the middle, with and without a live clone.
+//! Benchmarks of [`CowTree`] with a million 24-byte items, as in a sorted set: access by position, search, and changes
+//! at the ends and in the middle, with and without a live clone.
 //!
-//! `cargo bench -p quorate-benches --bench cow_tree` prints the bytes per item first, for a tree
-//! that grew at its end and one that grew everywhere, then criterion's averages.
+//! `cargo bench -p quorate-benches --bench cow_tree` first prints the bytes per item, for a tree built by appending and
+//! for one built by random inserts, then criterion's results.
 
 use std::hint::black_box;
 use std::time::Instant;
@@ -84,7 +84,7 @@ fn bench_tree(criterion: &mut Criterion, mut tree: CowTree<Scored>) {
         });
     });
     group.bench_function("insert and remove under a live clone", |b| {
-        // A clone for each sample, so that each pays for its copies.
+        // Clone once per sample, so that every sample pays for copy-on-write.
         b.iter_custom(|rounds| {
             let clone = tree.clone();
             let started = Instant::now();

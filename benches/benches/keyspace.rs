@@ -1,10 +1,9 @@
-//! The keyspace at a million keys: what look-ups and writes cost, what a capture costs, what a live
-//! snapshot adds to writes, and how much memory a key takes.
+//! Benchmarks of the keyspace with a million keys: lookups, writes, snapshot capture, the overhead of a live snapshot
+//! on writes, and memory per key.
 //!
-//! `cargo bench -p quorate-benches --bench keyspace` prints the measurements that are no averages
-//! first (longest write, bytes per key), then criterion's. The latter are CPU time of the thread, so
-//! that a busy machine does not show in them; the longest write is by the clock, with a note where
-//! the thread was taken off its core meanwhile. The allocator is the server's.
+//! `cargo bench -p quorate-benches --bench keyspace` first prints the longest write and the bytes per key, then
+//! criterion's results. Criterion measures the thread's CPU time, so a busy machine does not distort it. The longest
+//! write is wall-clock time, reported with and without preemptions. The allocator is the server's.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -20,7 +19,7 @@ const KEYS: u64 = 1_000_000;
 const DB: DbIndex = DbIndex::ZERO;
 const NOW: Millis = Millis(1_000_000);
 
-/// Set for a child process that measures its own memory: bytes of key and of value.
+/// Makes a child process measure its own memory. Holds the key size and the value size in bytes.
 const MEMORY_ENV: &str = "QUORATE_BENCH_MEMORY";
 
 fn main() {
@@ -50,7 +49,7 @@ fn parse_pair(text: String) -> Option<(usize, usize)> {
     Some((a.parse().ok()?, b.parse().ok()?))
 }
 
-/// `key_bytes` of text that differ in their number.
+/// Returns the `n`th key, padded to `key_bytes`.
 fn key(n: u64, key_bytes: usize) -> Vec<u8> {
     format!("key:{n:0width$}", width = key_bytes - 4).into_bytes()
 }
@@ -80,14 +79,14 @@ fn print_memory(key_bytes: usize, value_bytes: usize) {
     );
 }
 
-/// Time that this thread spent on a core, up to the kernel's last tick.
+/// Returns this thread's CPU time, as of the kernel's last tick.
 fn thread_time() -> Duration {
     let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanos = schedstat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
     Duration::from_nanos(nanos)
 }
 
-/// How often this thread was taken off its core though it wanted to run.
+/// Returns this thread's count of involuntary context switches.
 fn preemptions() -> u64 {
     let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
@@ -126,8 +125,7 @@ impl Measurement for ThreadTime {
     }
 }
 
-/// Writes while another thread encodes a snapshot, as apply does: the longest one is what clients
-/// wait for.
+/// Measures writes while another thread encodes a snapshot. The longest write is the stall that clients see.
 fn print_longest_writes(keyspace: &mut Keyspace) {
     for walking in [false, true] {
         let started = Instant::now();
@@ -209,7 +207,7 @@ fn bench_keyspace(criterion: &mut Criterion<ThreadTime>, keyspace: &mut Keyspace
         b.iter(|| keyspace.db_mut(DB).set(&keys[next()], Value::string(&value), None, Version(1)));
     });
     group.bench_function("overwrite under a live snapshot", |b| {
-        // A capture for each sample, so that each pays for its copies.
+        // Capture once per sample, so that every sample pays for copy-on-write.
         b.iter_custom(|rounds| {
             let snapshot = keyspace.capture();
             let started = thread_time();

@@ -1,7 +1,7 @@
-//! Appending durable groups to the log, beside the least that the disk can do: one write and one fdatasync to a
-//! preallocated, zero-filled file. The ratio of the two is printed at the end of each group size.
+//! Benchmark of group commit in the log, compared with the disk's minimum: one write and one fdatasync to a
+//! preallocated, zero-filled file. The ratio is printed after each group size.
 //!
-//! The folder is `QUORATE_BENCH_DIR`, else the target directory's file system: a memory file system would lie.
+//! The files go in `QUORATE_BENCH_DIR`, or else in the target directory. A tmpfs would give meaningless results.
 
 use std::{
     fs,
@@ -34,7 +34,7 @@ struct Appender {
 
 impl Appender {
     fn open(dir: &std::path::Path) -> Self {
-        let disk = Arc::new(RealDisk::new(dir).expect("the folder can be made"));
+        let disk = Arc::new(RealDisk::new(dir).expect("the directory can be created"));
         let options = LogOptions { segment_bytes: SEGMENT_BYTES, ..LogOptions::default() };
         let (log, recovered) =
             Log::open(disk, options, LogEngineKind::Segments, Executor::Thread).expect("the log opens");
@@ -51,7 +51,7 @@ impl Appender {
         let (sender, receiver) = mpsc::sync_channel(1);
         self.log.append(entries.collect(), move |result| sender.send(result).expect("the bench waits"));
         receiver.recv().expect("the log answers").expect("the append is durable");
-        // Keeps the disk's use bounded: half a million entries stay.
+        // Bounds disk usage: at most half a million entries are kept.
         if self.next.is_multiple_of(1 << 19) {
             self.log.purge(LogId::new(1, 1, self.next - (1 << 18)), |_| {});
         }
@@ -69,7 +69,7 @@ impl Raw {
         let file = fs::File::create(path).expect("the file can be made");
         let zeros = vec![0; 1 << 20];
         for piece in 0..SEGMENT_BYTES >> 20 {
-            file.write_all_at(&zeros, piece << 20).expect("there is room");
+            file.write_all_at(&zeros, piece << 20).expect("the disk has free space");
         }
         file.sync_all().expect("the disk syncs");
         Self { file, offset: 0, buffer: vec![7; 256 * 256] }
@@ -81,7 +81,7 @@ impl Raw {
             self.offset = 0;
         }
         let piece = self.buffer.get(..bytes as usize).expect("groups are up to 256 entries");
-        self.file.write_all_at(black_box(piece), self.offset).expect("there is room");
+        self.file.write_all_at(black_box(piece), self.offset).expect("the disk has free space");
         self.file.sync_data().expect("the disk syncs");
         self.offset += bytes;
     }
@@ -98,7 +98,7 @@ fn per_second(mut append: impl FnMut()) -> f64 {
 
 fn append(criterion: &mut Criterion) {
     let dir = bench_dir().join("quorate-bench-log");
-    // What an earlier run left is of no use.
+    // Remove the files of an earlier run.
     let _ = fs::remove_dir_all(&dir);
     let mut log = Appender::open(&dir);
     let mut raw = Raw::open(&dir.join("raw"));

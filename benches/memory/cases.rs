@@ -1,12 +1,12 @@
-//! The data: what is stored, as requests.
+//! The data sets of the memory benchmark, as the requests that create them.
 
-/// Takes one request.
+/// Receives one request.
 pub(crate) type Sink<'a> = dyn FnMut(&[Vec<u8>]) + 'a;
 
-/// One line of the table.
+/// One row of the result table.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
-    /// Keys or elements, whichever the bytes are divided by.
+    /// The number of keys or elements that the bytes are divided by.
     pub(crate) units: u64,
     pub(crate) fill: fn(&mut Sink<'_>),
 }
@@ -103,14 +103,14 @@ fn keys(sink: &mut Sink<'_>, request: impl Fn(u64) -> Vec<Vec<u8>>) {
     (0..UNITS).for_each(|n| sink(&request(n)));
 }
 
-/// A request that makes a small value.
+/// Returns a request that creates a small value.
 fn small(name: &str, n: u64, element: impl Fn(u64, &mut dyn FnMut(&[Vec<u8>]))) -> Vec<Vec<u8>> {
     let mut request = vec![b(name), key(n)];
     (0..SMALL).for_each(|i| element(i, &mut |args| request.extend_from_slice(args)));
     request
 }
 
-/// Makes one value of many elements.
+/// Creates one value of many elements.
 fn large(sink: &mut Sink<'_>, name: &str, element: impl Fn(u64, &mut dyn FnMut(&[Vec<u8>]))) {
     for first in (0..UNITS).step_by(CHUNK as usize) {
         let mut request = vec![b(name), key(0)];
@@ -119,7 +119,7 @@ fn large(sink: &mut Sink<'_>, name: &str, element: impl Fn(u64, &mut dyn FnMut(&
     }
 }
 
-/// As redis-benchmark names them: 16 bytes.
+/// Returns a 16-byte key in the style of redis-benchmark.
 fn key(n: u64) -> Vec<u8> {
     text("key:", n, 16)
 }
@@ -128,7 +128,7 @@ fn number(n: u64) -> Vec<u8> {
     n.to_string().into_bytes()
 }
 
-/// Text of this length that differs in its number.
+/// Returns `prefix` followed by `n`, zero-padded to `len` bytes.
 fn text(prefix: &str, n: u64, len: usize) -> Vec<u8> {
     format!("{prefix}{n:0width$}", width = len - prefix.len()).into_bytes()
 }

@@ -1,11 +1,10 @@
-//! Memory of every data type beside Redis': both are filled by the same requests, a million keys of each
-//! small kind and one value of a million elements of each large kind.
+//! Memory usage of every data type, compared with Redis. Both receive the same requests: a million keys of each small
+//! kind, and one value of a million elements of each large kind.
 //!
-//! What is compared is what the allocator gave out, rounded up to its size classes: Redis' `used_memory`
-//! counts that, and jemalloc's `stats.allocated` does for Quorate, which is filled through its command table
-//! in a process of its own for each line. Both allocators are jemalloc. The column `accounted` is what
-//! Quorate itself says of the same data (its `used_memory_dataset`, and what `maxmemory` goes by), as a part
-//! of what was allocated; `resident` is what the process grew by.
+//! The comparison is of allocated bytes, rounded up to jemalloc's size classes: `used_memory` for Redis, and
+//! `stats.allocated` for Quorate, which is filled through its command table in a separate process per row. The column
+//! `accounted` is Quorate's own estimate (`used_memory_dataset`, which `maxmemory` uses) as a fraction of the allocated
+//! bytes. `resident` is the growth of the process.
 //!
 //! `benches/memory/run` prints the table.
 
@@ -21,7 +20,7 @@ use redis::Redis;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Set for the child process that measures one case, by its name.
+/// Makes a child process measure the named case.
 const CASE_ENV: &str = "QUORATE_BENCH_MEMORY_CASE";
 
 fn main() {
@@ -61,7 +60,7 @@ fn measure_in_child(case: &Case) -> [u64; 3] {
     [(); 3].map(|()| numbers.next().expect("the child prints three numbers"))
 }
 
-/// Fills a state: bytes allocated, accounted and resident.
+/// Fills a state and returns the allocated, accounted and resident bytes.
 fn measure(case: &Case) -> [u64; 3] {
     let mut node = Measured::new();
     let before = (allocated_bytes(), resident_bytes());

@@ -1,8 +1,8 @@
-//! How long apply stands still around huge values: the longest write while a snapshot of the value is captured
-//! and written, and the time that its removal takes, by every way in which it can go.
+//! Benchmark of apply stalls caused by huge values: the longest write while a snapshot is captured and encoded, and the
+//! time taken by each way of removing the value.
 //!
-//! Times are of the clock; where the thread was taken off its core meanwhile, a pause is left out and counted,
-//! because a test machine is shared; a removal that seems disturbed is tried again. `benches/stalls/run` prints the tables.
+//! Times are wall-clock. Test machines are shared, so a write during which the thread was preempted is excluded and
+//! counted, and a slow removal is retried. `benches/stalls/run` prints the tables.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -16,14 +16,14 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const ELEMENTS: u64 = 5_000_000;
 /// Elements that one request adds.
 const CHUNK: u64 = 100;
-/// Small keys beside the huge value, when everything is flushed.
+/// Small keys that `FLUSHALL` removes along with the huge value.
 const KEYS: u64 = 1_000_000;
 
-/// A type: its name, what adds an element to a request, and what changes the value at a place of it.
+/// A data type, with the commands that build a value and change one of its elements.
 struct Kind {
     name: &'static str,
     command: &'static str,
-    /// Appends an element's arguments; streams take one element a request.
+    /// Appends an element's arguments. Streams take one element per request.
     element: fn(u64, &mut Vec<String>),
     chunk: u64,
     change: fn(u64) -> String,
@@ -85,7 +85,7 @@ fn main() {
     }
 }
 
-/// Runs a request as an entry of its own; how long it took, and what another thread is to free.
+/// Runs a request as its own entry. Returns the time taken and the garbage left for another thread to free.
 fn timed(node: &mut Measured, request: &str) -> (Duration, Vec<Garbage>) {
     let started = Instant::now();
     node.run_line(request);
@@ -124,7 +124,7 @@ fn writes_during_snapshot(node: &mut Measured, kind: &Kind, elements: u64) {
         let request = (kind.change)(rng.below(elements));
         let (took, garbage) = timed(node, &request);
         drop(garbage);
-        // The kernel's count is read for the long ones alone: it costs more than a write.
+        // Reading the preemption count costs more than a write, so do it only after slow writes.
         let is_long = took > Duration::from_micros(100);
         let now = if is_long { preemptions() } else { preempted };
         if now == preempted {
@@ -160,7 +160,7 @@ fn removals(kind: &Kind, elements: u64) {
     println!("| {} | {} | {freeing:.1?} |", kind.name, cells.join(" | "));
 }
 
-/// What removes the value of `big`: how long it took, and what another thread is to free.
+/// Removes the key `big`. Returns the time taken and the garbage left for another thread to free.
 type Removal = fn(&mut Measured) -> (Duration, Vec<Garbage>);
 
 const REMOVALS: [Removal; 5] = [
@@ -182,8 +182,8 @@ const REMOVALS: [Removal; 5] = [
     },
 ];
 
-/// The first of a few tries that was quick, or the last: a machine that does other work takes the thread off its core,
-/// and a removal that is slow by itself is so in each try.
+/// Returns the first fast attempt, or else the last. Preemption slows some attempts, whereas a removal that is
+/// inherently slow is slow in all of them.
 fn retry_if_slow(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duration, Vec<Garbage>) {
     let mut result = once();
     for _ in 1..TRIES_MAX {
@@ -195,12 +195,12 @@ fn retry_if_slow(mut once: impl FnMut() -> (Duration, Vec<Garbage>)) -> (Duratio
     result
 }
 
-/// Tries of a removal that seems disturbed.
+/// Attempts per removal.
 const TRIES_MAX: usize = 3;
-/// A removal that takes longer seems disturbed.
+/// A slower removal was probably preempted.
 const FAST_REMOVAL_MAX: Duration = Duration::from_micros(200);
 
-/// How often this thread was taken off its core though it wanted to run.
+/// Returns this thread's count of involuntary context switches.
 fn preemptions() -> u64 {
     let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));

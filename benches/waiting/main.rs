@@ -1,8 +1,8 @@
-//! What clients cost that wait, listen or keep keys: memory of each, and the time from a write to what they are told.
+//! Benchmark of blocked, subscribed and tracking clients: memory per client, and the latency from a write to the
+//! notification.
 //!
-//! All of them are connected to a node that follows; writes are made on the leader, so that what is measured crosses
-//! the cluster as it does for any application. Times are those of this program's clients, sockets included; a write
-//! that nobody waits for is measured beside them.
+//! The clients connect to a follower and the writes go to the leader, so every notification crosses the cluster.
+//! Latency is measured at the clients and includes the sockets. A write that wakes no client is the baseline.
 //!
 //! `benches/waiting/run` starts a cluster and prints the table.
 
@@ -15,10 +15,10 @@ use client::Client;
 
 /// Requests in a pipeline.
 const PIPELINE: usize = 1000;
-/// Messages and invalidations that go to all clients.
+/// Number of messages or invalidations broadcast to all clients.
 const ROUNDS: usize = 20;
 
-/// A node of the cluster: where it listens, and its process.
+/// A node's client address and process id.
 struct Node {
     address: SocketAddr,
     pid: u32,
@@ -35,7 +35,6 @@ impl Node {
         Client::connect(self.address)
     }
 
-    /// What the process holds in memory.
     fn resident_bytes(&self) -> usize {
         let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.pid)).expect("a running node");
         let pages: usize = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).expect("pages");
@@ -62,7 +61,7 @@ fn main() {
     tracking(follower, &mut writer, clients);
 }
 
-/// Clients that wait for an element, each at a list of its own.
+/// Measures clients that each block on their own list.
 fn blocked_clients(follower: &Node, leader: &Node, writer: &mut Client, clients: usize) {
     let before = [follower, leader].map(Node::resident_bytes);
     let mut idle: Vec<Client> = (0..clients).map(|_| follower.connect()).collect();
@@ -103,7 +102,7 @@ fn blocked_clients(follower: &Node, leader: &Node, writer: &mut Client, clients:
     println!("| one of {rest} wake-ups in one pipeline | {} |", micros(took / count(rest)));
 }
 
-/// Messages to nobody, to one, and to all.
+/// Measures `PUBLISH` to no subscriber, to one, and to all clients.
 fn pubsub(follower: &Node, writer: &mut Client, clients: usize) {
     let text = "x".repeat(32);
     let publish = ["PUBLISH", "news", &text];
@@ -150,7 +149,7 @@ fn pubsub(follower: &Node, writer: &mut Client, clients: usize) {
     println!("| of that for each of them | {} |", micros(took / count(clients)));
 }
 
-/// Invalidations of a key that all keep, and what tracking costs a write that nobody keeps.
+/// Measures the invalidation of a key that all clients track, and the overhead of tracking on other keys.
 fn tracking(follower: &Node, writer: &mut Client, clients: usize) {
     let set = |writer: &mut Client| {
         let started = Instant::now();
@@ -183,7 +182,7 @@ fn tracking(follower: &Node, writer: &mut Client, clients: usize) {
     println!("| of that for each of them | {} |", micros(took / count(clients)));
 }
 
-/// Times of single requests, one after the other.
+/// Returns the latencies of sequential requests.
 fn latencies(writer: &mut Client, mut request: impl FnMut(&mut Client, usize)) -> Vec<Duration> {
     let measure = |i| {
         let started = Instant::now();
@@ -193,7 +192,7 @@ fn latencies(writer: &mut Client, mut request: impl FnMut(&mut Client, usize)) -
     (0..writes()).map(measure).collect()
 }
 
-/// Writes of which each is measured by itself.
+/// Returns the number of individually timed writes.
 fn writes() -> usize {
     setting("WRITES", 1000)
 }
@@ -217,7 +216,7 @@ fn count(of: usize) -> u32 {
     u32::try_from(of.max(1)).expect("few")
 }
 
-/// Waits until a node says so of itself.
+/// Waits until the node's `INFO` contains `line`.
 fn wait_for_info(client: &mut Client, line: &str) {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !client.text(&["INFO", "everything"]).lines().any(|found| found == line) {

@@ -1,4 +1,4 @@
-//! One client, as real ones are: it asks one thing after the other, and connects to the next server after an error.
+//! A workload client. Like a real client, it sends one request at a time and moves to the next server after an error.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,15 +13,14 @@ use crate::commands::{RequestError, execute};
 use crate::connection::Connection;
 use crate::final_reads::RecordingClient;
 
-/// Between two attempts to connect.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
-/// A client that has tried for so long looks whether the run is over.
+/// After this long without a connection, control returns to the caller, which checks whether the run is over.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open connection.
 pub(crate) struct OpenConnection {
     pub(crate) connection: Connection,
-    /// Its number in the history.
+    /// The connection's number in the history.
     pub(crate) number: u32,
     server: u32,
 }
@@ -29,10 +28,9 @@ pub(crate) struct OpenConnection {
 pub(crate) struct Client<'a> {
     pub(crate) run: &'a Run,
     pub(crate) number: u32,
-    /// Which server is next.
     next_server: usize,
     open: Option<OpenConnection>,
-    /// Once this is set, it does not connect again.
+    /// Once this is set, the client does not reconnect.
     stop: &'a AtomicBool,
     operations: Vec<Operation>,
 }
@@ -43,7 +41,7 @@ impl<'a> Client<'a> {
         Self { run, number, next_server, open: None, stop, operations: Vec::new() }
     }
 
-    /// Asks, and notes what came of it. Gives the reply, if there is one.
+    /// Performs an action and records its outcome. Returns the reply, or `None` after an error.
     pub(crate) fn perform(&mut self, action: Action) -> Option<Reply> {
         let mut open = self.open.take().or_else(|| self.connect())?;
         let called = self.run.micros();
@@ -60,7 +58,7 @@ impl<'a> Client<'a> {
         if reply.is_some() {
             self.open = Some(open);
         } else {
-            // Another server may do better than one that refuses.
+            // Another server may be able to serve the next request.
             self.next_server += 1;
             thread::sleep(RECONNECT_BACKOFF);
         }
@@ -79,14 +77,14 @@ impl<'a> Client<'a> {
         self.operations.push(Operation { client, connection, server, called, action, outcome });
     }
 
-    /// What arrived on an open connection without being asked for.
+    /// Records a Pub/Sub message that arrived on `open`.
     pub(crate) fn record_message(&mut self, open: &OpenConnection, channel: &str, message: &str) {
         let now = self.run.micros();
         let outcome = Outcome::Answered(now, Reply::text(message));
         self.record(now, open.number, open.server, Action::Receive { channel: channel.to_owned() }, outcome);
     }
 
-    /// A connection to the next server that takes it; none once there is no need, or if none does for long.
+    /// Connects to the next reachable server. Returns `None` when told to stop, or after `RECONNECT_TIMEOUT`.
     fn connect(&mut self) -> Option<OpenConnection> {
         let from = self.run.elapsed();
         while !self.stop.load(Ordering::Relaxed) && self.run.elapsed() < from + RECONNECT_TIMEOUT {
@@ -104,12 +102,11 @@ impl<'a> Client<'a> {
         None
     }
 
-    /// Lends out the connection, for one who listens.
+    /// Takes the connection, so that a subscriber can read from it.
     pub(crate) fn take_open(&mut self) -> Option<OpenConnection> {
         self.open.take()
     }
 
-    /// All that it was asked and answered.
     pub(crate) fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
@@ -121,10 +118,10 @@ impl RecordingClient for Client<'_> {
     }
 }
 
-/// What a future gives that has nothing to wait for, as all here, whose connections wait themselves.
+/// Returns the output of a future that is ready at once. That holds for all futures here: connections use blocking I/O.
 pub(crate) fn now_or_panic<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
-        Poll::Pending => unreachable!("a connection that waits itself is always ready"),
+        Poll::Pending => unreachable!("futures of a blocking connection are always ready"),
     }
 }

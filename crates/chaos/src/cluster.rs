@@ -1,6 +1,6 @@
-//! A cluster of Quorate that belongs to the run: one process a node, each with a data folder of its own.
+//! A Quorate cluster owned by the run: one process and one data directory per node.
 //!
-//! Invariant: no process outlives the run, for each ends with its standard input.
+//! No process outlives the run, because each one exits when its standard input closes.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -17,33 +17,32 @@ use serde_json::{Map, Value};
 use crate::clock;
 use crate::network::Network;
 
-/// Above the port for clients of the same node.
+/// Offsets from the node's client port.
 const ADMIN_PORT_OFFSET: u16 = 20;
 const PEER_PORT_OFFSET: u16 = 40;
-/// The file with what nodes share.
+/// Name of the file with the cluster secret.
 const SECRET_FILE: &str = "secret";
-/// For a planned stop; killed beyond.
+/// Time allowed for a graceful shutdown before the node is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Each disk, where nodes have disks of their own: enough for a few segments of the log beside snapshots, and for as
-/// much that is set aside.
+/// Size of each node's private disk: enough for a few log segments and snapshots, plus as much quarantined data.
 const DISK_BYTES: u64 = 640 << 20;
 
-/// How the cluster is to be.
+/// Configuration of a cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// `quorate`.
+    /// Path of the `quorate` binary.
     pub program: PathBuf,
-    /// For data and logs; made if it is not there.
+    /// Directory for data and logs. It is created if missing.
     pub dir: PathBuf,
-    /// How many.
+    /// Number of nodes.
     pub nodes: u16,
-    /// Node i, from 0, serves clients on this port plus i; its admin API is 20 above, its peer port 40.
+    /// Node i, counted from 0, serves clients on this port plus i. Its admin port is 20 higher, its peer port 40.
     pub base_port: u16,
-    /// Further flags for each.
+    /// Extra flags for `quorate serve`.
     pub serve_flags: Vec<OsString>,
-    /// Whether each is to be a host of its own, in the network of [`crate::enter_own_network`], with a disk of its own.
+    /// Gives each node its own disk and network namespace. Requires [`crate::enter_own_network`].
     pub own_hosts: bool,
-    /// libfaketime, if each is to have a wall clock of its own: see [`crate::find_faketime`].
+    /// Path of libfaketime, to give each node its own wall clock. See [`crate::find_faketime`].
     pub faketime: Option<PathBuf>,
 }
 
@@ -55,7 +54,7 @@ pub struct Cluster {
     pub(crate) network: Option<Network>,
 }
 
-/// A member, as the status has it.
+/// A member, as reported by `quorate cluster status`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member {
     pub(crate) id: u64,
@@ -63,10 +62,10 @@ pub(crate) struct Member {
 }
 
 impl Cluster {
-    /// Starts all nodes. They are not ready yet.
+    /// Starts all nodes, without waiting for them to be ready.
     ///
     /// # Errors
-    /// A folder, a network or a process cannot be made.
+    /// A directory, the network or a process cannot be created.
     pub fn start(options: ClusterOptions) -> io::Result<Self> {
         fs::create_dir_all(&options.dir)?;
         let secret = options.dir.join(SECRET_FILE);
@@ -95,15 +94,15 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Where clients connect.
+    /// Returns the nodes' client addresses.
     pub fn addresses(&self) -> Vec<String> {
         (0..self.len()).map(|node| self.address(node, 0)).collect()
     }
 
-    /// Waits until all nodes serve.
+    /// Waits until all nodes are ready.
     ///
     /// # Errors
-    /// One does not in time, or its process has ended.
+    /// A node is not ready in time, or its process has exited.
     pub fn wait_ready(&mut self, timeout: Duration) -> io::Result<()> {
         let deadline = Instant::now() + timeout;
         for node in 0..self.len() {
@@ -144,7 +143,7 @@ impl Cluster {
         format!("http://{}", self.address(node, ADMIN_PORT_OFFSET))
     }
 
-    /// Where its disk is.
+    /// Returns the mount point of the node's disk.
     pub(crate) fn node_dir(&self, node: usize) -> PathBuf {
         self.options.dir.join(format!("node-{}", node + 1))
     }
@@ -153,7 +152,7 @@ impl Cluster {
         self.node_dir(node).join("data")
     }
 
-    /// Deletes the data that it has set aside, as an administrator does after a look at it.
+    /// Deletes the node's quarantined data, as an operator would after inspecting it.
     pub(crate) fn delete_quarantined(&self, node: usize) -> io::Result<()> {
         for entry in fs::read_dir(self.data_dir(node))? {
             let entry = entry?;
@@ -164,12 +163,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Where an image of a disk is kept.
+    /// Returns the directory that holds a disk image.
     pub(crate) fn image_dir(&self) -> PathBuf {
         self.options.dir.join("image")
     }
 
-    /// What nodes share, and the token of their admin APIs.
+    /// Returns the file with the cluster secret, which is also the admin token.
     fn secret_file(&self) -> PathBuf {
         self.options.dir.join(SECRET_FILE)
     }
@@ -182,7 +181,7 @@ impl Cluster {
         self.options.dir.join(format!("node-{}.clock", node + 1))
     }
 
-    /// Sets its wall clock ahead of the machine's.
+    /// Sets the node's wall clock ahead of the machine's.
     pub(crate) fn set_clock(&self, node: usize, ahead_seconds: i64) -> io::Result<()> {
         clock::set(&self.clock_file(node), ahead_seconds)
     }
@@ -196,7 +195,7 @@ impl Cluster {
             Some(_) => Network::command_in(node, &self.options.program),
             None => Command::new(&self.options.program),
         };
-        // Settings of the environment are meant for a node in production.
+        // `QUORATE_*` variables are meant for a production node on this machine, not for these.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("QUORATE_"))
         {
@@ -215,7 +214,7 @@ impl Cluster {
             .arg("--admin-token-file")
             .arg(self.secret_file());
         if self.network.is_some() {
-            // Nobody else is in that network.
+            // The network is private to this run.
             command.args(["--protected-mode", "no"]);
         }
         command.args([
@@ -230,7 +229,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts the nodes that do not run, and says which these are.
+    /// Restarts the nodes that are not running, and returns them.
     pub(crate) fn restart_exited(&mut self) -> io::Result<Vec<usize>> {
         let ended = |child: &mut Option<Child>| {
             child.as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
@@ -244,12 +243,12 @@ impl Cluster {
         let pid =
             self.children[node].as_ref().and_then(|child| Pid::from_raw(i32::try_from(child.id()).ok()?));
         if let Some(pid) = pid {
-            // It is our own child, and it has not been waited for.
+            // The pid cannot have been reused: this child has not been reaped.
             let _gone = kill_process(pid, signal);
         }
     }
 
-    /// Ends a node as a crash would.
+    /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, node: usize) {
         if let Some(mut child) = self.children[node].take() {
             let _gone = child.kill();
@@ -257,7 +256,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a node in good order.
+    /// Shuts a node down gracefully.
     pub(crate) fn stop(&mut self, node: usize) {
         self.signal(node, Signal::TERM);
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -281,7 +280,7 @@ impl Cluster {
         )
     }
 
-    /// Whether each node is a member once: one that has lost its disk has taken its own place again.
+    /// Checks that each node is a member exactly once: a node that lost its disk must have replaced its old membership.
     pub(crate) fn check_members(&self) -> io::Result<()> {
         let status = self.status()?;
         let is_whole =
@@ -293,7 +292,7 @@ impl Cluster {
         Ok(serde_json::from_slice(&self.admin(&["--json", "status"])?)?)
     }
 
-    /// The members by node, as far as they are known.
+    /// Returns each node's membership, if it has one.
     pub(crate) fn members(&self) -> io::Result<Vec<Option<Member>>> {
         let status = self.status()?;
         let mut members = vec![None; self.len()];
@@ -316,7 +315,7 @@ impl Drop for Cluster {
     }
 }
 
-/// What a program printed, if it ended well.
+/// Runs a program and returns its standard output. A failure is an error that carries its standard error.
 pub(crate) fn run_command(
     program: impl AsRef<Path>,
     args: impl IntoIterator<Item = OsString>,

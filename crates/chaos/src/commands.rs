@@ -1,18 +1,18 @@
-//! What is asked, as commands of Redis, and their replies as a history has them.
+//! Translates history actions to Redis commands, and their replies to history replies.
 //!
-//! It works on any connection, of which it knows only how to send and to receive.
+//! It is generic over the connection, so that simulations can use it too.
 
 use std::io;
 
 use quorate_history::{Action, KeyOp, Reply, Step};
 use quorate_resp::Value;
 
-/// Why a request has no answer that counts.
+/// Why a request has no successful reply.
 #[derive(Debug)]
 pub enum RequestError {
     /// An error reply.
     Rejected(String),
-    /// The connection is of no use any more.
+    /// The connection is broken.
     Lost(io::Error),
 }
 
@@ -22,21 +22,21 @@ impl From<io::Error> for RequestError {
     }
 }
 
-/// A connection to a server, whatever it is made of.
+/// A RESP connection to a server, real or simulated.
 pub trait Transport {
-    /// Sends requests at once. Their replies are to be waited for.
+    /// Sends pipelined requests without reading their replies.
     fn send(&mut self, requests: &[&[&str]]) -> impl Future<Output = io::Result<()>>;
 
-    /// The next reply.
+    /// Receives the next reply.
     fn reply(&mut self) -> impl Future<Output = Result<Value, RequestError>>;
 }
 
-/// How long a client waits for an element, in seconds and in milliseconds.
+/// Timeout of blocking commands, in seconds and in milliseconds.
 const BLOCK_TIMEOUT_S: &str = "1";
 const BLOCK_TIMEOUT_MS: &str = "1000";
-/// So often somebody else may change a watched key meanwhile.
+/// Attempts of a compare-and-set with `WATCH`.
 const WATCH_ATTEMPTS_MAX: usize = 8;
-/// As many as there are.
+/// A count that is large enough to return everything.
 const COUNT_ALL: &str = "1000000";
 
 const RELEASE: &str =
@@ -44,10 +44,10 @@ const RELEASE: &str =
 const COMPARE: &str = "local now = redis.call('GET', KEYS[1]) \
      if now == ARGV[1] or (not now and ARGV[1] == '') then redis.call('SET', KEYS[1], ARGV[2]) return 1 end return 0";
 
-/// Asks it, and gives the reply in the form that the checkers know.
+/// Executes an action, and returns the reply in the form that the checkers expect.
 ///
 /// # Errors
-/// See [`Trouble`].
+/// See [`RequestError`].
 pub async fn execute(connection: &mut impl Transport, action: &Action) -> Result<Reply, RequestError> {
     match action {
         Action::Key { key, ask } => key_command(connection, key, ask).await,
@@ -116,7 +116,7 @@ async fn key_command(connection: &mut impl Transport, key: &str, ask: &KeyOp) ->
     call(connection, words).await
 }
 
-/// Every other one with a script, the others with `WATCH`, as people do.
+/// Compare-and-set. Half of the calls use a script and half use `WATCH`, since applications use both.
 async fn compare_and_set(
     connection: &mut impl Transport,
     key: &str,
@@ -140,12 +140,12 @@ async fn compare_and_set(
     Err(RequestError::Rejected("the transaction was aborted by a concurrent write on every attempt".into()))
 }
 
-/// Sends a transaction, and gives the reply to its `EXEC`, which is the last request.
+/// Sends a transaction whose last request is `EXEC`, and returns the reply to `EXEC`.
 async fn exec(connection: &mut impl Transport, requests: &[&[&str]]) -> Result<Reply, RequestError> {
     connection.send(requests).await?;
     for _ in 1..requests.len() {
         match connection.reply().await {
-            // EXEC refuses all of it then.
+            // If a command is rejected, `EXEC` aborts the whole transaction.
             Ok(_) | Err(RequestError::Rejected(_)) => {}
             Err(lost) => return Err(lost),
         }
@@ -153,7 +153,7 @@ async fn exec(connection: &mut impl Transport, requests: &[&[&str]]) -> Result<R
     connection.reply().await.map(|value| reply_of(&value))
 }
 
-/// One step is a command of its own; several run between `MULTI` and `EXEC`.
+/// Runs a single step as a plain command, and several between `MULTI` and `EXEC`.
 async fn transaction(connection: &mut impl Transport, steps: &[Step]) -> Result<Reply, RequestError> {
     let requests: Vec<Vec<&str>> = steps
         .iter()
@@ -170,7 +170,7 @@ async fn transaction(connection: &mut impl Transport, steps: &[Step]) -> Result<
 
 /// Runs requests between `MULTI` and `EXEC`.
 async fn multi_exec(connection: &mut impl Transport, requests: &[&[&str]]) -> Result<Reply, RequestError> {
-    // Commands behind a refused MULTI would run by themselves, so its answer is waited for.
+    // Wait for the reply: if `MULTI` is rejected, pipelined commands would run outside the transaction.
     call_raw(connection, &["MULTI"]).await?;
     let last = ["EXEC"];
     exec(connection, &[requests, &[last.as_slice()]].concat()).await
@@ -212,7 +212,7 @@ async fn stream_command(connection: &mut impl Transport, action: &Action) -> Res
     }
 }
 
-/// Another client may have made it meanwhile.
+/// Creates a consumer group, unless another client just did.
 async fn create_group(
     connection: &mut impl Transport,
     stream: &str,
@@ -227,7 +227,7 @@ async fn create_group(
     }
 }
 
-/// Entries of a stream as pairs of id and value.
+/// Converts stream entries to pairs of id and value.
 fn entries(value: &Value) -> Reply {
     let pair = |entry: &Value| {
         let [id, fields] = entry.as_array()? else { return None };

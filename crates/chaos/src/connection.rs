@@ -1,4 +1,4 @@
-//! One connection that speaks RESP, and waits for each reply.
+//! A blocking RESP connection.
 
 use std::future::ready;
 use std::io::{self, Read, Write};
@@ -14,7 +14,6 @@ use crate::target::Login;
 
 /// The longest reply that is read, in bytes.
 const REPLY_BYTES_MAX: usize = 256 << 20;
-/// For a connection to be taken.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -30,7 +29,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in; `time_max` bounds each wait for a reply.
+    /// Connects and authenticates. `timeout` bounds each read and write.
     pub(crate) fn open(address: &str, login: &Login, timeout: Duration) -> io::Result<Self> {
         let mut failure =
             io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to an address");
@@ -74,7 +73,7 @@ impl Connection {
         self.reply()
     }
 
-    /// Sends requests at once. Their replies are to be waited for.
+    /// Sends pipelined requests without reading their replies.
     pub(crate) fn send<S: AsRef<str>>(&mut self, requests: &[&[S]]) -> io::Result<()> {
         let mut out = BytesMut::new();
         for words in requests {
@@ -98,7 +97,7 @@ impl Connection {
         }
     }
 
-    /// What has arrived by now, waiting once.
+    /// Returns the next value if it is complete after at most one read.
     pub(crate) fn received(&mut self) -> io::Result<Option<Value>> {
         let broken = |_| io::Error::new(io::ErrorKind::InvalidData, "the server sent an invalid RESP reply");
         if let Some(value) = Value::decode(&mut self.received).map_err(broken)? {
@@ -119,7 +118,6 @@ impl Connection {
         Value::decode(&mut self.received).map_err(broken)
     }
 
-    /// Changes how long a reply is waited for.
     pub(crate) fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
         let socket = match &self.stream {
             Stream::Plain(stream) => stream,
@@ -129,7 +127,7 @@ impl Connection {
     }
 }
 
-/// Each call waits here, and the future that it gives is ready.
+/// The calls block, so the futures are always ready.
 impl Transport for Connection {
     fn send(&mut self, requests: &[&[&str]]) -> impl Future<Output = io::Result<()>> {
         ready(Self::send(self, requests))

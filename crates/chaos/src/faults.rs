@@ -1,4 +1,4 @@
-//! What is done to the servers, one thing after the other. Between two all servers have time to come back.
+//! Fault injection. Faults are injected one at a time, and all servers get time to recover in between.
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -16,56 +16,56 @@ use crate::chance::Chance;
 use crate::cluster::{Cluster, run_command};
 use crate::network::Partition;
 
-/// After a fault all servers have so long to answer again.
+/// Time for all servers to recover from a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How far a wrong clock is ahead.
+/// Offsets of a skewed clock.
 const CLOCK_SKEWS_SECONDS: [i64; 6] = [-100_000_000, -3_600, -3, 3, 3_600, 100_000_000];
 
-/// What can be done to a cluster that belongs to the run.
+/// A fault that can be injected into a cluster owned by the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// A node dies, and is started again.
+    /// A node is killed and restarted.
     Kill,
-    /// All nodes die at once.
+    /// All nodes are killed at once and restarted.
     KillAll,
-    /// A node stands still, as on a host that is suspended.
+    /// A node is paused, as on a suspended host.
     Pause,
-    /// A node is stopped in good order.
+    /// A node is shut down gracefully and restarted.
     Restart,
-    /// The leadership is handed over.
+    /// Leadership is transferred.
     Transfer,
-    /// A node loses its vote, and gets it back.
+    /// A voter is demoted and promoted again.
     Membership,
-    /// The disk of a node is put back to an image of it.
+    /// A node's disk is restored from an older image.
     Image,
-    /// The disk of a node is lost.
+    /// A node's disk is wiped.
     Wipe,
-    /// The wall clock of a node is wrong, by seconds or by years.
+    /// A node's wall clock is skewed, by seconds or by years.
     Clock,
-    /// A node is cut off from the others; its clients are not.
+    /// A node is partitioned from its peers, but not from its clients.
     Cut,
-    /// A node hears the others, and they do not hear it.
+    /// A node receives its peers' packets, but its own are dropped.
     CutOneWay,
-    /// A third of what a node sends is lost.
+    /// A third of a node's packets to its peers are dropped.
     Loss,
-    /// The disk of a node is full.
+    /// A node's disk is full.
     FullDisk,
 }
 
-/// What a trick needs beside the processes of the nodes.
+/// What a fault requires besides the node processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requirement {
-    /// It can always be done.
+    /// No requirement.
     Nothing,
-    /// See [`crate::Layout::faketime`].
+    /// See [`crate::ClusterOptions::faketime`].
     Faketime,
-    /// See [`crate::Layout::own_hosts`].
+    /// See [`crate::ClusterOptions::own_hosts`].
     OwnHosts,
 }
 
 impl FaultKind {
-    /// Each, with its name and what it needs.
+    /// All kinds, with their names and requirements.
     pub const ALL: [(&str, FaultKind, Requirement); 13] = [
         ("kill", FaultKind::Kill, Requirement::Nothing),
         ("kill-all", FaultKind::KillAll, Requirement::Nothing),
@@ -83,26 +83,26 @@ impl FaultKind {
     ];
 }
 
-/// Which faults, and how often.
+/// The faults to inject, and their interval.
 #[derive(Debug, Default)]
 pub struct Faults {
-    /// The cluster of the run, if it has one. It ends with this value.
+    /// The cluster owned by the run, if any. Dropping it kills the nodes.
     pub cluster: Option<Cluster>,
-    /// What to do to it.
+    /// Built-in faults to inject into `cluster`.
     pub kinds: Vec<FaultKind>,
-    /// Commands of a shell, with their names. A fault lasts as long as its command runs.
+    /// Custom faults, as name and shell command. Such a fault lasts as long as its command runs.
     pub commands: Vec<(String, String)>,
-    /// Between two faults.
+    /// Pause between two faults.
     pub pause: Duration,
 }
 
 impl Faults {
-    /// Does one thing after the other until the load has lasted its time.
+    /// Injects one fault after another until the workload's duration is over.
     pub(crate) fn inject_all(&mut self, run: &Run, chance: &mut Chance) -> Vec<Fault> {
         let mut injected = Vec::new();
         let end = run.options.duration;
         let kind_count = self.kinds.len() + self.commands.len();
-        // Each kind once before any comes again.
+        // Draw without replacement, so that each kind occurs once before any repeats.
         let mut bag: Vec<usize> = Vec::new();
         loop {
             sleep_until(run, (run.elapsed() + self.pause).min(end));
@@ -131,7 +131,7 @@ impl Faults {
             };
             let now = run.micros();
             injected.push(Fault { name, from, to: now, lasting: false });
-            // A fault that failed half way leaves a node behind. Otherwise a node has ended by itself.
+            // A fault that failed halfway may leave a node down. Otherwise, a node that is down has exited by itself.
             let gone = self.cluster.as_mut().map(Cluster::restart_exited);
             if let Some(Ok(gone)) = gone.filter(|_| !failed) {
                 let ended = |node| format!("node {} exited unexpectedly", node + 1);
@@ -144,7 +144,7 @@ impl Faults {
         }
     }
 
-    /// Waits until servers answer: all nodes of an own cluster, else one at least.
+    /// Waits until all nodes of an owned cluster serve requests, or else at least one server does.
     pub(crate) fn wait_recovered(&self, run: &Run, timeout: Duration) -> io::Result<()> {
         let deadline = run.elapsed() + timeout;
         let target = &run.options.target;
@@ -202,7 +202,7 @@ impl Faults {
                 cluster.admin(&["promote", &id, "--force", "--wait", "40s"])?;
             }
             FaultKind::Image => {
-                // Not on the node's own disk, which may be small.
+                // Keep the image off the node's own disk, which may be small.
                 let (data, image) = (cluster.data_dir(node), cluster.image_dir());
                 cluster.kill(node);
                 cluster.delete_quarantined(node)?;
@@ -255,13 +255,13 @@ impl Faults {
     }
 }
 
-/// Notes that servers have not come back.
+/// Returns the history record for servers that did not recover.
 pub(crate) fn not_healed(run: &Run, why: &dyn Display) -> Fault {
     let now = run.micros();
     Fault { name: format!("not healed: {why}"), from: now, to: now, lasting: true }
 }
 
-/// The leader half of the time.
+/// Picks the node for a fault: the leader half of the time, otherwise any node.
 fn victim(cluster: &Cluster, chance: &mut Chance) -> usize {
     let any = chance.place(cluster.len());
     let wants_leader = chance.below(2) == 0;
@@ -269,7 +269,7 @@ fn victim(cluster: &Cluster, chance: &mut Chance) -> usize {
     members.iter().position(|member| member.is_some_and(|member| member.is_leader)).unwrap_or(any)
 }
 
-/// Waits until a time of the run, or its end.
+/// Sleeps until the given run time, or until the run ends.
 fn sleep_until(run: &Run, until: Duration) {
     while run.elapsed() < until && !run.should_stop() {
         thread::sleep(POLL_INTERVAL.min(until.saturating_sub(run.elapsed())));
@@ -281,7 +281,7 @@ fn copy(from: &Path, to: &PathBuf) -> io::Result<()> {
     run_command("cp", words).map(drop)
 }
 
-/// Takes all room of a disk.
+/// Fills the disk by writing to `ballast`.
 fn fill(ballast: &Path) -> io::Result<()> {
     let mut file = File::create(ballast)?;
     for len in [1 << 20, 4096, 1] {

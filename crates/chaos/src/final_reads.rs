@@ -1,4 +1,4 @@
-//! What is read once the faults are over: whether all that was acknowledged is there.
+//! The final reads, which check after the last fault that every acknowledged write is present.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -10,18 +10,18 @@ use crate::Run;
 use crate::client::{Client, now_or_panic};
 use crate::generator::Workload;
 
-/// What a client without an answer was given may be held for so long.
+/// How long a server may hold an element that it popped for a client that never got the reply.
 const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
-/// Each read is tried so often: the reader finds another server if one refuses.
+/// Attempts per read. The client moves to another server after each failure.
 const TRIES_MAX: usize = 5;
 
-/// Somebody who can ask, and notes what came of it.
+/// A client that performs actions and records their outcomes.
 pub trait RecordingClient {
-    /// Asks, and gives the reply, if there is one that is no error.
+    /// Performs an action. Returns the reply, or `None` after an error.
     fn perform(&mut self, action: Action) -> impl Future<Output = Option<Reply>>;
 }
 
-/// Reads everything that the operations were about, and adds that to them.
+/// Reads back everything that `operations` touched, and returns them with these reads appended.
 pub(crate) fn read(run: &Run, number: u32, mut operations: Vec<Operation>) -> Vec<Operation> {
     let mut client = Client::new(run, number, &run.final_reads_done);
     if let Some(gave_up) = last_unanswered_wait(&operations) {
@@ -30,7 +30,7 @@ pub(crate) fn read(run: &Run, number: u32, mut operations: Vec<Operation>) -> Ve
     }
     now_or_panic(read_all(&mut client, &operations));
     if run.options.workloads.contains(&Workload::Messages) {
-        // A subscriber that hears this one should have heard all before it.
+        // A subscriber that receives this message should have received all earlier ones.
         let (channel, message) = (run.shared.channel(), run.shared.unique());
         now_or_panic(perform_with_retries(&mut client, &Action::Publish { channel, message }));
         thread::sleep(Duration::from_millis(500));
@@ -39,8 +39,8 @@ pub(crate) fn read(run: &Run, number: u32, mut operations: Vec<Operation>) -> Ve
     operations
 }
 
-/// Reads everything that the operations were about: what was acknowledged is there, or the checkers find that it is not.
-/// What clients without an answer were given should be back by now.
+/// Reads back everything that `operations` touched, so that the checkers detect lost writes. Pending deliveries to
+/// clients that got no reply should have been returned by now.
 pub async fn read_all(client: &mut impl RecordingClient, operations: &[Operation]) {
     let actions: BTreeSet<FinalRead> =
         operations.iter().flat_map(|operation| final_reads_for(&operation.action)).collect();
@@ -81,7 +81,7 @@ async fn perform_with_retries(client: &mut impl RecordingClient, action: &Action
     None
 }
 
-/// When the last client gave up that waited for an element or an entry.
+/// Returns the last time that a client gave up on a pop or a group read.
 fn last_unanswered_wait(operations: &[Operation]) -> Option<u64> {
     let waits = |operation: &&Operation| {
         matches!(operation.outcome, Outcome::Unknown(_))

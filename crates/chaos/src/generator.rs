@@ -1,7 +1,7 @@
-//! What clients ask next, and what they remember for it. It knows of no connection and no clock.
+//! The workload generator: chooses each client's next action. It uses no connection and no clock.
 //!
-//! Names change after some hundred requests: the checkers take long for one key that has a long history, and a new key is
-//! as good a test as an old one.
+//! Key names change every few hundred requests. Checking a long history of one key is slow, and a new key is as good a
+//! test as an old one.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -12,16 +12,16 @@ use quorate_history::{Action, KeyOp, Reply, Step};
 use crate::chance::Chance;
 use crate::lock;
 
-/// Requests of a load until its names change.
+/// Requests of a workload between changes of its key names.
 const REQUESTS_PER_GENERATION: u64 = 300;
-/// So many of the newest keys that live for a time are looked at.
+/// Only this many of the newest expiring keys are read.
 const EXPIRING_KEYS_MAX: usize = 8;
-/// What a client asks of keys that only reads, by its number in [`Generator::key`].
+/// The cases in [`Generator::key`] that a read-only client picks from.
 const READS: [u64; 4] = [0, 13, 16, 20];
-/// The only group of each stream.
+/// The only consumer group of each stream.
 const GROUP: &str = "g";
 
-/// A kind of load.
+/// A kind of workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Workload {
     /// Strings, counters, sets, hashes and sorted sets.
@@ -34,14 +34,14 @@ pub enum Workload {
     Expiry,
     /// Locks with `SET NX PX`.
     Locks,
-    /// Streams with a group.
+    /// Streams with a consumer group.
     Streams,
     /// `PUBLISH` and `SUBSCRIBE`.
     Messages,
 }
 
 impl Workload {
-    /// Each, with its name.
+    /// All workloads, with their names.
     pub const ALL: [(&str, Workload); 7] = [
         ("keys", Workload::Keys),
         ("transactions", Workload::Transactions),
@@ -53,43 +53,42 @@ impl Workload {
     ];
 }
 
-/// What all clients of a run share.
+/// State shared by the generators of a run.
 #[derive(Debug, Default)]
 pub struct SharedState {
-    /// What all keys begin with.
     prefix: String,
-    /// Names of values, elements and tokens.
+    /// Counter for unique values, elements and tokens.
     names: AtomicU64,
-    /// By load, how much has been asked.
+    /// Number of generated actions, by workload.
     generated: [AtomicU64; Workload::ALL.len()],
-    /// Keys that live for a time, the newest last.
+    /// Keys with a TTL, newest last.
     expiring: Mutex<VecDeque<String>>,
 }
 
 impl SharedState {
-    /// For a run whose keys all begin with `prefix`.
+    /// Creates the state for a run whose keys all begin with `prefix`.
     pub fn new(prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..Self::default() }
     }
 
-    /// A name that nobody else uses.
+    /// Returns a name that is unique within the run.
     pub fn unique(&self) -> String {
         format!("v{}", self.names.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The channel that all messages go through.
+    /// Returns the channel of all messages.
     pub fn channel(&self) -> String {
         format!("{}news", self.prefix)
     }
 }
 
-/// One client of a load: what it asks follows from its seed, and from what it and others were answered.
+/// Generates the actions of one client, from its seed and from earlier replies.
 #[derive(Debug)]
 pub struct Generator<'a> {
     workload: Workload,
     chance: Chance,
     shared: &'a SharedState,
-    /// It asks of keys and lists what they hold, and changes none.
+    /// The client reads keys and lists, but never changes them.
     is_read_only: bool,
     text: Option<String>,
     lock: Option<(String, String)>,
@@ -97,24 +96,24 @@ pub struct Generator<'a> {
 }
 
 impl<'a> Generator<'a> {
-    /// A client that remembers nothing yet.
+    /// Creates a generator.
     pub fn new(workload: Workload, seed: u64, shared: &'a SharedState) -> Self {
         let mut chance = Chance::new(seed);
         let is_read_only = chance.below(3) == 0;
         Self { workload, chance, shared, is_read_only, text: None, lock: None, entries: Vec::new() }
     }
 
-    /// Whether it changes no keys.
+    /// Returns whether the client never changes keys.
     pub fn is_read_only(&self) -> bool {
         self.is_read_only
     }
 
-    /// A number below `end`, which is above 0.
+    /// Returns a random number below `end`, which must be positive.
     pub fn below(&mut self, end: u64) -> u64 {
         self.chance.below(end)
     }
 
-    /// What it asks next; nothing if it has no wish now.
+    /// Returns the next action, or `None` to skip a turn.
     pub fn next_action(&mut self) -> Option<Action> {
         let number = self.shared.generated[self.workload as usize].fetch_add(1, Ordering::Relaxed);
         let shared = self.shared;
@@ -133,7 +132,7 @@ impl<'a> Generator<'a> {
         }
     }
 
-    /// What came of it; nothing if there was no answer, or an error.
+    /// Takes note of an action's reply, which is `None` after an error or a timeout.
     pub fn observe(&mut self, action: &Action, reply: Option<&Reply>) {
         let Some(reply) = reply else { return };
         match action {
@@ -217,7 +216,7 @@ impl<'a> Generator<'a> {
 
     fn locks(&mut self, lock: String) -> Option<Action> {
         if let Some((lock, token)) = self.lock.take() {
-            // Some are left to end by themselves.
+            // Leave some locks to expire.
             return (self.chance.below(3) > 0).then_some(Action::Release { lock, token });
         }
         let token = self.shared.unique();
@@ -235,7 +234,7 @@ impl<'a> Generator<'a> {
 
     fn stream(&mut self, stream: String) -> Action {
         let group = GROUP.to_owned();
-        // Some are left for others to take over.
+        // Leave some entries for other consumers to claim.
         if let Some((stream, id)) = self.entries.pop()
             && self.chance.below(4) > 0
         {

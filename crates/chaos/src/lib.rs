@@ -1,19 +1,19 @@
-//! A load of many kinds on live servers, faults meanwhile, and a history of what clients were answered.
+//! Chaos testing: runs workloads against live servers, injects faults, and records the clients' history.
 //!
 //! ```text
-//! run ──┬─► a client a thread ── commands ──► connection ──► any server, or the master that a Sentinel names
-//!       ├─► subscribers                                          ▲
-//!       ├─► faults, one after the other ─────────────────────────┘
-//!       └─◄ the history, which quorate-history judges and `page` draws
+//! run ──┬─► one thread per client ── commands ──► connection ──► any server, or the master that a Sentinel names
+//!       ├─► subscribers                                              ▲
+//!       ├─► faults, one at a time ───────────────────────────────────┘
+//!       └─◄ the history, which quorate-history checks and `page` renders
 //! ```
 //!
-//! What clients ask (`mind`), and how it is said (`commands`), needs no socket: simulations use it as well.
+//! The workload (`generator`) and its translation to commands (`commands`) need no socket, so simulations use them too.
 //!
-//! It speaks plain RESP, so the servers may be Quorate, Redis or Valkey. Clients behave as real ones do: they connect to
-//! any server, connect again after an error, and of a request without an answer they do not know what came of it.
+//! The clients speak plain RESP, so the servers may be Quorate, Redis or Valkey. Like real clients, they connect to any
+//! server, reconnect after an error, and do not know the outcome of a request that got no reply.
 //!
-//! Invariants: times come from one monotonic clock; a call is noted before the first byte is sent; each key belongs to one
-//! run; every server that it starts ends with it.
+//! Invariants: all times come from one monotonic clock; a call is recorded before its first byte is sent; each key
+//! belongs to one run; every server that a run starts ends with it.
 
 mod chance;
 mod client;
@@ -54,50 +54,49 @@ use crate::chance::Chance;
 use crate::client::Client;
 use crate::faults::not_healed;
 
-/// How often the caller is told how it goes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// After the last fault the servers have so long to answer all.
+/// Time for the servers to recover from the last fault.
 const FINAL_RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What to do.
+/// Options of a run.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Whom to ask.
+    /// The servers under test.
     pub target: Target,
-    /// What to ask.
+    /// The workloads to run.
     pub workloads: Vec<Workload>,
-    /// Clients of each load.
+    /// Clients per workload.
     pub clients: u32,
-    /// Requests a second of each client.
+    /// Requests per second of each client.
     pub rate: f64,
-    /// How long, the last reads not counted.
+    /// Duration of the workload, without the final reads.
     pub duration: Duration,
-    /// What chance follows from. The times of replies it does not decide.
+    /// Seed of all random choices. It does not determine the timing of replies.
     pub seed: u64,
-    /// What all keys begin with.
+    /// Prefix of all keys.
     pub prefix: String,
     /// Ends the run early.
     pub stop: Arc<AtomicBool>,
 }
 
-/// How it goes.
+/// A progress report.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
-    /// Since the beginning.
+    /// Time since the start.
     pub elapsed: Duration,
-    /// Answered, refused and of unknown outcome.
+    /// Numbers of successful, rejected and indeterminate requests.
     pub counts: [u64; 3],
-    /// The fault that is under way, or what else is done.
+    /// The current fault or phase.
     pub activity: String,
 }
 
-/// What all threads share.
+/// State shared by all threads of a run.
 pub(crate) struct Run {
     pub(crate) options: Options,
     started: Instant,
-    /// The load is over, and the last reads begin.
+    /// The workload is over, and the final reads begin.
     pub(crate) is_over: AtomicBool,
-    /// Subscribers end.
+    /// The final reads are done, and subscribers stop.
     pub(crate) final_reads_done: AtomicBool,
     pub(crate) counts: [AtomicU64; 3],
     pub(crate) connections: AtomicU64,
@@ -123,7 +122,7 @@ impl Run {
     }
 }
 
-/// Ends all threads, whatever went wrong.
+/// Stops all threads when dropped, including on errors.
 struct StopGuard<'a>(&'a Run);
 
 impl Drop for StopGuard<'_> {
@@ -133,15 +132,15 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// Nothing that is shared is left half done by a thread that panics.
+/// Locks a mutex and ignores poisoning: no panic leaves the shared data inconsistent.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Puts the load on the servers, with these faults, and gives the history of it.
+/// Runs the workloads while injecting `faults`, and returns the history.
 ///
 /// # Errors
-/// No server can be used at the beginning; a thread cannot be started; or after the last fault a server does not come back.
+/// No server is usable at the start, a thread cannot be started, or a server does not recover from the last fault.
 pub fn run(
     options: Options,
     mut faults: Faults,
@@ -178,7 +177,7 @@ pub fn run(
         }
         let injector = scope.spawn(|| {
             let done = faults.inject_all(run, &mut Chance::new(run.options.seed));
-            // Who is told that it is over has to find it healed.
+            // The servers must have recovered before the clients learn that the run is over.
             run.set_activity("waiting for all servers");
             let healed = faults.wait_recovered(run, FINAL_RECOVERY_TIMEOUT);
             run.is_over.store(true, Ordering::Relaxed);

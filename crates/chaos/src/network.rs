@@ -1,6 +1,6 @@
-//! Hosts on one machine: a network namespace for each node, on a bridge that nobody else sees.
+//! Simulated hosts on one machine: a network namespace per node, joined by a private bridge.
 //!
-//! The whole program moves into a network of its own first, so that no rule and no address touches the machine's.
+//! The process first moves into its own network namespace, so no firewall rule or address affects the machine.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,11 +11,11 @@ use std::process::Command;
 
 use crate::cluster::run_command;
 
-/// Says that the program is there already.
+/// Set in the environment once the process is in its own namespaces.
 const INSIDE_ENV: &str = "QUORATE_CHAOS_OWN_NETWORK";
 
-/// Starts this program again, with the same arguments, in a network and with mounts of its own. Returns at once if it is
-/// there already, and never if that works. Needs root.
+/// Re-executes this binary with the same arguments in new network and mount namespaces. Returns at once if it is
+/// already there, and does not return if the exec succeeds. Requires root.
 ///
 /// # Errors
 /// `unshare` cannot be run.
@@ -28,14 +28,14 @@ pub fn enter_own_network() -> io::Result<()> {
     Err(command.env(INSIDE_ENV, "1").exec())
 }
 
-/// What a cut stops.
+/// The packets that a partition drops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Partition {
-    /// What the node sends.
+    /// All outgoing packets.
     Outgoing,
-    /// What the node sends and what it is sent.
+    /// All packets, in both directions.
     Both,
-    /// A third of what it sends.
+    /// A third of the outgoing packets.
     Lossy,
 }
 
@@ -53,7 +53,7 @@ impl Network {
         format!("10.9.9.{}", node + 1)
     }
 
-    /// Makes the bridge and the hosts. This process is on the bridge too.
+    /// Creates the bridge and the hosts. This process is on the bridge too.
     pub(crate) fn create(nodes: u16) -> io::Result<Self> {
         fs::create_dir_all("/run/netns")?;
         run("mount -t tmpfs tmpfs /run/netns")?;
@@ -73,14 +73,14 @@ impl Network {
         Ok(Self)
     }
 
-    /// A command that runs in a host.
+    /// Returns a command that runs in the node's namespace.
     pub(crate) fn command_in(node: usize, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &format!("node{node}")]).arg(program);
         command
     }
 
-    /// Cuts a host off from others. Clients still reach it.
+    /// Partitions a node from `others`. Clients can still reach it.
     pub(crate) fn partition(&self, node: usize, others: &[usize], kind: Partition) -> io::Result<()> {
         for other in others {
             let address = Self::address(*other);

@@ -1,15 +1,15 @@
-//! A page for people: the whole run with its faults, and each anomaly as a timeline. It needs nothing but itself.
+//! A self-contained HTML report: an overview of the run and its faults, and a timeline for each anomaly.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use quorate_history::{Anomaly, History, Operation, Outcome, Verdict};
 
-/// Of a drawing, in its own units.
+/// Dimensions in SVG user units.
 const WIDTH: f64 = 1000.0;
 const LEFT: f64 = 110.0;
 const LANE: f64 = 26.0;
-/// Parts of the run in its overview.
+/// Number of time buckets in the overview.
 const BUCKETS: usize = 200;
 
 const STYLE: &str = "
@@ -19,7 +19,7 @@ h1{font-size:1.5em}h2{font-size:1.15em;margin-top:2em}svg{width:100%;height:auto
 .mark{fill:#d22}pre{background:#f5f6f8;padding:.8em;overflow-x:auto;font-size:13px}.good{color:#187a35}.bad{color:#c01818}
 @media(prefers-color-scheme:dark){body{color:#ddd;background:#16181c}pre{background:#22252b}svg text{fill:#ddd}}";
 
-/// The page of a judged history.
+/// Renders a checked history as an HTML page.
 pub fn page(history: &History, verdict: &Verdict) -> String {
     let mut out = String::from("<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">");
     let word = if verdict.is_valid() { "no anomaly" } else { "anomalies" };
@@ -57,7 +57,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// From a time to a place in the drawing.
+/// Maps times to x coordinates.
 struct Scale {
     from: f64,
     to: f64,
@@ -97,7 +97,7 @@ fn axis(out: &mut String, scale: &Scale, y: f64) {
     }
 }
 
-/// Replies over the whole run, its faults, and where the anomalies are.
+/// Draws the replies, faults and anomalies of the whole run.
 fn overview(out: &mut String, history: &History, verdict: &Verdict) {
     let end = history.operations.iter().map(Operation::returned).max().unwrap_or(1).max(1);
     let scale = Scale { from: 0.0, to: seconds(end) };
@@ -146,7 +146,7 @@ fn overview(out: &mut String, history: &History, verdict: &Verdict) {
     );
 }
 
-/// The operations of an anomaly, a lane for each client.
+/// Draws the operations of an anomaly, one lane per client.
 fn timeline(out: &mut String, history: &History, anomaly: &Anomaly) {
     let mut shown: Vec<&Operation> =
         anomaly.operations.iter().filter_map(|at| history.operations.get(*at)).collect();
@@ -220,7 +220,7 @@ mod tests {
         let page = page(&history, &check_history(&history, &Tolerances::default()));
         assert!(page.contains("not linearizable") && page.contains("a&lt;b: set new → OK"), "{page}");
         assert!(page.matches("kill 2</text>").count() == 2 && !page.contains("a<b"), "{page}");
-        // Nothing is fetched from elsewhere.
+        // The page loads no external resources.
         assert!(!page.contains("http") && !page.contains("src="), "{page}");
     }
 }

@@ -1,4 +1,4 @@
-//! A client that listens to a channel until the end, and subscribes again whenever its connection is lost.
+//! A client that subscribes to a channel until the run ends, and resubscribes after every disconnect.
 
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,7 @@ use quorate_resp::Value;
 
 use crate::client::Client;
 
-/// How often it looks whether it is over.
+/// How often to check whether the run is over.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) fn listen(mut client: Client<'_>) -> Vec<Operation> {
@@ -37,7 +37,7 @@ pub(crate) fn listen(mut client: Client<'_>) -> Vec<Operation> {
     client.into_operations()
 }
 
-/// The message that a subscriber was sent, if it is one.
+/// Returns the payload, if `value` is a Pub/Sub message.
 pub fn message_payload(value: &Value) -> Option<&str> {
     match value.as_array()? {
         [kind, _, message] if kind.as_bytes() == Some(b"message") => message.as_str(),

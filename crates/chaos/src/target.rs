@@ -1,4 +1,4 @@
-//! Whom clients ask: any of some servers, or the master that Sentinels name.
+//! The servers under test: a list of addresses, or the master that Sentinels name.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -11,17 +11,16 @@ use crate::commands::RequestError;
 use crate::connection::Connection;
 use crate::lock;
 
-/// For the answer of a Sentinel.
 const SENTINEL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// As whom to log in, and whether with TLS.
+/// Credentials and TLS settings.
 #[derive(Clone, Default)]
 pub struct Login {
-    /// The default user, if none.
+    /// `None` means the default user.
     pub user: Option<String>,
-    /// None is sent, if none.
+    /// `None` skips `AUTH`.
     pub password: Option<String>,
-    /// Plain, if none.
+    /// `None` means plain TCP.
     pub tls: Option<Tls>,
 }
 
@@ -31,47 +30,47 @@ impl std::fmt::Debug for Login {
     }
 }
 
-/// Who knows the master.
+/// The Sentinels to query for the master.
 #[derive(Debug, Clone)]
 pub struct Sentinels {
     /// The name of the master.
     pub name: String,
-    /// `HOST:PORT` of each.
+    /// `HOST:PORT` of each Sentinel.
     pub addresses: Vec<String>,
 }
 
-/// The servers.
+/// The servers under test.
 #[derive(Debug, Clone)]
 pub struct Target {
     login: Login,
     timeout: Duration,
     sentinels: Option<Sentinels>,
-    /// All that clients have been sent to: those that were given, or the masters so far.
+    /// The given addresses, or all masters seen so far.
     known: Arc<Mutex<Vec<String>>>,
 }
 
 impl Target {
-    /// Any of these servers, `HOST:PORT` each; a reply may take so long.
+    /// Targets any of `addresses` (`HOST:PORT`). `timeout` bounds the wait for a reply.
     pub fn servers(addresses: Vec<String>, login: Login, timeout: Duration) -> Self {
         Self { login, timeout, sentinels: None, known: Arc::new(Mutex::new(addresses)) }
     }
 
-    /// The master that the Sentinels name at the time.
+    /// Targets the master that the Sentinels currently name.
     pub fn master(sentinels: Sentinels, login: Login, timeout: Duration) -> Self {
         Self { login, timeout, sentinels: Some(sentinels), known: Arc::default() }
     }
 
-    /// The servers by their number in the history.
+    /// Returns the servers' addresses, indexed by their number in the history.
     pub(crate) fn names(&self) -> Vec<String> {
         lock(&self.known).clone()
     }
 
-    /// How many there are to choose from.
+    /// Returns the number of servers to choose from.
     pub(crate) fn count(&self) -> usize {
         if self.sentinels.is_some() { 1 } else { lock(&self.known).len() }
     }
 
-    /// A connection to one of them, and its number. With Sentinels there is no choice.
+    /// Connects to the server at index `preferred`, or to the master with Sentinels. Also returns its number.
     pub(crate) fn connect(&self, preferred: usize) -> io::Result<(Connection, u32)> {
         let address = match &self.sentinels {
             Some(sentinels) => self.query_master(sentinels, preferred)?,
@@ -115,10 +114,10 @@ impl Target {
         Err(failure)
     }
 
-    /// Whether one server at least lets this user in.
+    /// Checks that at least one server serves this user.
     ///
     /// # Errors
-    /// What is wrong with the last of them, if none does.
+    /// The last server's error, if none does.
     pub(crate) fn check(&self) -> io::Result<()> {
         let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "no server address given");
         for index in 0..self.count() {
@@ -130,7 +129,7 @@ impl Target {
         Err(failure)
     }
 
-    /// Whether a server answers a read.
+    /// Checks that a server answers a read.
     pub(crate) fn check_server(&self, index: usize) -> io::Result<()> {
         let (mut connection, _) = self.connect(index)?;
         match connection.call(&["EXISTS", "quorate-chaos"]) {

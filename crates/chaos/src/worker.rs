@@ -1,4 +1,4 @@
-//! What the clients of a load do: they ask one thing after the other, until it is over.
+//! The request loop of a workload client.
 
 use std::thread;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use quorate_history::Operation;
 use crate::client::Client;
 use crate::generator::{Generator, Workload};
 
-/// Asks until the load is over.
+/// Sends requests until the workload is over, and returns the recorded operations.
 pub(crate) fn work(mut client: Client<'_>, workload: Workload) -> Vec<Operation> {
     let options = &client.run.options;
     let pause = 2e6 / options.rate.max(0.001);

@@ -1,4 +1,4 @@
-//! A run from its first request to its verdict, on a server that knows locks and nothing else.
+//! End-to-end test of a run and its check, against a mock server that implements only locks.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -14,7 +14,7 @@ use quorate_resp::Value;
 
 type Locks = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
-/// Its address. One that is not careful gives every lock to everybody.
+/// Starts the mock and returns its address. Unless `is_correct`, it grants every lock to every client.
 fn server(is_correct: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();

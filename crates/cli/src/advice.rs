@@ -1,13 +1,13 @@
-//! What to type instead, where a command line is not understood: clap knows what is spelled alike, this what is meant.
+//! Hints for rejected command lines. clap suggests similar spellings; this module suggests what the user meant.
 //!
-//! Invariant: only commands and flags that exist are advised, for they are looked up in the program itself.
+//! Invariant: a hint names only commands and flags that exist in the clap model.
 
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Command, Parser};
 use quorate_settings::printable;
 
-/// Commands that people expect, and what does that here.
+/// Subcommands that users may expect, with the hint for each.
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["start", "run", "server", "node"],
@@ -33,7 +33,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["load"], "'quorate import' loads Redis files; 'quorate restore' loads a backup"),
 ];
 
-/// Flags that people expect, and those that mean it; of these the first that the command has.
+/// Flags that users may expect, with their equivalents. The hint names the first one that the command has.
 const FLAGS: &[(&[&str], &[&str])] = &[
     (&["port"], &["resp-bind", "url"]),
     (&["bind"], &["resp-bind"]),
@@ -45,7 +45,7 @@ const FLAGS: &[(&[&str], &[&str])] = &[
     (&["ca", "cafile", "ca-cert"], &["cacert", "tls-ca-cert-file"]),
 ];
 
-/// The command line, or the end of the program with what is wrong with it.
+/// Parses the command line, or exits with a usage error.
 pub(crate) fn parse<P: Parser>() -> P {
     P::try_parse().unwrap_or_else(|mut error| {
         let line: Vec<_> =
@@ -62,7 +62,7 @@ pub(crate) fn parse<P: Parser>() -> P {
     })
 }
 
-/// Puts the way out into an error.
+/// Adds a hint to `error`.
 fn advise(mut program: Command, line: &[String], error: &mut Error) {
     program.build();
     match (error.kind(), error.get(ContextKind::InvalidSubcommand), error.get(ContextKind::InvalidArg)) {
@@ -79,7 +79,7 @@ fn advise(mut program: Command, line: &[String], error: &mut Error) {
                 error.remove(ContextKind::SuggestedArg);
                 suggest(error, advice);
             } else if !is_passed_to_serve(&program, command, &flag) {
-                // "Use '-- --flag'" is no way out where only addresses and files stand behind the dashes.
+                // "Use '-- --flag'" is misleading if only addresses and files may follow the dashes.
                 error.remove(ContextKind::Suggested);
             }
         }
@@ -92,7 +92,7 @@ fn suggest(error: &mut Error, advice: String) {
 }
 
 fn for_command(program: &Command, name: &str) -> Option<String> {
-    // One that exists at another place.
+    // The subcommand may exist at another level.
     for command in program.get_subcommands() {
         let nested = command.find_subcommand(name).filter(|_| command.get_name() != "help");
         if let Some(found) = nested.filter(|found| found.get_name() != "help") {
@@ -116,12 +116,12 @@ fn has_flag(command: &Command, long: &str) -> bool {
     command.get_arguments().any(|arg| arg.get_long() == Some(long))
 }
 
-/// The command that a line is for.
+/// Returns the subcommand that `line` selects.
 fn selected_command<'a>(program: &'a Command, line: &[String]) -> &'a Command {
     line.iter().fold(program, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
-/// Whether a flag is one of `quorate serve`, which `quorate dev` passes on from behind two dashes.
+/// Whether `flag` belongs to `quorate serve`, to which `quorate dev` passes the arguments after `--`.
 fn is_passed_to_serve(program: &Command, command: &Command, flag: &str) -> bool {
     command.get_name() == "dev" && program.find_subcommand("serve").is_some_and(|serve| has_flag(serve, flag))
 }

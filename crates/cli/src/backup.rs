@@ -1,9 +1,9 @@
-//! `quorate backup`, `quorate verify` and `quorate restore`: a cluster's data as a file, and a new cluster from it.
+//! `quorate backup`, `quorate verify` and `quorate restore`.
 //!
-//! What a backup holds and how it becomes a node is [`quorate::backup`]'s; here are its way over the admin API into a
-//! file, and what people are told.
+//! [`quorate::backup`] defines the format and the restore. This module downloads a backup over the admin API and
+//! reports the results.
 //!
-//! Invariant: a file under the name that was asked for is whole, checked and on the disk; until then it has another name.
+//! Invariant: a file gets the requested name only once it is complete, verified and fsynced.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Write};
@@ -28,16 +28,14 @@ use crate::{output, usage};
 
 /// How long a node may take to write its snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(660);
-/// How long one connection may take to bring what it can; the next one goes on from there.
+/// Time limit for one download connection. The next connection resumes at the same offset.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(540);
-/// Connections in a row that bring nothing, after which a backup is given up.
+/// The download fails after this many consecutive connections without progress.
 const FAILURES_MAX: u32 = 5;
-/// The pause before the next connection.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// What is read of the network at once.
 const READ_BUFFER_BYTES: usize = 1 << 18;
 
-/// Where a backup comes from and goes to.
+/// Arguments of `quorate backup`.
 #[derive(Debug, Args)]
 pub(crate) struct BackupArgs {
     /// The backup file to write. It must not exist yet.
@@ -56,7 +54,7 @@ pub(crate) struct BackupArgs {
     json: bool,
 }
 
-/// Which file to check.
+/// Arguments of `quorate verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// The backup file, or a node's snapshot file.
@@ -69,7 +67,7 @@ pub(crate) struct VerifyArgs {
     json: bool,
 }
 
-/// Which backup becomes which node.
+/// Arguments of `quorate restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
     /// The backup file.
@@ -97,7 +95,7 @@ fn cluster_id(text: &str) -> Result<u128, String> {
     id.ok_or_else(|| "expected a cluster id of 32 hexadecimal digits".to_owned())
 }
 
-/// Makes a backup and checks it.
+/// Creates, downloads and verifies a backup.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     check_target(&args.file, args.force)?;
     let credentials = args.credentials.read()?;
@@ -112,7 +110,7 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
     let contents = match checked {
         Ok(contents) => contents,
         Err(failure) => {
-            // What is not whole is of no use to anybody.
+            // A partial file is useless.
             let _gone = fs::remove_file(&part);
             return Err(failure);
         }
@@ -128,7 +126,7 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
         return Err(usage(format!("{} already exists; use --force to replace it", file.display())));
     }
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
-        // A new file in the place of a device or a pipe would take it from everybody who uses it.
+        // Renaming over a device or a pipe would remove it for all its other users.
         return Err(usage(format!(
             "cannot replace {}: not a regular file; choose another path",
             file.display()
@@ -137,7 +135,7 @@ pub(crate) fn check_target(file: &Path, force: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks a backup.
+/// Verifies a backup.
 pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     let contents =
         backup::verify(&args.file, args.checksums_only).map_err(|e| backup_failure(&args.file, e))?;
@@ -145,7 +143,7 @@ pub(crate) fn verify(args: &VerifyArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Makes a node's data directory from a backup.
+/// Creates a node's data directory from a backup.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let settings = load(&args.node, &environment()).map_err(usage)?.settings;
     let options = settings.options;
@@ -184,7 +182,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints what a backup holds. The fields of `more` are added to the JSON.
+/// Prints a backup's summary. The fields of `more` are added to the JSON.
 pub(crate) fn print_contents(as_json: bool, file: &Path, contents: &Contents, more: Value) {
     let Contents { id, index, time_ms, bytes, state } = contents;
     if as_json {
@@ -220,7 +218,7 @@ fn backup_failure(file: &Path, error: BackupError) -> Failure {
     Failure::new(code, error.into())
 }
 
-/// What a file is that is no backup, and what to do with it; none if its first bytes do not show it.
+/// Recognizes a file that is not a backup by its first bytes, and returns a hint on what to do with it.
 fn identify_file(file: &Path) -> Option<&'static str> {
     const KINDS: &[(&[u8], &str)] = &[
         (b"REDIS", "it is a Redis RDB file; load it with `quorate import`"),
@@ -243,7 +241,7 @@ fn identify_file(file: &Path) -> Option<&'static str> {
     KINDS.iter().find(|(begins, _)| head.starts_with(begins)).map(|(_, kind)| *kind)
 }
 
-/// Has the first node that can make a backup make one, and reads its file.
+/// Creates a backup on the first available node and downloads it.
 fn fetch(
     urls: &[String],
     client: impl Fn(&String, Duration) -> AdminClient,
@@ -263,9 +261,9 @@ fn fetch(
     Err(last_failure)
 }
 
-/// Reads a backup's file; a connection that breaks is taken up again where it broke.
+/// Downloads a backup, resuming at the current offset if the connection breaks.
 fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Failure> {
-    // It holds all data, and hashes of passwords.
+    // A backup holds all data and password hashes.
     let mut options = File::options();
     let created = options.write(true).create(true).truncate(true).mode(0o600).open(part);
     let mut file = created.with_context(|| format!("cannot write {}", part.display()))?;
@@ -299,7 +297,7 @@ fn download(client: &AdminClient, backup: &Backup, part: &Path) -> Result<(), Fa
     Ok(())
 }
 
-/// Copies until the body ends or breaks; says how it broke. Only an error of the file is one.
+/// Copies until the body ends or fails. A network error is returned as `Ok(Some(_))`, a file error as `Err`.
 fn copy(
     body: &mut dyn Read,
     file: &mut File,
@@ -326,7 +324,7 @@ fn copy(
     }
 }
 
-/// A line on a terminal that says how far it is.
+/// A progress line on a terminal.
 struct Progress {
     shown: bool,
     percent: Option<u64>,
@@ -347,7 +345,7 @@ impl Progress {
     }
 }
 
-/// Gives a whole file its name, durably.
+/// Renames a complete file and fsyncs its directory.
 pub(crate) fn publish(part: &Path, file: &Path) -> io::Result<()> {
     fs::rename(part, file)?;
     let dir = file.parent().filter(|folder| !folder.as_os_str().is_empty());

@@ -1,4 +1,4 @@
-//! `quorate bench`: the flags of a load, and what is shown of it. The load itself is `quorate_load`'s.
+//! `quorate bench`: flags and output. The load generator is `quorate_load`.
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::servers::Servers;
 use crate::settings::duration;
 use crate::tls::TlsArgs;
 
-/// What to send where, how fast and for how long.
+/// Arguments of `quorate bench`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
     /// Server addresses, also accepted as PORT or redis://…. Connections are spread over all addresses, and a
@@ -124,7 +124,7 @@ fn pattern() -> impl TypedValueParser<Value = Pattern> {
     let names = Pattern::ALL.map(|(name, what, _)| PossibleValue::new(name).help(what));
     PossibleValuesParser::new(names).map(|chosen| {
         let known = Pattern::ALL.into_iter().find(|(name, ..)| *name == chosen);
-        known.expect("no other name is taken").2
+        known.expect("the parser accepts only these names").2
     })
 }
 
@@ -160,7 +160,7 @@ impl BenchArgs {
     }
 }
 
-/// Runs the load and prints what came of it.
+/// Runs the benchmark and prints the report.
 pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
     let plan = Arc::new(args.plan()?);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -187,7 +187,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows each second on a terminal. An interrupt ends the run early, and what came of it is told all the same.
+/// Runs the workload with a live status line on a terminal. Ctrl-C ends the run early, and still yields a report.
 async fn run_workload(plan: &Arc<Plan>, live: bool) -> Result<Report, Error> {
     let live = live && std::io::stderr().is_terminal();
     let interrupt = async {

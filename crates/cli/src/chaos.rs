@@ -1,6 +1,6 @@
-//! `quorate chaos`: breaks servers under a load, and says whether their clients saw anything that is not right.
+//! `quorate chaos`: injects faults under load and checks the client history for anomalies.
 //!
-//! Left to others: the load, the faults and the page ([`quorate_chaos`]), and the verdict ([`quorate_history`]).
+//! [`quorate_chaos`] has the workloads, the faults and the HTML report; [`quorate_history`] has the checkers.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -30,12 +30,11 @@ use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 use crate::usage;
 
-/// For all nodes of an own cluster to be ready.
+/// How long the nodes of `--start` may take to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// For the status of a cluster that is asked for its addresses.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whom to break, how, and what to write.
+/// Arguments of `quorate chaos`.
 #[derive(Debug, Args)]
 pub(crate) struct ChaosArgs {
     /// The servers to test, Quorate or Redis. Defaults to the nodes of the cluster at --url, or of a running
@@ -120,7 +119,7 @@ struct SentinelArg(Sentinels);
 #[derive(Debug, Clone)]
 struct FaultCommand(String, String);
 
-/// A trick, or none at all.
+/// One value of `--faults`; `None` stands for "none".
 #[derive(Debug, Clone, Copy)]
 struct FaultArg(Option<FaultKind>);
 
@@ -169,7 +168,7 @@ fn rate(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Runs it, or judges what has been run, and prints the verdict.
+/// Records a history, or reads the one of `--judge`, then checks it and prints the result.
 pub(crate) fn run(args: &ChaosArgs) -> Result<(), Failure> {
     let history = match &args.judge {
         Some(path) => {
@@ -254,7 +253,7 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
         rate: args.rate,
         duration: args.duration,
         seed: args.seed,
-        // Other runs may have left their keys.
+        // A unique prefix, because earlier runs may have left keys.
         prefix: format!("chaos:{:08x}:", RandomState::new().build_hasher().finish() >> 32),
         stop,
     };
@@ -270,7 +269,7 @@ fn record(args: &ChaosArgs) -> Result<History, Failure> {
     })
 }
 
-/// On a terminal one line that changes; elsewhere a line every ten seconds.
+/// Shows progress: one updating line on a terminal, otherwise a line every ten seconds.
 fn show(live: &Progress, is_live: bool) {
     let [answered, refused, unknown] = live.counts;
     let seconds = live.elapsed.as_secs();
@@ -285,7 +284,7 @@ fn show(live: &Progress, is_live: bool) {
     }
 }
 
-/// Those that were asked for, or all that can be done.
+/// Returns the requested faults, or by default all that this host supports.
 fn selected_faults(args: &ChaosArgs) -> Result<Vec<FaultKind>, Failure> {
     if args.start.is_none() {
         return Ok(Vec::new());
@@ -332,7 +331,7 @@ fn start(args: &ChaosArgs, nodes: u16, fault_kinds: &[FaultKind]) -> Result<Clus
     Ok(cluster)
 }
 
-/// What the cluster says of itself.
+/// Queries the admin API for the nodes' client addresses.
 fn addresses(args: &ChaosArgs) -> Result<Vec<String>, Failure> {
     let found = args.url.resolve(|note| output::note(&format!("quorate: {note}\n")))?;
     let (urls, tls) = args.tls.urls(&found)?;
@@ -341,7 +340,7 @@ fn addresses(args: &ChaosArgs) -> Result<Vec<String>, Failure> {
     Ok(addresses.filter(|address| !address.is_empty()).collect())
 }
 
-/// The first interrupt ends the load and leads to the verdict; the second ends the program.
+/// The first Ctrl-C stops the workload, so that the history is checked. The second exits.
 fn stop_on_interrupt(stop: Arc<AtomicBool>) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::spawn(move || {

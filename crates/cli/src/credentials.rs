@@ -28,7 +28,7 @@ pub(crate) struct CredentialArgs {
     password_file: Option<PathBuf>,
 }
 
-/// What the client sends with each request.
+/// The credentials that the client sends with each request.
 #[derive(Debug, Clone)]
 pub(crate) enum Credentials {
     Token(Secret),

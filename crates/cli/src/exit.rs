@@ -2,23 +2,23 @@
 
 use std::fmt;
 
-/// What the exit status tells a script.
+/// The exit status of a failed command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Code {
-    /// Something failed; the message says what.
+    /// A general failure.
     Failed = 1,
     /// The command line or the settings are wrong. (clap uses the same.)
     Usage = 2,
-    /// The cluster refused: unsafe without force, no such node, wrong token.
+    /// The cluster rejected the request: unsafe without `--force`, unknown node, or invalid credentials.
     Refused = 3,
-    /// Nobody can be reached, there is no leader or no quorum, or it is not the time; try again later.
+    /// No node is reachable, there is no leader or quorum, or the cluster is busy. Retry later.
     Unavailable = 4,
-    /// No answer in time: whether it took effect is seen in the status.
+    /// The request timed out. The cluster status shows whether it took effect.
     Unknown = 5,
 }
 
-/// What help says of exit statuses.
+/// The help text on exit statuses.
 pub(crate) const HELP: &str = "\
 Exit status:
   0  success
@@ -28,12 +28,12 @@ Exit status:
   4  unavailable (no node reachable, no leader or quorum, busy); retry later
   5  timed out; check the cluster status to see whether the operation took effect";
 
-/// Why a command ends, and with which status.
+/// The error of a command, with its exit status.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: Code,
     pub(crate) reason: anyhow::Error,
-    /// Whether the reason has been told already, as JSON or as part of the output.
+    /// Whether the reason has already been printed, as JSON or as part of the output.
     pub(crate) reported: bool,
 }
 
@@ -49,8 +49,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// An error and its causes, each once. Errors of libraries, and some of ours, name their cause in their own text and have
-/// it as their source as well.
+/// Formats an error and its sources in one line. A source that the error's own text already ends with is not repeated.
 pub(crate) fn in_one_line(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {

@@ -1,4 +1,4 @@
-//! `quorate export`: the data of a cluster as an RDB file, which a Redis loads.
+//! `quorate export`: writes a cluster's data to a Redis RDB file.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::import::{Screen, failure, with_flags};
 use crate::password::PasswordArgs;
 use crate::tls::TlsArgs;
 
-/// From where, and to which file.
+/// Arguments of `quorate export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// The RDB file to write, such as dump.rdb. An existing file is replaced.
@@ -28,7 +28,6 @@ pub(crate) struct ExportArgs {
     json: bool,
 }
 
-/// Exports.
 pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let mut screen = Screen::new(args.json);
     let result = export(args, &mut screen);

@@ -1,7 +1,6 @@
-//! `quorate health`: asks one node whether it serves clients, for container health checks and probes.
+//! `quorate health`: checks one node's readiness or liveness, for container health checks and probes.
 //!
-//! It needs no token and asks nothing of the cluster, so that a health check never loads more than the
-//! node it looks at. How the cluster is doing is [`crate::cluster`]'s to say.
+//! It needs no token and puts no load on other nodes. [`crate::cluster`] reports on the whole cluster.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 
-/// Which node to ask, and what.
+/// Arguments of `quorate health`.
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
     #[command(flatten)]
@@ -30,9 +29,9 @@ pub(crate) struct HealthArgs {
     timeout: Duration,
 }
 
-/// Succeeds if the node says that it is well.
+/// Succeeds if the node reports that it is healthy.
 pub(crate) fn run(args: &HealthArgs) -> Result<(), Failure> {
-    // Only a node that was meant may answer a probe, and never a local cluster beside it.
+    // No discovery: a `quorate dev` cluster on the same host must never answer a probe.
     let (urls, tls) = args.tls.urls(&args.url.given_or_default())?;
     let client = AdminClient::with_tls(&urls, None, args.timeout, tls);
     let (path, state) = if args.live { ("/livez", "alive") } else { ("/readyz", "ready") };
@@ -49,7 +48,7 @@ mod tests {
     use super::*;
     use crate::exit::Code;
 
-    /// A node that gives one answer, and what was asked of it.
+    /// Starts a fake node that sends one response. Returns its URL and a thread that yields the request line.
     fn node(answer: &'static str) -> (String, std::thread::JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port of loopback is free");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));

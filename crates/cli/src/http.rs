@@ -1,4 +1,4 @@
-//! The client of the admin API: bounded in time and bytes, errors as exit statuses.
+//! HTTP client for the admin API, with limits on time and response size. Its errors map to exit statuses.
 
 mod failure;
 
@@ -17,12 +17,11 @@ use ureq::{Agent, Body};
 use crate::credentials::Credentials;
 use crate::exit::{Code, Failure};
 
-/// The largest answer that is read, in bytes.
 const RESPONSE_BYTES_MAX: u64 = 16 << 20;
-/// How long one node is given to accept a connection before the next one is tried.
+/// Per node; the next node is tried afterwards.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A client of one or more nodes of the same cluster; any of them will do.
+/// A client for any of several nodes of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct AdminClient {
     agent: Agent,
@@ -31,14 +30,14 @@ pub(crate) struct AdminClient {
     timeout: Duration,
 }
 
-/// How a request failed: with the API's own words, or without an answer.
+/// A failed API request.
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// The node said why.
+    /// The node sent an error response.
     Problem(Box<Problem>),
-    /// No node accepted the request; nothing happened.
+    /// No node accepted the request, so it had no effect.
     Unreachable(anyhow::Error),
-    /// A node accepted the request, and no answer came.
+    /// A node accepted the request but sent no usable response. The outcome is unknown.
     NoResponse(anyhow::Error),
 }
 
@@ -61,7 +60,7 @@ impl AdminClient {
             .timeout_connect(Some(CONNECT_TIMEOUT.min(timeout)))
             .http_status_as_error(false)
             .max_redirects(0)
-            // A proxy for the outside world is not the way to a cluster's own nodes.
+            // Ignore proxy variables: they are meant for external hosts, not for the cluster's nodes.
             .proxy(None)
             .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
             .build()
@@ -78,7 +77,7 @@ impl AdminClient {
         self.urls.iter().any(answers)
     }
 
-    /// `GET path` of the first node that answers with success, which is text.
+    /// Returns the text of the first successful response to `GET path`.
     pub(crate) fn get_text(&self, path: &str) -> Result<String, CallError> {
         let mut last = no_url();
         for url in &self.urls {
@@ -91,7 +90,7 @@ impl AdminClient {
         Err(last)
     }
 
-    /// `GET path` of the first node, where a success is bytes of any length.
+    /// Streams the response of the first node to `GET path`, without a size limit.
     pub(crate) fn get_stream(&self, path: &str) -> Result<Box<dyn Read>, CallError> {
         let url = self.urls.first().ok_or_else(no_url)?;
         let response = self.exchange::<()>(url, "GET", path, None)?;
@@ -104,8 +103,8 @@ impl AdminClient {
         }
     }
 
-    /// The cluster as the first node sees it that sees a leader and a quorum; as the node sees it that has
-    /// come furthest, if none does. A node that is just starting knows nothing yet.
+    /// Returns the status from the first node that sees a leader and a quorum, or else from the node with the highest
+    /// commit index. A node that has just started knows nothing yet.
     pub(crate) fn status(&self) -> Result<ClusterStatus, CallError> {
         let mut best: Option<Result<ClusterStatus, CallError>> = None;
         for url in &self.urls {
@@ -120,9 +119,9 @@ impl AdminClient {
         best.unwrap_or_else(|| Err(no_url()))
     }
 
-    /// Sends a request with a JSON body, if any, and reads a JSON answer.
+    /// Sends a request with an optional JSON body and parses the JSON response.
     ///
-    /// A node that is not reached, or says that it is not available, is passed over: nothing has happened.
+    /// Tries the next node if one is unreachable or reports being unavailable, since the request then had no effect.
     pub(crate) fn send<B: Serialize, T: DeserializeOwned>(
         &self,
         method: &str,
@@ -213,7 +212,7 @@ impl AdminClient {
     }
 }
 
-/// The body of a success; else the problem that the node told.
+/// Returns the body of a successful response, or the problem that the node reported.
 fn success(url: &str, mut response: Response<Body>) -> Result<String, CallError> {
     let status = response.status();
     let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string();
@@ -242,7 +241,7 @@ fn no_url() -> CallError {
 }
 
 impl CallError {
-    /// Whether it may go better later, and nothing has happened so far.
+    /// Whether the request had no effect and may succeed later.
     pub(crate) fn is_busy(&self) -> bool {
         matches!(self, Self::Problem(p) if matches!(p.kind, ProblemKind::Busy | ProblemKind::Unavailable))
     }

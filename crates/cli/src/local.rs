@@ -1,9 +1,9 @@
-//! The clusters of `quorate dev` that run on this machine, so that other commands find them.
+//! Discovery of the `quorate dev` clusters that run on this machine.
 //!
-//! `dev` leaves a file in its user's runtime directory that says where its admin APIs are, and holds a lock on it for as
-//! long as it lives. A file that nobody has locked is one of a cluster that was killed, and means nothing.
+//! `quorate dev` writes its admin URLs to a file in the user's runtime directory, and locks the file while it runs. An
+//! unlocked file is left over from a killed process and is ignored.
 //!
-//! Invariant: only files in a folder that nobody else can write to are believed.
+//! Invariant: files are trusted only in a directory that no other user can write to.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Write};
@@ -12,31 +12,31 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// Where a local cluster is.
+/// The addresses and the directory of a local cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LocalCluster {
     /// The URLs of its admin APIs.
     pub(crate) urls: Vec<String>,
-    /// The folder with its data.
+    /// Its data directory.
     pub(crate) dir: PathBuf,
 }
 
-/// Tells others of a cluster until it is dropped.
+/// Keeps a cluster discoverable until dropped.
 #[derive(Debug)]
 pub(crate) struct Registration {
     path: PathBuf,
-    /// Its lock is what says that the cluster runs.
+    /// The lock on this file shows that the cluster is running.
     _file: File,
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        // One that stays is not locked, and so is passed over.
+        // If this fails, the file is unlocked and therefore ignored.
         let _gone = fs::remove_file(&self.path);
     }
 }
 
-/// Tells other commands of this user where a cluster is that this process runs.
+/// Makes a cluster discoverable by this user's other commands.
 pub(crate) fn register(local: &LocalCluster) -> io::Result<Registration> {
     let dir = runtime_dirs().into_iter().find_map(|folder| create_private_dir(&folder).ok().map(|()| folder));
     let dir = dir.ok_or(io::ErrorKind::NotFound)?;
@@ -51,7 +51,7 @@ fn register_in(dir: &Path, local: &LocalCluster) -> io::Result<Registration> {
     Ok(Registration { path, _file: file })
 }
 
-/// The clusters of this user that run now.
+/// Returns this user's running clusters.
 pub(crate) fn running() -> Vec<LocalCluster> {
     runtime_dirs().iter().filter(|folder| is_private(folder)).flat_map(|folder| running_in(folder)).collect()
 }
@@ -63,7 +63,7 @@ fn running_in(dir: &Path) -> Vec<LocalCluster> {
     found
 }
 
-/// What a file says, if the process that wrote it still lives.
+/// Reads a registration, if the process that wrote it is still running.
 fn read(path: &Path) -> Option<LocalCluster> {
     let file = File::open(path).ok()?;
     match file.try_lock_shared() {
@@ -72,7 +72,7 @@ fn read(path: &Path) -> Option<LocalCluster> {
     }
 }
 
-/// The runtime directory of this user's session; one of our own where there is no session.
+/// Returns the candidate directories: the session's runtime directory, if any, then one in the temporary directory.
 fn runtime_dirs() -> Vec<PathBuf> {
     let session = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
     let own = std::env::temp_dir().join(format!("quorate-{}", rustix::process::getuid().as_raw()));
@@ -87,7 +87,7 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether it is a folder of this user that nobody else can write to.
+/// Whether `dir` is a directory that this user owns and that no other user can write to.
 fn is_private(dir: &Path) -> bool {
     let own = |found: fs::Metadata| {
         found.is_dir() && found.uid() == rustix::process::getuid().as_raw() && found.mode() & 0o022 == 0
@@ -110,7 +110,7 @@ mod tests {
         drop(registration);
         assert_eq!(running_in(dir.path()), []);
 
-        // What a killed one has left.
+        // A file left by a killed process.
         fs::write(dir.path().join("dev-1.json"), serde_json::to_vec(&local).expect("JSON")).expect("writes");
         assert_eq!(running_in(dir.path()), []);
     }

@@ -1,12 +1,12 @@
-//! Where log lines go: standard error, for people or as JSON.
+//! Non-blocking logging to standard error, as text or JSON.
 //!
-//! What reads them may be slow, asleep or gone, and the disk behind it full. None of that may hold up a node: a line is
-//! put into a queue, and a thread of its own writes it. What finds no room there, or cannot be written, is dropped and
-//! counted; once lines get through again, one says how many are missing.
+//! The reader may be slow, stalled or gone, or its disk full, and none of that may stall a node. Lines go into a
+//! bounded queue that a dedicated thread writes. A line that does not fit or cannot be written is dropped and counted,
+//! and a warning reports the count once writes succeed again.
 //!
-//! Which lines there are is `log-level`'s to say, and a client's after that: see [`Level`].
+//! `log-level` sets the initial filter, and clients can change it: see [`Level`].
 //!
-//! Invariant: code that logs neither waits for a write nor panics for one.
+//! Invariant: logging never waits for a write, and never panics because one fails.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -25,11 +25,10 @@ use tracing_subscriber::reload::Handle;
 
 use crate::settings::{ServeSettings, effective_log_filter};
 
-/// Lines that wait to be written, in bytes.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
-/// Before a line is tried again that standard error has no room for, where others have made it non-blocking.
+/// Backoff after `WouldBlock`, which occurs if another process has made standard error non-blocking.
 const WRITE_BACKOFF: Duration = Duration::from_millis(20);
-/// How long the end of the process waits for what was said last.
+/// How long the process waits at exit for queued lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Installs the subscriber of the process. Called once, before the first line.
@@ -55,7 +54,7 @@ pub(crate) fn start(settings: &ServeSettings) -> Result<(LogWriter, Level), Stri
     Ok((writer, level))
 }
 
-/// Redis' levels, and which lines there are at each. Redis has no level for errors alone.
+/// Redis' log levels and their filters. Redis has no level for errors alone.
 const LEVELS: [(&str, LevelFilter); 5] = [
     ("nothing", LevelFilter::OFF),
     ("warning", LevelFilter::WARN),
@@ -64,9 +63,9 @@ const LEVELS: [(&str, LevelFilter); 5] = [
     ("debug", LevelFilter::TRACE),
 ];
 
-/// What `CONFIG SET loglevel` changes: the level of the whole program. What `log-level` says of its parts stays.
+/// The global log level, which `CONFIG SET loglevel` changes. The per-target directives of `log-level` are kept.
 pub(crate) struct Level {
-    /// The parts of `log-level` that are about a part of the program.
+    /// The per-target directives of `log-level`, each with a leading comma.
     target_directives: String,
     current: Mutex<&'static str>,
     reload: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
@@ -76,7 +75,7 @@ impl Level {
     fn new<S: 'static>(log_level: &str, handle: Handle<EnvFilter, S>) -> Level {
         let (global, parts): (Vec<&str>, Vec<&str>) =
             log_level.split(',').partition(|part| part.trim().parse::<LevelFilter>().is_ok());
-        // Of what is not named there are errors.
+        // Without a global directive, other targets log only errors.
         let global = global.last().and_then(|level| level.trim().parse().ok()).unwrap_or(LevelFilter::ERROR);
         let shown = LEVELS.iter().find(|(_, level)| *level >= global);
         Level {
@@ -123,7 +122,7 @@ impl Log for Level {
     }
 }
 
-/// The hook that Rust brings along writes to standard error itself, and waits for its reader.
+/// Replaces the default panic hook, which writes directly to standard error and can block.
 fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -133,14 +132,14 @@ fn log_panics() {
     }));
 }
 
-/// The way of log lines out of the process. Clones share it.
+/// The writing end of the log queue. Clones share the queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogWriter(Arc<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
     state: Mutex<State>,
-    /// A line has come, or all are written.
+    /// Signalled when a line is queued and when the queue is drained.
     changed: Condvar,
 }
 
@@ -153,7 +152,7 @@ struct State {
 }
 
 impl LogWriter {
-    /// Has a thread write all lines to `out`, for as long as the process lives.
+    /// Spawns a thread that writes all lines to `out` for the life of the process.
     fn spawn(mut out: impl Write + Send + 'static) -> io::Result<LogWriter> {
         let lines = LogWriter::default();
         let queue = lines.0.clone();
@@ -174,7 +173,7 @@ impl LogWriter {
         Ok(lines)
     }
 
-    /// Waits until everything is written, for a second at most.
+    /// Waits until the queue is drained, for at most a second.
     pub(crate) fn finish(&self) {
         let deadline = Instant::now() + FLUSH_TIMEOUT;
         let mut state = self.0.state.lock();
@@ -187,7 +186,7 @@ impl LogWriter {
 }
 
 impl Queue {
-    /// The next line, once there is one. The one before has been dealt with.
+    /// Marks the previous line as done and waits for the next one.
     fn next(&self) -> Vec<u8> {
         let mut state = self.state.lock();
         state.is_writing = false;
@@ -204,7 +203,7 @@ impl Queue {
 }
 
 impl Write for &LogWriter {
-    /// Takes one line.
+    /// Queues one line, or drops it if the queue is full.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let (taken, line) = (line.len(), escaped(line));
         let mut state = self.0.state.lock();
@@ -249,7 +248,7 @@ fn escaped(line: &[u8]) -> Vec<u8> {
     escaped.into_bytes()
 }
 
-/// As [`Write::write_all`], for a file that may be non-blocking because it is shared with who made it so.
+/// Like [`Write::write_all`], but retries on `WouldBlock`: another process that shares the file may set `O_NONBLOCK`.
 fn write_all(out: &mut impl Write, mut line: &[u8]) -> io::Result<()> {
     while !line.is_empty() {
         match out.write(line) {
@@ -277,7 +276,7 @@ mod tests {
         );
     }
 
-    /// A reader that takes a line, or refuses one, when the test says so.
+    /// An output that accepts or fails each write when the test says so.
     struct Reader {
         allowed: mpsc::Receiver<bool>,
         got: mpsc::Sender<Vec<u8>>,
@@ -285,7 +284,7 @@ mod tests {
 
     impl Write for Reader {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-            // At the end of the test nothing is taken any more.
+            // Writes fail once the test has ended.
             if !self.allowed.recv().unwrap_or(false) {
                 return Err(io::ErrorKind::StorageFull.into());
             }

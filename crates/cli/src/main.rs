@@ -1,11 +1,11 @@
-//! The `quorate` program: serves a node, runs a local cluster, and administers one.
+//! The `quorate` binary: runs a node or a local cluster, and administers clusters.
 //!
-//! This crate reads the command line, the environment and settings files, and says things to people; it
-//! is the only place that knows clap and anyhow. Nodes are [`quorate_server`]'s.
+//! This crate reads the command line, the environment and settings files, and prints results. It is the only crate that
+//! uses clap and anyhow. [`quorate_server`] runs the node.
 //!
-//! Invariant: the exit status follows [`exit::Code`], whatever the command.
+//! Invariant: every command's exit status follows [`exit::Code`].
 
-// First, for the macros that it replaces.
+// Declared first, so that its `eprintln!` shadows the standard one everywhere.
 #[macro_use]
 mod output;
 
@@ -139,7 +139,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Writes what `--help` says as manual pages.
+/// Generates the man pages from the help texts.
 fn write_man_pages(dir: &Path) -> Result<(), Failure> {
     fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
@@ -147,7 +147,7 @@ fn write_man_pages(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A failure that the command line caused.
+/// Returns a usage error (exit status 2).
 fn usage(reason: impl Into<String>) -> Failure {
     Failure::new(exit::Code::Usage, anyhow::Error::msg(reason.into()))
 }

@@ -1,12 +1,12 @@
-//! The allocator: its figures, for the node's `INFO memory` and metrics, and that it gives back what it does not need.
+//! jemalloc: statistics for `INFO memory` and metrics, and returning freed memory to the OS.
 
 use quorate_server::ProcessMemory;
 use tikv_jemalloc_ctl::{
     Access, AsName, arenas, background_thread, epoch, max_background_threads, opt, stats,
 };
 
-/// Has freed memory given back to the system by a thread of the allocator. Else that happens as memory is asked for, and a
-/// node that has become idle would keep it, and count as full.
+/// Starts jemalloc's background thread, which returns freed memory to the OS. Without it, purging happens only during
+/// allocations, so an idle node would keep the memory and count as full.
 pub(crate) fn configure_purging() {
     if let Err(error) = release_large_at_once() {
         tracing::warn!(%error, "cannot configure the allocator; large freed values stay resident for some seconds");
@@ -21,7 +21,7 @@ pub(crate) fn configure_purging() {
 /// Makes the allocator return allocations of 8 MiB and more to the system as soon as they are freed. The memory ceiling
 /// counts them as free from then on.
 fn release_large_at_once() -> tikv_jemalloc_ctl::Result<()> {
-    // They have an arena of their own, behind the ordinary ones, which is created by the first of them.
+    // They use a separate arena after the ordinary ones, which the first such allocation creates.
     let threshold: usize = b"opt.oversize_threshold\0".name().read()?;
     drop(std::hint::black_box(Vec::<u8>::with_capacity(threshold)));
     format!("arena.{}.dirty_decay_ms\0", opt::narenas::read()?).name().write(0_isize)
@@ -39,9 +39,9 @@ pub(crate) fn release() {
     }
 }
 
-/// Reads the figures; cheap enough for every `INFO`.
+/// Reads the allocator's statistics. Cheap enough for every `INFO`.
 pub(crate) fn allocator_stats() -> Option<ProcessMemory> {
-    // jemalloc's figures stand still until its epoch is advanced.
+    // jemalloc refreshes its statistics only when the epoch advances.
     epoch::advance().ok()?;
     let bytes = |read: tikv_jemalloc_ctl::Result<usize>| read.ok().and_then(|n| u64::try_from(n).ok());
     Some(ProcessMemory {
@@ -57,18 +57,18 @@ mod tests {
 
     use super::*;
 
-    /// One test, as the figures are those of the whole process.
+    /// A single test, because the statistics are process-wide.
     #[test]
     fn allocator_counts_live_memory_and_releases_freed_memory() {
         configure_purging();
-        let current = || allocator_stats().expect("jemalloc keeps figures");
+        let current = || allocator_stats().expect("jemalloc keeps statistics");
         let before = current();
         let held: Vec<Vec<u8>> = (0..256).map(|_| vec![1; 1 << 20]).collect();
         let full = current();
         assert!(full.allocated_bytes >= before.allocated_bytes + (250 << 20), "{before:?} {full:?}");
         assert!(full.resident_bytes >= full.allocated_bytes / 2);
         drop(held);
-        // Though nobody asks for more.
+        // The memory is released without further allocations.
         let began = Instant::now();
         while current().resident_bytes + (200 << 20) > full.resident_bytes {
             assert!(began.elapsed() < Duration::from_secs(60), "{full:?} {:?}", current());

@@ -1,6 +1,5 @@
-//! Standard output and standard error that do not mind a reader that has gone (`quorate … 2>&1 | head`).
-//!
-//! The macros of this name in Rust's own library panic then. Here they write what can be written.
+//! Standard output and standard error that tolerate a closed pipe (`quorate … 2>&1 | head`), on which the standard
+//! library's macros panic.
 //!
 //! Invariant: text may come from files and servers, so its control characters are escaped. Only [`bytes`] is verbatim.
 
@@ -14,7 +13,6 @@ use quorate_settings::printable;
 /// Returns to the start of the line and clears it. A progress line begins with this, or with its first character.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-/// How long the last word of a program waits for a reader.
 const FINAL_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 macro_rules! eprintln {
@@ -22,7 +20,7 @@ macro_rules! eprintln {
     ($($text:tt)*) => { $crate::output::say(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// Writes to standard error, if anybody reads it.
+/// Writes to standard error and ignores failures.
 pub(crate) fn say(text: fmt::Arguments<'_>) {
     let _nobody_reads = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
 }
@@ -33,7 +31,7 @@ pub(crate) fn escaped(text: &str) -> String {
     format!("{start}{}", printable(&text[start.len()..]))
 }
 
-/// Writes a line to standard error before the program ends, which must not hang on a reader that sleeps.
+/// Writes a line to standard error just before exit, with a timeout so that a stalled reader cannot hang the process.
 pub(crate) fn final_error(line: String) {
     let (done, is_done) = mpsc::channel();
     std::thread::spawn(move || {
@@ -53,12 +51,12 @@ pub(crate) fn line(line: &str) {
     text(&format!("{line}\n"));
 }
 
-/// Writes to standard error. What a command does, and its exit status, do not depend on who reads it.
+/// Writes to standard error. A failed write affects neither the command nor its exit status.
 pub(crate) fn note(text: &str) {
     say(format_args!("{text}"));
 }
 
-/// Writes bytes; ends the program, quietly, if nobody reads them.
+/// Writes bytes to standard output. Exits quietly if the write fails.
 pub(crate) fn bytes(bytes: &[u8]) {
     let mut out = std::io::stdout().lock();
     if out.write_all(bytes).and_then(|()| out.flush()).is_err() {

@@ -1,4 +1,4 @@
-//! The password of a server that speaks RESP, as every command takes it: from a file, the environment or a flag.
+//! The password for a RESP server, from a file, the environment or a flag. Shared by all commands.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use clap::Args;
 use crate::exit::Failure;
 use crate::usage;
 
-/// Where the password is; the file's, if there is one.
+/// The sources of the password.
 #[derive(Clone, Default, Args)]
 pub(crate) struct PasswordArgs {
     /// File with the password: its first line, after any comment lines that start with #.
@@ -26,7 +26,7 @@ impl std::fmt::Debug for PasswordArgs {
 }
 
 impl PasswordArgs {
-    /// What the file holds, else the address, else flag or environment.
+    /// Returns the password from the file, else from the address, else from the flag or the environment.
     pub(crate) fn read(&self, from_address: Option<String>) -> Result<Option<String>, Failure> {
         match &self.password_file {
             Some(path) => read_password_file("password-file", path).map(Some),
@@ -37,7 +37,7 @@ impl PasswordArgs {
     }
 }
 
-/// The password in the file of a flag.
+/// Reads the password from the file that `flag` names.
 pub(crate) fn read_password_file(flag: &'static str, path: &Path) -> Result<String, Failure> {
     quorate_server::password(flag, path).map_err(|error| usage(error.to_string()))
 }

@@ -15,7 +15,7 @@ use crate::backup::{check_target, print_contents, publish, with_suffix};
 use crate::exit::{Code, Failure};
 use crate::{output, usage};
 
-/// Which data directory becomes which file.
+/// Arguments of `quorate recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
     /// The data directory of a stopped node. It is not modified.
@@ -45,7 +45,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             args.file.display()
         )));
     }
-    // It holds all data, and hashes of passwords.
+    // The scratch directory holds all data and password hashes.
     let scratch = with_suffix(&args.file, &format!(".part-{}", std::process::id()));
     DirBuilder::new().mode(0o700).create(&scratch).with_context(cannot_write)?;
     let recovered = recover(args, &scratch).and_then(|recovered| {

@@ -15,11 +15,11 @@ use crate::exit::{Code, Failure, in_one_line};
 use crate::settings::{Loaded, ServeArgs, environment, load};
 use crate::{logging, memory, output, usage};
 
-/// Of each thread's stack. Calls that scripts make nest up to two hundred deep, some with buffers; what is not touched
-/// takes no memory.
+/// Stack size of each thread. Calls from scripts nest up to 200 deep, some with buffers. Untouched pages cost no
+/// memory.
 const STACK_BYTES: usize = 8 << 20;
 
-/// How long the end of the process waits for its threads.
+/// How long the process waits at exit for its threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is told to stop.
@@ -42,10 +42,10 @@ pub(crate) fn run(args: &ServeArgs) -> Result<(), Failure> {
     result
 }
 
-/// How many threads serve connections, for the setting's value.
+/// Returns the number of connection threads for the `threads` setting; 0 means automatic.
 fn connection_threads(setting: u64) -> usize {
     match usize::try_from(setting) {
-        // More threads than cores only wake each other: consensus works on one of its own.
+        // Leave one core to the consensus thread. More threads than cores only add context switches.
         Ok(0) | Err(_) => std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1)),
         Ok(threads) => threads,
     }
@@ -62,7 +62,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
     let shutdown = CancellationToken::new();
     memory::configure_purging();
     let result = runtime.block_on(async {
-        // Without them the process could not be told to stop.
+        // The signal handlers are critical tasks: without them the process could not be stopped gracefully.
         let signals = CriticalTasks::default();
         signals.spawn("signals", shutdown_on_signal(shutdown.clone()).context("cannot listen for signals")?);
         if stop_with_stdin {
@@ -80,7 +80,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
             ended = signals.ended() => Ok(Err(ServeError::Fault(Box::new(ended)))),
         }
     });
-    // What still runs may wait for something that never comes, and has nothing to say any more.
+    // Remaining tasks may be blocked forever, and their results no longer matter.
     runtime.shutdown_timeout(EXIT_TIMEOUT);
     let result = result?;
     result.map_err(|error| {
@@ -103,7 +103,7 @@ fn serve(loaded: Loaded, level: logging::Level, stop_with_stdin: bool) -> Result
     })
 }
 
-/// What to do about an address that cannot be listened on.
+/// Returns advice for a bind error.
 fn remedy(error: &ServeError) -> Option<String> {
     let ServeError::Bind { name, source, .. } = error else { return None };
     match source.kind() {
@@ -119,7 +119,7 @@ fn remedy(error: &ServeError) -> Option<String> {
     }
 }
 
-/// SIGHUP has certificates read again, as `systemctl reload` and the hooks of certificate clients send it.
+/// Reloads certificates on SIGHUP, which `systemctl reload` and the hooks of certificate clients send.
 fn reload_on_sighup(reload: Arc<Notify>) -> std::io::Result<impl Future<Output = ()>> {
     let mut hangup = signal(SignalKind::hangup())?;
     Ok(async move {
@@ -129,7 +129,7 @@ fn reload_on_sighup(reload: Arc<Notify>) -> std::io::Result<impl Future<Output =
     })
 }
 
-/// The first signal asks for a planned stop, the second ends the process where it stands.
+/// The first SIGINT or SIGTERM starts a graceful shutdown, and the second exits immediately.
 pub(crate) fn stop_on_signals(shutdown: CancellationToken) -> std::io::Result<()> {
     tokio::spawn(shutdown_on_signal(shutdown)?);
     Ok(())
@@ -145,12 +145,12 @@ fn shutdown_on_signal(shutdown: CancellationToken) -> std::io::Result<impl Futur
                 shutdown.cancel();
             }
         }
-        // What was acknowledged is on disk, so this loses no promise.
+        // Acknowledged writes are already on disk, so this loses none.
         std::process::exit(130);
     })
 }
 
-/// A parent that keeps the other end of standard input open takes the node with it when it dies.
+/// Shuts down at EOF on standard input, so that the node does not outlive a parent that holds the pipe.
 fn stop_at_end_of_stdin(shutdown: CancellationToken) {
     std::thread::spawn(move || {
         let mut buffer = [0; 512];

@@ -1,4 +1,4 @@
-//! The servers that a load is put on, as people type them: `HOST:PORT`, `PORT`, or a URL with `redis://` or `rediss://`.
+//! Parses the target servers of `bench` and `chaos`: `HOST:PORT`, `PORT`, or a `redis://` or `rediss://` URL.
 
 use std::net::Ipv6Addr;
 
@@ -10,7 +10,7 @@ use crate::password::PasswordArgs;
 use crate::tls::TlsArgs;
 use crate::usage;
 
-/// Where they are, and the one way in which all of them are spoken to.
+/// The servers' addresses, and the credentials and TLS client that they share.
 pub(crate) struct Servers {
     /// `HOST:PORT` of each.
     pub(crate) addresses: Vec<String>,
@@ -20,7 +20,7 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// What one URL says of user, password or TLS holds for all of them.
+    /// Parses the addresses. A user, password or TLS scheme in one URL applies to all of them.
     pub(crate) fn read(
         texts: &[String],
         user: Option<&str>,
@@ -43,7 +43,7 @@ impl Servers {
     }
 }
 
-/// What follows the last colon is the port, also behind an IPv6 address.
+/// Puts brackets around a bare IPv6 host, so that the text after the last colon is taken as the port.
 fn bracketed(text: &str) -> String {
     match text.rsplit_once(':') {
         Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() && port.parse::<u16>().is_ok() => {

@@ -1,4 +1,4 @@
-//! The flags by which commands speak TLS to a cluster, in the names of `redis-cli`.
+//! The TLS flags of client commands, named as in `redis-cli`.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use quorate_tls::{Client, ClientOptions, Pin};
 
 use crate::exit::{Code, Failure};
 
-/// Whether to use TLS, whom to trust, and what to show.
+/// Whether to use TLS, the CAs to trust, and the client certificate.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TlsArgs {
     /// Use TLS. Implied by rediss:// and https:// addresses.
@@ -30,7 +30,7 @@ impl TlsArgs {
         ClientOptions { ca: self.cacert.clone(), certificate: self.cert.clone().zip(self.key.clone()) }
     }
 
-    /// The connecting end.
+    /// Loads the TLS client for RESP connections.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         Client::load(&self.options()).map_err(tls_failure)
     }
@@ -40,7 +40,7 @@ impl TlsArgs {
         Pin::parse(pin).and_then(|pin| Client::pinned(&self.options(), pin)).map_err(tls_failure)
     }
 
-    /// The same for the HTTP client, which has its own.
+    /// Builds the equivalent configuration for the HTTP client.
     pub(crate) fn http(&self) -> Result<ureq::tls::TlsConfig, Failure> {
         let material = self.options().material().map_err(tls_failure)?;
         let certificate = |der: &Vec<u8>| ureq::tls::Certificate::from_der(der).to_owned();
@@ -60,7 +60,7 @@ impl TlsArgs {
             .build())
     }
 
-    /// URLs of admin APIs, with TLS where that is asked for, and what it is spoken with if any needs it.
+    /// Applies `--tls` to admin URLs. Also returns a TLS configuration if any URL needs one.
     pub(crate) fn urls(
         &self,
         urls: &[String],

@@ -1,6 +1,6 @@
-//! Where an admin API is: what people type after `--url`, and which one is asked when they type nothing.
+//! Parses `--url`, and chooses the admin API to use when it is absent.
 //!
-//! Left to others: what is asked there ([`crate::http`]), and whether with TLS ([`crate::tls`]).
+//! [`crate::http`] sends the requests, and [`crate::tls`] applies the TLS flags.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -14,12 +14,12 @@ use crate::exit::Failure;
 use crate::local::{self, LocalCluster};
 use crate::usage;
 
-/// Where the admin API of a node listens unless it is told otherwise.
+/// The default of `admin-bind`.
 const DEFAULT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 8379);
-/// How long this machine has to say whether anybody listens there.
+/// Timeout for probing the default address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Which admin API to ask.
+/// The `--url` flag.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct UrlArgs {
     /// The admin API of a node, as HOST:PORT or a URL. If several are given, the first available one is used
@@ -29,14 +29,14 @@ pub(crate) struct UrlArgs {
 }
 
 impl UrlArgs {
-    /// The nodes that were named, or the one of this machine.
+    /// Returns the given URLs, or the default one.
     pub(crate) fn given_or_default(&self) -> Vec<String> {
         let named: Vec<_> = self.url.iter().filter(|url| !url.is_empty()).cloned().collect();
         if named.is_empty() { vec![format!("http://{DEFAULT}")] } else { named }
     }
 
-    /// The nodes that were named, or the one of this machine; where there is none, the local cluster of `quorate dev`,
-    /// which `tell` hears.
+    /// Like `given_or_default`, but falls back to a `quorate dev` cluster if nothing listens on the default address.
+    /// `notify` receives a note about the fallback.
     pub(crate) fn resolve(&self, notify: impl FnOnce(&str)) -> Result<Vec<String>, Failure> {
         let is_default_down = || TcpStream::connect_timeout(&DEFAULT, PROBE_TIMEOUT).is_err();
         if self.url.iter().any(|url| !url.is_empty()) || !is_default_down() {
@@ -52,7 +52,7 @@ impl UrlArgs {
     }
 }
 
-/// The one that runs; of several, the one whose folder is here.
+/// Chooses the only running cluster or, among several, the one in the current directory.
 fn choose(mut running: Vec<LocalCluster>, here: &Path) -> Result<Option<LocalCluster>, Failure> {
     if running.len() < 2 {
         return Ok(running.pop());
@@ -68,7 +68,7 @@ fn choose(mut running: Vec<LocalCluster>, here: &Path) -> Result<Option<LocalClu
     Err(usage(format!("several `quorate dev` clusters are running; choose one: {}", all.join(", "))))
 }
 
-/// The URL of what people type: `HOST:PORT`, `HOST`, `:PORT`, or a URL.
+/// Normalizes `HOST:PORT`, `HOST`, `:PORT` or a URL into a URL.
 fn parse_url(text: &str) -> Result<String, String> {
     let text = text.trim();
     if text.is_empty() {
@@ -91,7 +91,7 @@ fn parse_url(text: &str) -> Result<String, String> {
     }
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (host, port) = host_and_port(authority)?;
-    // A URL without a port has that of its scheme, as everywhere.
+    // A URL without a port uses its scheme's default port.
     let port = port.or(scheme.is_none().then_some(DEFAULT.port())).map(|port| format!(":{port}"));
     let url = format!(
         "{}://{host}{}{}",
@@ -142,7 +142,7 @@ mod tests {
             ("::1", "http://[::1]:8379"),
             ("http://a.example:8001//", "http://a.example:8001"),
             ("HTTPS://a.example:8001", "https://a.example:8001"),
-            // As ever: the port of the scheme, and the path behind which a proxy has the API.
+            // The scheme's default port and a proxy's path prefix are kept.
             ("https://a.example", "https://a.example"),
             ("http://a.example/quorate/", "http://a.example/quorate"),
             (" ", ""),
@@ -164,7 +164,7 @@ mod tests {
         }
     }
 
-    /// What people type for a URL: what is read is the same when it is read again.
+    /// Fuzz target: normalizing is idempotent.
     fn is_idempotent(text: &[u8]) -> bool {
         let Some(url) = std::str::from_utf8(text).ok().and_then(|text| parse_url(text).ok()) else {
             return false;

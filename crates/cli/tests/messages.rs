@@ -1,18 +1,17 @@
-//! Every message that `docs/messages.md` explains is still in the source, to the letter: people find the page by it.
-//!
-//! Cheap: a search in the text of the crates.
+//! Checks that every message in `docs/messages.md` appears verbatim in the source, since users find the page by
+//! searching for it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// How far apart the parts of one message may be in the source.
+/// The maximum distance in the source between two parts of one message.
 const GAP_MAX: usize = 400;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The sources of all crates, a file each, with strings that go on in the next line put together.
+/// Returns the text of each source file, with string continuation lines joined.
 fn sources() -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![root().join("crates")];
@@ -43,7 +42,7 @@ fn messages(page: &str) -> Vec<String> {
     rows.map(str::to_owned).collect()
 }
 
-/// Whether the parts of a message follow each other somewhere, with something else in place of each `…`.
+/// Whether the parts of `message` occur in order in `source`. Each `…` matches any text.
 fn is_in(source: &str, message: &str) -> bool {
     let mut parts = message.split('…').map(str::trim).filter(|part| !part.is_empty());
     let first = parts.next().expect("a message has words");

@@ -1,4 +1,4 @@
-//! The program as a script sees it: what it prints where, and its exit status.
+//! Black-box tests of the binary: its output and its exit status.
 
 #[path = "program/failures.rs"]
 mod failures;
@@ -41,11 +41,11 @@ fn run_quorate(line: &str) -> Outcome {
     Outcome { code: status.code().expect("not killed"), out: text(stdout), err: text(stderr) }
 }
 
-/// A node of which tests say what it answers.
+/// A fake admin backend with scripted responses.
 #[derive(Default)]
 struct Fake {
     calls: Mutex<Vec<Value>>,
-    /// The answers to come, the last one again and again; none is a change.
+    /// The next responses; the last one repeats. `None` is a successful change.
     rejections: Mutex<Vec<Option<RefusalKind>>>,
     no_quorum: bool,
 }
@@ -117,7 +117,7 @@ fn serve(fake: Fake) -> Served {
     serve_with(fake, None)
 }
 
-/// The same, with TLS where there are files for it.
+/// Like `serve`, with TLS if `tls` is given.
 fn serve_with(fake: Fake, tls: Option<quorate_tls::Files>) -> Served {
     let (fake, shutdown) = (Arc::new(fake), CancellationToken::new());
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -147,7 +147,7 @@ impl Drop for Served {
     }
 }
 
-/// A folder with a token file, and the flags that use it.
+/// Creates a directory with a token file, and returns the flags that use it.
 fn with_token(served: &Served) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("token");
@@ -269,7 +269,7 @@ fn of_several_nodes_one_that_is_available_answers() {
     assert_eq!(status.code, 0, "{}", status.out);
     let change = run_quorate(&format!("{both} drain 1"));
     assert_eq!((change.code, change.out.as_str()), (0, "done so\n"), "{}", change.err);
-    // Any other refusal is an answer, and no other node is bothered.
+    // Any other rejection is final, and no other node is tried.
     *starting.fake.rejections.lock().expect("refusals") = vec![Some(RefusalKind::Unsafe)];
     assert_eq!(run_quorate(&format!("{both} drain 1")).code, 3);
     assert_eq!(served.fake.calls.lock().expect("calls").len(), 1);

@@ -1,14 +1,14 @@
-//! What the compiler does not check: the arrows between crates, the doors to foreign worlds, the size of files, the
-//! links of the documentation. The rules are those of `docs/architecture.md`.
+//! Checks the rules of `docs/architecture.md` that the compiler does not: dependencies between crates and layers, the
+//! owners of external libraries, file length, and links in the documentation.
 //!
-//! Cheap checks of text: a `Cargo.toml` is read line by line, a source file as a whole.
+//! These are plain text searches in manifests and sources.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// Which of our crates each crate may depend on. A new arrow is a decision: it belongs into `docs/architecture.md` too.
+/// The workspace crates that each crate may depend on. A new dependency also belongs in `docs/architecture.md`.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("resp", &[]),
     ("keyspace", &[]),
@@ -32,7 +32,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("testkit", &["cli", "commands", "keyspace", "node", "raft", "resp", "server", "storage"]),
 ];
 
-/// Who may depend on what comes from outside.
+/// The only crates that may depend on each of these external libraries.
 const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("openraft-rt-tokio", &["raft"]),
@@ -52,15 +52,15 @@ const ALLOWED_DEPENDENTS: &[(&str, &[&str])] = &[
     ("mad-turmoil", &["testkit"]),
 ];
 
-/// Within a crate: the only places that may name something.
+/// Within a crate, the only paths that may use a library.
 const ALLOWED_PATHS: &[(&str, &str, &[&str])] = &[
     ("raft", "bincode::", &["src/wire/"]),
     ("server", "axum::", &["src/admin/"]),
     ("storage", "sled::", &["src/durable_sled.rs", "src/error.rs"]),
 ];
 
-/// The folders of `node`, lowest first: code in one uses those before it and none behind it. Tests may start a whole node.
-/// A new folder belongs into `docs/architecture.md` too.
+/// The layers of `node`, lowest first. A layer may use only those before it; tests are exempt. A new layer also belongs
+/// in `docs/architecture.md`.
 const LAYERS: &[&str] = &[
     "membership",
     "log",
@@ -87,13 +87,13 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// All files below a folder of the repository that end in `ending`, by their path from the root.
+/// Returns the files below `dir` that end in `suffix`, relative to the repository root.
 fn files(dir: &str, suffix: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![root().join(dir)];
     while let Some(dir) = open.pop() {
         for entry in fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
-            let path = entry.expect("a folder that can be read").path();
+            let path = entry.expect("a readable directory").path();
             if path.is_dir() {
                 if path.file_name().is_some_and(|name| name != "target") {
                     open.push(path);
@@ -108,7 +108,7 @@ fn files(dir: &str, suffix: &str) -> Vec<String> {
     found
 }
 
-/// The names below `[dependencies]`, of all targets, without those of tests.
+/// Returns a crate's normal dependencies, for all targets.
 fn dependencies(krate: &str) -> Vec<String> {
     let manifest = read(&root().join("crates").join(krate).join("Cargo.toml"));
     let mut names = Vec::new();
@@ -144,7 +144,7 @@ fn dependencies_point_right_only() {
     let mut found = Vec::new();
     for krate in crates() {
         let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == krate) else {
-            found.push(format!("{krate} has no row in ARROWS"));
+            found.push(format!("{krate} has no row in ALLOWED_DEPENDENCIES"));
             continue;
         };
         for name in dependencies(&krate) {
@@ -153,7 +153,7 @@ fn dependencies_point_right_only() {
             }
         }
     }
-    assert_none("arrows that docs/architecture.md does not draw", &found);
+    assert_none("dependencies that docs/architecture.md does not allow", &found);
 }
 
 #[test]
@@ -178,10 +178,10 @@ fn external_libraries_have_one_owner() {
             }
         }
     }
-    assert_none("what goes around a door", &found);
+    assert_none("uses of a library outside its owner", &found);
 }
 
-/// Whether a line of code has the text as a path of its own, not as the end of a longer name.
+/// Whether a line of code contains `text` as a whole path, not as the end of a longer name.
 fn mentions(line: &str, text: &str) -> bool {
     let code = line.split("//").next().unwrap_or_default();
     code.match_indices(text).any(|(at, _)| !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_'))
@@ -200,8 +200,7 @@ fn imports(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// Faults that are put into the product on purpose are compiled for the testkit alone, and nothing that is shipped depends
-/// on that.
+/// Mutations (deliberate bugs) are compiled in only for the testkit, and no shipped crate depends on the testkit.
 #[test]
 fn no_shipped_crate_enables_mutations() {
     let plain = ["quorate-mutations.workspace = true", "name = \"quorate-mutations\""];
@@ -220,7 +219,7 @@ fn no_shipped_crate_enables_mutations() {
     }
     let on_testkit = |krate: &String| dependencies(krate).iter().any(|name| name == "quorate-testkit");
     found.extend(crates().into_iter().filter(on_testkit).map(|krate| format!("{krate} -> quorate-testkit")));
-    assert_none("what could bring mutations into a program", &found);
+    assert_none("dependencies that could enable mutations in a release", &found);
 }
 
 #[test]
@@ -229,28 +228,28 @@ fn node_layers_use_only_lower_layers() {
     let mut found = Vec::new();
     for file in files(source, ".rs") {
         let Some((layer, rest)) = file[source.len()..].split_once('/') else {
-            // What fuzzing reaches is in all of them, and is not in the product.
+            // The fuzz targets use every layer, and are not shipped.
             if !["/lib.rs", "/compat.rs", "/fuzzing.rs"].iter().any(|name| file.ends_with(name)) {
-                found.push(format!("{file} is in no storey"));
+                found.push(format!("{file} is in no layer"));
             }
             continue;
         };
         let Some(height) = LAYERS.iter().position(|name| *name == layer) else {
-            found.push(format!("{file}: {layer} has no row in STOREYS"));
+            found.push(format!("{file}: {layer} has no row in LAYERS"));
             continue;
         };
         if rest.split('/').any(|part| part == "tests" || part == "tests.rs") {
             continue;
         }
         for (line, name) in imports(&read(&root().join(&file))) {
-            // What the library shows in short has its place in a storey as well.
+            // A re-export at the crate root would bypass the layers, so it is rejected too.
             let is_below = LAYERS[..=height].contains(&name.as_str());
             if !is_below {
                 found.push(format!("{file}:{line}: {layer} uses crate::{name}"));
             }
         }
     }
-    assert_none("imports that lead up, or around the storeys", &found);
+    assert_none("imports from a higher layer or from the crate root", &found);
 }
 
 #[test]
@@ -262,7 +261,7 @@ fn files_have_a_readable_length() {
             found.push(format!("{file}: {lines} lines"));
         }
     }
-    assert_none("split these by idea, or say in LONGER why not", &found);
+    assert_none("split these files, or add them to LENGTH_EXEMPTIONS", &found);
 }
 
 #[test]
@@ -272,7 +271,7 @@ fn crates_have_a_module_doc() {
         parts.next() == Some("src") && matches!(parts.next(), Some("lib.rs" | "main.rs"))
     });
     let undocumented: Vec<_> = roots.filter(|file| !read(&root().join(file)).starts_with("//! ")).collect();
-    assert_none("crates without a head", &undocumented);
+    assert_none("crates without a module doc", &undocumented);
 }
 
 /// The anchor that a heading gets.
@@ -313,7 +312,7 @@ fn links_of_the_documentation_resolve() {
         for part in text.split("](").skip(1) {
             found.extend(part.split(')').next().and_then(|link| broken(&page, link)));
         }
-        // A path in the text is a promise as well, if it is one file or folder.
+        // A source path in backticks must exist too, unless it is a pattern.
         for word in text.split('`').skip(1).step_by(2).filter(|word| word.starts_with("crates/")) {
             if !word.contains(['<', '{', ' ', '*']) && !root().join(word).exists() {
                 found.push(format!("{page}: `{word}` is not there"));
@@ -328,7 +327,7 @@ fn embedding_example_matches_the_doctest() {
     let page = read(&root().join("docs/embedding.md"));
     let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
     let program = program.expect("a program in the page");
-    // The example of the library's documentation is a test of its own.
+    // The library's example is compiled as a doctest.
     let compiled: String =
         program.lines().map(|line| format!("//! {line}").trim_end().to_owned() + "\n").collect();
     let library = read(&root().join("crates/node/src/lib.rs"));

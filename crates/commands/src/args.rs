@@ -1,7 +1,6 @@
-//! A request's arguments, and how Redis reads numbers from them.
+//! Typed access to a request's arguments, with Redis' errors.
 //!
-//! For: typed access with Redis' errors. Leaves to others: arity, checked by [`crate::resolve`] before a
-//! command runs, so that a command may index the arguments that its arity guarantees.
+//! [`crate::resolve`] checks the arity first, so a command may index the arguments that its arity guarantees.
 
 use std::ops::Index;
 
@@ -18,7 +17,7 @@ impl<'a> Args<'a> {
         Args(args, None)
     }
 
-    /// The same, sent by a script, which pays for the work that the command reports on `meter`.
+    /// Attaches a script's meter, to which the command charges its work.
     pub(crate) fn with_meter(self, meter: &'a Meter) -> Args<'a> {
         Args(self.0, Some(meter))
     }
@@ -27,7 +26,7 @@ impl<'a> Args<'a> {
         self.1
     }
 
-    /// Whether a script sends them.
+    /// Whether a script sent the request.
     pub(crate) fn is_from_script(self) -> bool {
         self.1.is_some()
     }
@@ -48,7 +47,7 @@ impl<'a> Args<'a> {
         self.0.get(start..).unwrap_or_default()
     }
 
-    /// Argument `i`, with the life of the request.
+    /// Argument `i`, with the lifetime of the request.
     pub fn at(self, i: usize) -> &'a [u8] {
         self.0[i]
     }
@@ -58,7 +57,7 @@ impl<'a> Args<'a> {
         self.0.get(i).copied()
     }
 
-    /// True if argument `i` is there and is `word`, in any case.
+    /// Whether argument `i` exists and equals `word`, ignoring case.
     pub fn is(self, i: usize, word: &str) -> bool {
         self.get(i).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     }
@@ -68,13 +67,13 @@ impl<'a> Args<'a> {
         parse_integer(self.0[i]).ok_or(Error::NotInteger)
     }
 
-    /// Argument `i` as a count, which is not negative.
+    /// Parses argument `i` as a non-negative count.
     pub(crate) fn positive(self, i: usize) -> Result<usize, Error> {
         let number = parse_integer(self.0[i]).filter(|number| *number >= 0).ok_or(Error::NotPositive)?;
         Ok(usize::try_from(number).unwrap_or(usize::MAX))
     }
 
-    /// Argument `i` as an integer that can be negated.
+    /// Parses argument `i` as an integer other than `i64::MIN`.
     pub(crate) fn negatable_integer(self, i: usize) -> Result<i64, Error> {
         match self.integer(i)? {
             i64::MIN => Err(Error::text(format!(

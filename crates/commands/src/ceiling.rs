@@ -30,7 +30,7 @@ const RESERVE_BYTES_MIN: usize = 8 << 20;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryCeiling {
     limits: Option<Limits>,
-    /// What the running script occupies outside the keyspace.
+    /// The running script's memory outside the keyspace.
     pub(crate) script_bytes: usize,
 }
 
@@ -125,7 +125,7 @@ impl State {
         }
     }
 
-    /// What a running script removes stays allocated until the script ends, because it may be rolled back.
+    /// Values that a running script deletes stay allocated until it ends, because it may be rolled back.
     fn occupied_bytes(&self) -> usize {
         let scripts_bytes = self.scripts.scripts_bytes() + self.scripts.libraries_bytes();
         self.used_bytes() + self.keyspace.journal_bytes() + scripts_bytes

@@ -1,8 +1,6 @@
-//! What a row of the command table says.
+//! The types of the command table: [`Command`], its flags, ACL categories and key specifications.
 //!
-//! For: the types of a row, and what follows from a row alone (full ACL categories, positions of keys).
-//! Leaves to others: the rows themselves (`table`), and rendering them for clients (`introspection`).
-//! Invariants: a row is `const`; the order of [`Flag`] and [`Category`] is the order in which Redis lists them.
+//! The rows are constants in `table`. [`Flag`] and [`Category`] are declared in the order in which Redis lists them.
 
 mod argument;
 mod cost;
@@ -19,17 +17,17 @@ use crate::{Args, Error, KeyPosition, KeyPositions, Read, SubscriptionKind, Writ
 
 /// Runs a command that only reads.
 pub type ReadFn = fn(&Read<'_>, Args<'_>, &mut Reply) -> Result<(), Error>;
-/// Runs a command that may change the state; called at apply, on every node alike.
+/// Runs a command that may change the state. Called at apply, identically on every node.
 pub type WriteFn = fn(&mut Write<'_>, Args<'_>, &mut Reply) -> Result<(), Error>;
 
-/// One row of the table: everything that the program knows of a command.
+/// One row of the command table: all metadata of a command, and its implementation.
 #[derive(Debug, Clone, Copy)]
 pub struct Command {
-    /// Name in lower case; of a subcommand, its own word only.
+    /// The lower-case name. For a subcommand, without the container's name.
     pub name: &'static str,
-    /// Name of the container that a subcommand belongs to, or nothing.
+    /// The container's name, for a subcommand.
     pub parent: Option<&'static str>,
-    /// Number of arguments with the name; negative: at least as many.
+    /// The number of arguments including the name. A negative value is a minimum.
     pub arity: i32,
     /// Redis' command flags.
     pub flags: Flags,
@@ -37,32 +35,32 @@ pub struct Command {
     pub categories: Categories,
     /// Where the keys are among the arguments.
     pub keys: &'static [KeySpec],
-    /// A key of this very request that the key specifications cannot tell.
+    /// Finds an additional key that the key specifications cannot describe.
     pub own_key: Option<fn(Args<'_>) -> Option<KeyPosition>>,
-    /// All keys of a request, where the key specifications only tell of some requests.
+    /// Finds all keys, for commands whose key specifications are incomplete.
     pub own_search: Option<fn(Args<'_>) -> KeyPositions>,
     /// The keys that the command's own parser finds among its options, where a repeated option or a value that looks
     /// like a keyword misleads the key specifications. ACL checks cover both.
     pub parsed_keys: Option<fn(Args<'_>) -> KeyPositions>,
-    /// What is done with the keys of this very request, where the key specifications cannot tell.
+    /// Computes the key flags of a request, for commands whose flags depend on their arguments.
     pub narrow_key_flags: Option<fn(Args<'_>) -> KeyFlags>,
-    /// Which arguments are shown to nobody else.
+    /// The arguments to redact in `MONITOR` and `SLOWLOG`.
     pub hidden: Redaction,
     /// Its arguments are ACL rules, whose passwords are hashed before they enter the log.
     pub has_acl_rules: bool,
-    /// What it may do depends on more than its arguments: it has to know who asks.
+    /// The command needs the calling user, because its arguments do not determine what it accesses.
     pub asks_user: bool,
     /// It runs a script or a function, whose own commands decide what it does.
     pub runs_script: bool,
-    /// What an open transaction does with it.
+    /// The command's behaviour inside `MULTI`.
     pub in_multi: InMulti,
-    /// Whether it waits for something to answer.
+    /// Whether the command can block.
     pub waits: BlockMode,
-    /// It concerns the connection or the program, and is answered while the node does not know its users yet.
+    /// The command concerns only the connection or the binary, and runs before the node has loaded its users.
     pub is_early: bool,
-    /// It runs on a connection of RESP2 that has subscriptions, where most do not.
+    /// The command is allowed on a RESP2 connection in subscribed mode.
     pub while_subscribed: bool,
-    /// What runs it in a script, of a command of the session that makes sense in one.
+    /// The implementation for scripts, if this is a session command that scripts may call.
     pub in_scripts: Option<InScriptFn>,
     /// Hints for clients and proxies.
     pub tips: &'static [&'static str],
@@ -70,32 +68,32 @@ pub struct Command {
     pub group: Group,
     /// First version of Redis with this command.
     pub since: &'static str,
-    /// Version that deprecated it and what to use now, if any.
+    /// The Redis version that deprecated the command, and its replacement.
     pub deprecated: Option<(&'static str, &'static str)>,
-    /// What running it costs.
+    /// The command's complexity and its cost in scripts.
     pub cost: Cost,
-    /// One sentence.
+    /// A one-sentence description.
     pub summary: &'static str,
     /// Arguments as `COMMAND DOCS` describes them.
     pub arguments: &'static [Argument],
     /// Subcommands of a container.
     pub subcommands: &'static [Command],
-    /// Its reply follows from the table alone: a read that needs no barrier.
+    /// The reply depends only on the command table, so it needs no read index.
     pub stateless: bool,
-    /// Why it is not here and will not be, of a command that nothing runs.
+    /// The reason why the command will never be supported.
     pub refusal: Option<&'static str>,
-    /// The cluster's feature level from which on it runs: 0, or one at which no node is left that does not know it.
+    /// The minimum feature level: 0, or a level at which every node knows the command.
     pub level: u32,
-    /// What runs it.
+    /// Where and how the command runs.
     pub route: Route,
-    /// What else runs this very request, where its arguments decide.
+    /// Overrides `route` depending on the arguments.
     pub own_route: Option<fn(Args<'_>) -> Option<Route>>,
 }
 
 /// Where a command is run.
 #[derive(Debug, Clone, Copy)]
 pub enum Route {
-    /// On any node's copy of the state, behind a read barrier.
+    /// On the local copy of the state, after a read index.
     Read(ReadFn),
     /// Through the log, at apply.
     Write(WriteFn),
@@ -103,12 +101,12 @@ pub enum Route {
     Session(SessionCommand),
     /// By one of its subcommands.
     Container,
-    /// Redis has it, Quorate has it not yet.
+    /// A Redis command that Quorate does not implement.
     Unsupported,
 }
 
-/// Commands that need the connection, the node or the cluster; the node implements them. All but those
-/// [in place](InPlace) are answered in their turn: once everything before them is.
+/// Commands that need the connection, the node or the cluster; the node implements them. Except for the
+/// [immediate](ImmediateCommand) ones, they run after all earlier requests have been answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of that name; its row documents it")]
 pub enum SessionCommand {
@@ -129,7 +127,7 @@ pub enum SessionCommand {
     ClientUnpause,
     ConfigResetstat,
     ConfigRewrite,
-    /// `CONFIG SET` of a setting that the node has for itself; see [`is_node_local`](crate::settings::is_node_local).
+    /// `CONFIG SET` of a node-local setting; see [`is_node_local`](crate::settings::is_node_local).
     ConfigSet,
     Debug,
     Exec,
@@ -168,28 +166,28 @@ pub enum SessionCommand {
 }
 
 impl Route {
-    /// Of a command of the session that is answered in its place.
+    /// Returns the route of an immediate session command.
     pub const fn immediate(kind: ImmediateCommand) -> Route {
         Route::Session(SessionCommand::Immediate(kind))
     }
 }
 
 impl SessionCommand {
-    /// Whether a transaction can have it: it does nothing that cannot be done in its place, or taken back.
+    /// Whether the command may run in a transaction, which excludes effects that can be neither ordered nor undone.
     pub const fn is_allowed_in_multi(self) -> bool {
         !matches!(self, SessionCommand::ConfigSet | SessionCommand::Migrate)
     }
 }
 
 impl Command {
-    /// What runs a request.
+    /// Returns the route for these arguments.
     #[inline]
     pub fn route_of<'a>(&self, args: impl Iterator<Item = &'a [u8]>) -> Route {
         let Some(own_route) = self.own_route else { return self.route };
         own_route(Args::new(&args.collect::<Vec<_>>())).unwrap_or(self.route)
     }
 
-    /// Whether its arguments bound how long it takes: see [`Cost::is_bounded`].
+    /// Whether the arguments bound the running time: see [`Cost::is_bounded`].
     pub fn is_bounded(&self) -> bool {
         self.cost.is_bounded
     }
@@ -249,14 +247,14 @@ impl Command {
         matches!(self.route, Route::Write(_))
     }
 
-    /// Whether a pause of writes holds it back, and a script that only reads may not call it. As Redis counts: settings,
-    /// users and cached scripts are no data, though they go through the log.
+    /// Whether `CLIENT PAUSE WRITE` holds the command back and read-only scripts may not call it. As in Redis, changes
+    /// to settings, users and the script cache do not count, although they go through the log.
     #[inline]
     pub fn may_write(&self) -> bool {
         self.flags.has(Flag::Write) || self.flags.has(Flag::MayReplicate)
     }
 
-    /// Whether it changes the settings or the users, which sessions have copies of.
+    /// Whether the command changes settings or users, which sessions cache.
     #[inline]
     pub fn changes_settings(&self) -> bool {
         self.is_write() && self.flags.has(Flag::Admin)
@@ -271,7 +269,7 @@ impl Command {
         }
     }
 
-    /// The subcommand of that name, in any case.
+    /// Looks up a subcommand, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static Command> {
         self.subcommands.iter().find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
     }
@@ -299,7 +297,7 @@ impl Command {
     }
 }
 
-/// Makes a set of a field-less enum's variants that can be written in a `const` row.
+/// Defines an enum and a bit set of its variants that can be built in `const` context.
 macro_rules! bit_set {
     ($(#[$set_doc:meta])* $set:ident of $(#[$doc:meta])* $item:ident { $($variant:ident = $name:literal),+ $(,)? }) => {
         $(#[$doc])*
@@ -412,7 +410,7 @@ bit_set! {
 }
 
 bit_set! {
-    /// What a command does with the keys of one key specification.
+    /// The flags of a key specification.
     KeyFlags of
     /// A flag of a key specification.
     KeyFlag {
@@ -478,10 +476,10 @@ impl Group {
     }
 }
 
-/// Where keys stand among the arguments, in Redis' terms: where to begin, then which to take.
+/// A Redis key specification: where the search for keys begins, and which arguments from there are keys.
 #[derive(Debug, Clone, Copy)]
 pub struct KeySpec {
-    /// What is done with them.
+    /// How the command accesses the keys.
     pub flags: KeyFlags,
     /// Where the search begins.
     pub begin: BeginSearch,
@@ -512,7 +510,7 @@ pub enum FindKeys {
         /// Share of the remaining arguments that are keys, when `last` is -1; 0 and 1: all.
         limit: usize,
     },
-    /// An argument tells how many there are.
+    /// An argument holds the number of keys.
     KeyNum {
         /// Where the count is.
         count: usize,
@@ -556,7 +554,7 @@ impl KeySpec {
         KeySpec { flags: KeyFlags::of(flags), begin: BeginSearch::Keyword(keyword, from), find }
     }
 
-    /// Keys whose place only the command knows.
+    /// Keys that only the command's parser can find.
     pub const fn unknown(flags: &[KeyFlag]) -> KeySpec {
         KeySpec { flags: KeyFlags::of(flags), begin: BeginSearch::Unknown, find: FindKeys::Unknown }
     }

@@ -1,7 +1,4 @@
-//! `CONFIG GET` and `CONFIG SET`.
-//!
-//! For: showing and changing settings. Leaves to others: the settings themselves ([`crate::settings`]) and
-//! `CONFIG REWRITE` and `RESETSTAT`, which are the node's.
+//! `CONFIG GET` and `CONFIG SET` over [`crate::settings`]. The node implements `CONFIG REWRITE` and `RESETSTAT`.
 
 use quorate_resp::Reply;
 
@@ -16,7 +13,7 @@ pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
     reply.map(found.len());
     for (name, mut value) in found {
         if name.eq_ignore_ascii_case("maxclients") {
-            // As Redis, which lowers it to what the system lets it have.
+            // Like Redis, report the value lowered to the system's limit.
             let capacity = read.node.map_or(usize::MAX, LocalNode::client_capacity);
             value = value.parse().map_or(capacity, |wanted: usize| wanted.min(capacity)).to_string();
         } else if name.eq_ignore_ascii_case("loglevel")
@@ -30,7 +27,7 @@ pub(crate) fn get(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<
     Ok(())
 }
 
-/// What runs a `CONFIG SET` of a setting that every node has for itself.
+/// Routes a `CONFIG SET` to the session if it names a node-local setting.
 pub(crate) fn route_node_local(args: Args<'_>) -> Option<Route> {
     let mut names = args.from(2).iter().step_by(2);
     names.any(|name| is_node_local(name)).then_some(Route::Session(SessionCommand::ConfigSet))

@@ -1,10 +1,8 @@
-//! What a command runs in, and the two ways to run one.
+//! The execution contexts of commands, [`Read`] and [`Write`], and the entry points that run a command.
 //!
-//! For: the views [`Read`] and [`Write`] that command functions take, and [`read`]/[`write`], which the node
-//! calls for each request. Leaves to others: finding the command ([`crate::resolve`]), the memory limit and
-//! permissions (both decided by the node before a command gets here).
-//! Invariants: an error reply is written here and nowhere else; a failed command leaves no other trace.
-//! Called by: the apply task (`write`), connection tasks (`read`).
+//! The apply task calls [`write`](fn@write), and connection tasks call [`read`]. The node has already resolved the
+//! command and checked permissions and the memory limit. Error replies are written only here, and a failed command has
+//! no other effect.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,86 +13,82 @@ use quorate_resp::Reply;
 use crate::blocking::{BlockContext, BlockState, Ticket};
 use crate::{Args, Command, Error, EventClass, Events, Flag, LocalNode, ReplyTime, Route, State, User};
 
-/// What a reading command sees.
+/// The context of a read-only command.
 #[derive(Debug, Clone, Copy)]
 pub struct Read<'a> {
     /// The replicated state.
     pub state: &'a State,
     /// The connection's database.
     pub db: DbIndex,
-    /// Decides what exists: what expires at this time or before is gone. At or after the state's clock.
+    /// Keys that expire at or before this time do not exist. Never earlier than the state's clock.
     pub now: Millis,
-    /// The time that is told, and that times which are told are reckoned from.
+    /// The time that replies report and compute TTLs from.
     pub reply_time: ReplyTime,
-    /// Seeds the choice of commands that answer at random.
+    /// The seed for commands with random replies.
     pub seed: u64,
-    /// The node that answers, if one does.
+    /// The local node, if it replies to this request.
     pub node: Option<&'a dyn LocalNode>,
-    /// Where look-ups of keys are counted, if anywhere.
+    /// The counters for key lookups, if they are counted.
     pub lookups: Option<&'a Lookups>,
-    /// Who asks, where that matters: a user who may not do everything, of a command that
-    /// [asks for its user](Command::asks_user).
+    /// The calling user, if it is restricted and the command [needs it](Command::asks_user).
     pub user: Option<&'a User>,
 }
 
-/// How often reading commands looked for a key: `keyspace_hits` and `keyspace_misses` of `INFO`.
+/// `keyspace_hits` and `keyspace_misses` of `INFO`.
 #[derive(Debug, Default)]
 pub struct Lookups {
-    /// Keys that were there.
+    /// Lookups that found the key.
     pub hits: AtomicU64,
-    /// Keys that were not.
+    /// Lookups that did not.
     pub misses: AtomicU64,
 }
 
-/// What a writing command sees.
+/// The context of a write command.
 #[derive(Debug)]
 pub struct Write<'a> {
     /// The replicated state.
     pub state: &'a mut State,
     /// The connection's database.
     pub db: DbIndex,
-    /// Agreed time of the batch.
+    /// The batch's cluster time.
     pub now: Millis,
-    /// Log position of the batch, stamped on what changes.
+    /// The batch's log position, which becomes the version of changed keys.
     pub version: Version,
-    /// The batch's random numbers.
+    /// The batch's random number generator.
     pub rng: &'a mut Rng,
-    /// What the data may have grown to for a command that adds to it: see [`State::bytes_max`].
+    /// The memory use above which `denyoom` commands fail: see [`State::bytes_max`].
     pub bytes_max: usize,
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
-    /// Whether the command may wait, and whether it does.
     pub(crate) block_state: BlockState,
-    /// The node that answers, if this one does: nothing of it may reach the state.
+    /// The local node, if it replies to this request. It must not affect the state.
     pub node: Option<&'a dyn LocalNode>,
-    /// Who asks, where that matters: see [`Read::user`].
+    /// The calling user: see [`Read::user`].
     pub user: Option<&'a User>,
 }
 
-/// What the log entry and the connection add to a request.
+/// The inputs that a write takes from its log entry and its connection.
 #[derive(Debug)]
 pub struct WriteContext<'a> {
     /// The connection's database.
     pub db: DbIndex,
-    /// Agreed time of the batch.
+    /// The batch's cluster time.
     pub now: Millis,
     /// Log position of the batch.
     pub version: Version,
-    /// The batch's random numbers.
+    /// The batch's random number generator.
     pub rng: &'a mut Rng,
-    /// What the data may have grown to for a command that adds to it: see [`State::bytes_max`].
+    /// The memory use above which `denyoom` commands fail: see [`State::bytes_max`].
     pub bytes_max: usize,
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
-    /// The node that answers, if this one does: see [`Write::node`].
+    /// The local node: see [`Write::node`].
     pub node: Option<&'a dyn LocalNode>,
-    /// Who asks, where that matters: see [`Read::user`].
+    /// The calling user: see [`Read::user`].
     pub user: Option<&'a User>,
 }
 
-/// Runs a reading command and writes its reply, an error included.
-///
-/// A command of another route is refused with an error.
+/// Runs a read-only command and writes its reply or error. A command with another route gets an error.
 pub fn read(context: &Read<'_>, command: &Command, args: Args<'_>, reply: &mut Reply) {
     read_within(context.state.buffer_bytes_max(), context, command, args, reply);
 }
@@ -118,9 +112,8 @@ pub fn read_within(
     }
 }
 
-/// Runs a writing command, or a reading one at this point of the log, and writes its reply, an error included.
-///
-/// A command of another route is refused with an error.
+/// Runs a write, or a read at this log position, and writes its reply or error. A command with another route gets an
+/// error.
 pub fn write(
     state: &mut State,
     context: WriteContext<'_>,
@@ -132,10 +125,9 @@ pub fn write(
     assert!(blocked.is_none(), "a command blocks only where blocking is allowed");
 }
 
-/// As [`write`](fn@write); where it may wait, a command that finds nothing to take (`BLPOP`) leaves a waiter and no reply.
-/// Gives the waiter's ticket then.
+/// Like [`write`](fn@write), but a command such as `BLPOP` may block. It then writes no reply and returns its ticket.
 ///
-/// Afterwards, those that wait for what the command has changed are to be served: [`crate::Service::serve`].
+/// The caller must serve the ready keys afterwards: [`crate::Unblocker::serve_ready_keys`].
 pub fn write_or_block(
     state: &mut State,
     context: WriteContext<'_>,
@@ -146,14 +138,14 @@ pub fn write_or_block(
 ) -> Option<Ticket> {
     let WriteContext { db, now, version, rng, bytes_max, events, node, user } = context;
     if let Route::Read(_) = command.route {
-        // The settings of one node are for replies alone: they do not reach what runs on every node.
+        // A read may see the local node, because it affects only the reply.
         let shown = ReplyTime::new(now, now);
         let read =
             Read { state, db, now, reply_time: shown, seed: rng.next_u64(), node, lookups: None, user };
         self::read(&read, command, args, reply);
         return None;
     }
-    // A script is no command that waits, and so are the commands in it not.
+    // A script is not a blocking command, so the commands that it calls cannot block either.
     let waiting = match wait {
         Some(wait) if command.waits.is_possible() => BlockState::Allowed(wait),
         _ => BlockState::Forbidden,
@@ -169,17 +161,17 @@ pub fn write_or_block(
     }
 }
 
-/// Session commands run on the node; reaching here with one is the caller's mistake, answered all the same.
+/// The error for a command that the caller should have routed elsewhere.
 fn wrong_route(command: &Command) -> Error {
     Error::Unsupported(command.full_name())
 }
 
-/// What an older node of the cluster does not know runs on none: they would differ from then on.
+/// Rejects a command above the cluster's feature level: an older node could not run it and would diverge.
 pub(crate) fn check_feature_level(state: &State, command: &Command) -> Result<(), Error> {
     if state.feature_level < command.level { Err(Error::TooNew(command.full_name())) } else { Ok(()) }
 }
 
-/// An option that an older node of the cluster does not know does nothing on any.
+/// Rejects an option that needs the feature level [`State::NEWER_COMMANDS`] until the cluster has reached it.
 pub(crate) fn check_option_level(state: &State, command: &str, option: &str) -> Result<(), Error> {
     let is_known = state.feature_level >= State::NEWER_COMMANDS;
     if is_known { Ok(()) } else { Err(Error::TooNew(format!("{command} … {option}"))) }
@@ -206,14 +198,14 @@ impl<'a> Read<'a> {
         self.get(key).map(as_string).transpose()
     }
 
-    /// A random generator of this read's own.
+    /// Returns a random number generator for this read.
     pub fn rng(&self) -> Rng {
         Rng::from_u64(self.seed)
     }
 }
 
 impl Write<'_> {
-    /// The same as a reader sees it.
+    /// Returns a read-only view.
     pub fn as_read(&self) -> Read<'_> {
         Read {
             state: self.state,
@@ -227,13 +219,13 @@ impl Write<'_> {
         }
     }
 
-    /// Runs a command as a part of this one, as scripts do: in the same database (`self.db`, which the caller may
-    /// change in between), at the same time and version, with the same random numbers, on every node alike.
+    /// Runs a nested command, as scripts do, with the same database, time, version and random number generator. The
+    /// caller may change `self.db` between calls.
     ///
     /// # Errors
-    /// The command has failed: then it has written nothing to the reply and changed nothing. What ran before it
-    /// stays. A command that needs a connection is refused, and one that adds data once the request, transaction or
-    /// script that it is a part of has added too much.
+    /// The command failed, wrote no reply and changed nothing; earlier commands keep their effects. Session commands
+    /// are rejected. So are `denyoom` commands once the enclosing request, transaction or script has added too much
+    /// data.
     pub fn run(&mut self, command: &Command, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
         if command.flags.has(Flag::DenyOom) {
             if self.bytes_max != usize::MAX && self.state.used_bytes() > self.bytes_max {
@@ -290,7 +282,7 @@ impl Write<'_> {
         self.db().get(key, self.now)
     }
 
-    /// The entry of a live key, to change it: it counts as changed from now on.
+    /// Returns a live key's entry for modification, and marks the key as changed.
     pub fn get_mut<'a>(&'a mut self, key: &'a [u8]) -> Option<EntryMut<'a>> {
         self.get_mut_within(key, Scope::Value)
     }
@@ -320,7 +312,7 @@ impl Write<'_> {
         self.get(key).map(as_string).transpose()
     }
 
-    /// Stores a value, in place of whatever was there.
+    /// Stores a value, replacing any existing one.
     pub fn set(&mut self, key: &[u8], value: Value, expires: Option<Millis>) {
         let (now, version) = (self.now, self.version);
         let old = self.db_mut().set(key, value, expires, version);
@@ -333,7 +325,7 @@ impl Write<'_> {
         }
     }
 
-    /// Stores a string in place of another; the expiry of a live key stays.
+    /// Stores a string and keeps the expiry of a live key.
     pub fn put_string(&mut self, key: &[u8], string: StringValue) {
         if let Some(mut entry) = self.get_mut(key) {
             *entry.value_mut() = Value::String(string);
@@ -342,11 +334,11 @@ impl Write<'_> {
         self.set(key, Value::String(string), None);
     }
 
-    /// Changes the string at a key in its place, an empty one if the key does not exist. `edit` may make it longer, and
-    /// overwrites or removes only the bytes in `ranges`.
+    /// Edits a string in place, starting from an empty one if the key does not exist. `edit` may extend the string, but
+    /// may overwrite or remove only the bytes in `ranges`.
     ///
     /// # Panics
-    /// The key holds another type, which the caller has to have ruled out.
+    /// If the key holds another type.
     pub fn edit_string<T>(
         &mut self,
         key: &[u8],
@@ -363,8 +355,7 @@ impl Write<'_> {
         result
     }
 
-    /// Makes a string "raw", as one is that was written to although nothing of it changed: that is no change of the
-    /// key, whose version stays.
+    /// Converts a string to the `raw` encoding, as a write that changes no byte does in Redis. The key's version stays.
     pub(crate) fn mark_raw(&mut self, key: &[u8]) {
         let Some(version) = self.get(key).map(Entry::version) else { return };
         let now = self.now;
@@ -385,25 +376,25 @@ impl Write<'_> {
         self.db_mut().remove(key, now, version)
     }
 
-    /// Removes a key whose last element went.
+    /// Deletes a key whose last element was removed, and emits `del`.
     pub(crate) fn remove_emptied(&mut self, key: &[u8]) {
         self.remove(key);
         self.notify(EventClass::Generic, "del", key);
     }
 
-    /// Gives a live key another expiry, or none; false if there is no such key.
+    /// Sets or clears the expiry of a live key. Returns `false` if the key does not exist.
     pub fn set_expiry(&mut self, key: &[u8], expires: Option<Millis>) -> bool {
         let (now, version) = (self.now, self.version);
         self.db_mut().set_expiry(key, expires, now, version)
     }
 
-    /// Notes a keyspace event of the connection's database.
+    /// Emits a keyspace notification in the current database.
     #[inline]
     pub fn notify(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
         self.events.notify(class, name, self.db, key);
     }
 
-    /// A key that is about to be touched and has expired goes first, and with its event.
+    /// Deletes an expired key and emits its notification before a command modifies it.
     fn expire_if_needed(&mut self, key: &[u8]) {
         let now = self.now;
         if self.events.is_wanted()
@@ -415,7 +406,7 @@ impl Write<'_> {
         }
     }
 
-    /// Says that a key is gone: it expired itself at this time, or all fields of its hash have expired.
+    /// Emits the notifications for an expired key, or for a hash whose fields have all expired.
     fn notify_expired(&mut self, key: &[u8], expires: Option<Millis>) {
         if expires.is_some_and(|at| at <= self.now) {
             self.notify(EventClass::Expired, "expired", key);
@@ -426,7 +417,7 @@ impl Write<'_> {
     }
 }
 
-/// The string of an entry, or the wrong type.
+/// Returns an entry's string, or `WRONGTYPE`.
 pub(crate) fn as_string(entry: &Entry) -> Result<&StringValue, Error> {
     entry.value().as_string().ok_or(Error::WrongType)
 }

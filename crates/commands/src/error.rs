@@ -1,9 +1,6 @@
-//! Command errors: deterministic replies, with Redis' texts.
+//! Command errors, with Redis' messages. `Display` gives the reply line without the leading `-`.
 //!
-//! For: one typed variant per reaction of Redis; `Display` is the whole reply line without the `-`.
-//! Leaves to others: writing it to the client ([`crate::write`], [`crate::read`]).
-//!
-//! Invariant: a text that a script can see changes only through [`Error::reworded`].
+//! A message that a script can see may change only through [`Error::reworded`].
 
 use std::borrow::Cow;
 
@@ -16,15 +13,15 @@ const REWORDED_ERRORS: u32 = 5;
 pub enum Error {
     #[error("ERR wrong number of arguments for '{0}' command")]
     WrongArity(Cow<'static, str>),
-    /// A name that Redis does not have; the arguments are quoted and cut as Redis does.
+    /// An unknown command. The arguments are quoted and truncated as in Redis.
     #[error("ERR unknown command '{name}', with args beginning with: {args}")]
     UnknownCommand { name: String, args: String },
     #[error("ERR unknown subcommand '{sub}'. Try {container} HELP.")]
     UnknownSubcommand { sub: String, container: String },
-    /// Redis has it, Quorate not yet.
+    /// A Redis command that Quorate does not implement.
     #[error("ERR command '{0}' is not supported by Quorate yet")]
     Unsupported(String),
-    /// A node of the cluster runs a program that does not know it.
+    /// The command or option is above the cluster's feature level.
     #[error("ERR '{0}' works once every node of the cluster runs a version that knows it")]
     TooNew(String),
     #[error("ERR syntax error")]

@@ -1,10 +1,7 @@
-//! Keyspace notifications and messages that commands emit at apply.
+//! Collects the keyspace notifications and Pub/Sub messages of a batch, in the order of their causes.
 //!
-//! For: collecting (class, event, database, key) and what `PUBLISH` sends while a batch is applied, in one order, at no
-//! cost when nobody asked. Leaves to others: delivery to subscribers (the node), and the setting that says which
-//! classes are wanted.
-//! Invariants: notices stand in the order of the changes; which events are emitted depends on the replicated setting
-//! only. Messages are kept only where this node has subscribers, which nothing but delivery may depend on.
+//! The node delivers them. Which notifications are emitted depends only on the replicated `notify-keyspace-events`.
+//! Messages are kept only if this node has subscribers, so nothing but delivery may depend on them.
 
 use bytes::Bytes;
 use quorate_keyspace::{DbIndex, ExpiredFields};
@@ -27,7 +24,7 @@ pub enum EventClass {
     New,
 }
 
-/// A set of event classes, with the two channels that they go to.
+/// A value of `notify-keyspace-events`: event classes, and the keyspace and keyevent channel flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EventClasses(u32);
 
@@ -44,27 +41,27 @@ pub struct Event {
     pub key: Bytes,
 }
 
-/// What `PUBLISH` and `SPUBLISH` send.
+/// A message from `PUBLISH` or `SPUBLISH`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     /// Whether it goes to a shard channel.
     pub shard: bool,
     /// The channel.
     pub channel: Bytes,
-    /// What is said.
+    /// The message body.
     pub payload: Bytes,
 }
 
-/// Something that subscribers are told.
+/// A notification or a message for subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PubsubEvent {
-    /// A key was changed, in a class that is wanted.
+    /// A keyspace notification of an enabled class.
     Event(Event),
-    /// A client has sent a message.
+    /// A published message.
     Message(Message),
 }
 
-/// Collects the notices of a batch.
+/// Collects the notifications of a batch.
 #[derive(Debug, Default)]
 pub struct Events {
     wanted: EventClasses,
@@ -78,12 +75,12 @@ impl Events {
         Events { wanted, ..Events::default() }
     }
 
-    /// Collects messages as well, or not.
+    /// Sets whether published messages are collected.
     pub fn set_wants_messages(&mut self, wants: bool) {
         self.wants_messages = wants;
     }
 
-    /// Notes a message, if messages are wanted.
+    /// Records a message, if messages are collected.
     pub fn publish(&mut self, shard: bool, channel: &[u8], payload: &[u8]) {
         if self.wants_messages {
             let (channel, payload) = (Bytes::copy_from_slice(channel), Bytes::copy_from_slice(payload));
@@ -91,7 +88,7 @@ impl Events {
         }
     }
 
-    /// Notes an event, if its class is wanted.
+    /// Records a keyspace notification, if its class is enabled.
     #[inline]
     pub fn notify(&mut self, class: EventClass, name: &'static str, db: DbIndex, key: &[u8]) {
         if self.wanted.has(class) {
@@ -99,7 +96,7 @@ impl Events {
         }
     }
 
-    /// Notes that fields of a hash have expired, and the key with the last of them.
+    /// Records the expiry of hash fields, and the deletion of the key if none is left.
     pub fn fields_expired(&mut self, gone: &ExpiredFields) {
         self.notify(EventClass::Hash, "hexpired", gone.db, &gone.key);
         if gone.is_emptied {
@@ -107,7 +104,7 @@ impl Events {
         }
     }
 
-    /// True if somebody asked for any class.
+    /// Whether keyspace notifications are enabled.
     #[inline]
     pub fn is_wanted(&self) -> bool {
         self.wanted != EventClasses::NONE
@@ -118,17 +115,17 @@ impl Events {
         self.wanted = wanted;
     }
 
-    /// Takes what was collected.
+    /// Removes and returns the collected notifications.
     pub fn take(&mut self) -> Vec<PubsubEvent> {
         std::mem::take(&mut self.list)
     }
 
-    /// How many notices have been collected.
+    /// Returns the number of collected notifications.
     pub(crate) fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Discards the notices after the first `len`.
+    /// Discards all but the first `len` notifications.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.list.truncate(len);
     }
@@ -158,7 +155,7 @@ const LETTERS: [(u8, EventClass); 12] = [
 ];
 
 impl EventClasses {
-    /// Nothing.
+    /// The empty set.
     pub const NONE: EventClasses = EventClasses(0);
 
     const fn bit(class: EventClass) -> u32 {
@@ -176,7 +173,7 @@ impl EventClasses {
         bits
     }
 
-    /// True if `class` is wanted and there is a channel for it.
+    /// Whether `class` and at least one channel are enabled.
     #[inline]
     pub fn has(self, class: EventClass) -> bool {
         self.0 & Self::bit(class) != 0 && self.0 & (KEYSPACE | KEYEVENT) != 0
@@ -192,7 +189,7 @@ impl EventClasses {
         self.0 & KEYEVENT != 0
     }
 
-    /// Reads the letters of `notify-keyspace-events`; nothing if one is unknown.
+    /// Parses the letters of `notify-keyspace-events`. Returns `None` for an unknown letter.
     pub fn parse(letters: &[u8]) -> Option<EventClasses> {
         let mut bits = 0;
         for letter in letters {
@@ -243,7 +240,7 @@ mod tests {
             ("mKEglxtn", "glxtnKEm"),
             ("Kx", "xK"),
             ("E$", "$E"),
-            // Redis forgets the n beside A, and so would lose it in CONFIG REWRITE.
+            // Redis drops `n` when `A` is set, and so loses it in CONFIG REWRITE.
             ("AnKE", "AnKE"),
         ] {
             let classes = EventClasses::parse(given.as_bytes()).expect("known letters");

@@ -1,69 +1,64 @@
-//! Eviction: what goes when the data has outgrown `maxmemory`, and the noting of uses that it goes by.
+//! Eviction under `maxmemory`: Redis' policies as a deterministic function of the replicated state.
 //!
-//! For: the policies of Redis as a function of the replicated state, decided before each command and at the end of
-//! each log entry, on every node alike. Leaves to others: refusing commands while nothing can be evicted (the node,
-//! before they enter the log and again when they are applied), and telling the log of reads (the node; a read that no
-//! entry tells of is no use). See `docs/decisions/0010-eviction-at-apply.md`.
+//! The apply task evicts before each command and at the end of each entry, with the entry's random seed. The node
+//! rejects commands while nothing can be evicted, both before they enter the log and at apply. A read counts as an
+//! access only once the node has logged it. See `docs/decisions/0010-eviction-at-apply.md`.
 //!
-//! Invariants: within an entry, no more than one command adds data beyond the limit before room is made for it; after
-//! an entry the data is within the limit, or no larger than before the entry, or nothing is there that the policy would
-//! give up; all chance comes from the entry's stamp.
-//! Called by: the apply task.
+//! Within an entry, at most one command exceeds the limit before eviction runs. After an entry, the data is within the
+//! limit, or no larger than before, or the policy has no candidates left.
 
 use quorate_keyspace::{AccessClock, Blob, DbIndex, Entry, Millis, Rng, Version};
 
 use crate::{EventClass, Events, Settings, State};
 
-/// Keys that one entry evicts at most for what was there before it; the next entries go on. What the entry itself
-/// has added is made up for whatever it takes.
+/// The most keys that an entry evicts for excess that predates it; later entries continue. An entry always evicts
+/// enough to offset its own growth.
 const EVICTED_PER_ENTRY_MAX: u64 = 512;
-/// Candidates that are remembered from one choice to the next within an entry, as in Redis.
+/// The size of the eviction pool, as in Redis. The pool lasts for one eviction run.
 const POOL_LEN: usize = 16;
-/// Bytes that a request, a transaction or a script may add before its commands that add data are refused; a quarter of
-/// the limit where that is more.
+/// How much a request, transaction or script may add before its `denyoom` commands fail. A quarter of `maxmemory`
+/// applies instead if that is more.
 const ADDED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// What [`State::evict`] did.
+/// The result of [`State::evict`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Evicted {
-    /// Keys that went.
+    /// The number of evicted keys.
     pub keys: u64,
-    /// Whether the limit is exceeded and nothing is left that could go: commands that add data are to be refused.
+    /// The limit is exceeded and no key can be evicted, so `denyoom` commands must be rejected.
     pub is_full: bool,
-    /// Whether more is to go with the next entry.
+    /// Eviction must continue in the next entry.
     pub has_more: bool,
 }
 
-/// Which keys may go.
+/// The keys that a policy may evict.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Candidates {
     All,
-    /// Those that have an expiry.
+    /// Keys with an expiry.
     Volatile,
 }
 
-/// Which of them goes first.
+/// The order in which a policy evicts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Strategy {
-    /// The one that was not used for the longest time.
     Lru,
-    /// The one that is used least often.
     Lfu,
     Random,
-    /// The one that expires first.
+    /// Nearest expiry first.
     Ttl,
 }
 
 impl State {
-    /// Begins an entry: moves the agreed time, which never runs backwards, has uses of keys noted as the eviction
-    /// policy wants it, and does from now on what the cluster's feature level brings.
+    /// Starts an entry: sets the feature level, advances cluster time (never backwards), and configures access tracking
+    /// for the eviction policy.
     pub fn begin(&mut self, time: Millis, feature_level: u32) {
         self.feature_level = feature_level;
         self.clock = self.clock.max(time);
         self.keyspace.set_access_clock(access_clock(&self.settings, self.clock));
     }
 
-    /// How uses of keys are read at this time.
+    /// Returns the LRU or LFU clock at this time.
     pub fn access_clock(&self, now: Millis) -> AccessClock {
         access_clock(&self.settings, now)
     }
@@ -74,8 +69,8 @@ impl State {
         limit > 0 && self.used_bytes() > limit
     }
 
-    /// What the data may grow to by a request, a transaction or a script that begins now. Room is made before it only,
-    /// so that it runs as a whole, and its commands could add any multiple of the limit.
+    /// Returns the memory use that a request, transaction or script starting now may reach. It runs atomically with
+    /// eviction only before it, so without this bound it could add any multiple of the limit.
     pub fn bytes_max(&self) -> usize {
         match self.settings.maxmemory() {
             0 => usize::MAX,
@@ -83,7 +78,7 @@ impl State {
         }
     }
 
-    /// Whether the data is beyond the memory limit, and nothing is left that could go: what adds data is refused.
+    /// Whether `maxmemory` is exceeded and no key can be evicted.
     pub fn is_full(&self) -> bool {
         if !self.is_over_limit() {
             return false;
@@ -94,8 +89,8 @@ impl State {
         }
     }
 
-    /// Makes room before a command, as Redis does: for what the entry has added so far, while what was there before it is
-    /// left to its end. `before_bytes` is [`State::used_bytes`] before the entry.
+    /// Evicts before a command, as Redis does, but only to offset this entry's growth so far. Older excess is left to
+    /// [`State::evict`]. `before_bytes` is [`State::used_bytes`] before the entry.
     pub fn make_room(
         &mut self,
         before_bytes: usize,
@@ -108,7 +103,7 @@ impl State {
         evicted
     }
 
-    /// Ends an entry: evicts what the limit asks for. `before_bytes` is [`State::used_bytes`] before the entry.
+    /// Evicts at the end of an entry. `before_bytes` is [`State::used_bytes`] before the entry.
     pub fn evict(
         &mut self,
         before_bytes: usize,
@@ -119,7 +114,7 @@ impl State {
         self.perform_evictions(before_bytes, EVICTED_PER_ENTRY_MAX, rng, version, events)
     }
 
-    /// Evicts until the limit is kept; beyond so many keys only until no more is there than before.
+    /// Evicts down to the limit. After `keys_max` keys, stops as soon as the use is at most `before_bytes`.
     fn perform_evictions(
         &mut self,
         before_bytes: usize,
@@ -160,7 +155,7 @@ impl State {
         }
     }
 
-    /// The next key to go.
+    /// Chooses the next key to evict.
     fn choose(
         &self,
         among: Candidates,
@@ -173,7 +168,7 @@ impl State {
                 self.populate_pool(among, rng, pool);
                 let (_, db, key) = pool.stalest.pop()?;
                 let db_keys = self.keyspace.db(db);
-                // It may have been there twice.
+                // The pool may hold a key that has been evicted already.
                 let found = db_keys.stored(&key);
                 if found.is_some_and(|entry| among == Candidates::All || entry.expires().is_some()) {
                     return Some((db, key));
@@ -200,7 +195,7 @@ impl State {
         }
     }
 
-    /// Looks at a few keys of each database, and remembers the stalest.
+    /// Samples keys from each database into the eviction pool.
     fn populate_pool(&self, among: Candidates, rng: &mut Rng, pool: &mut EvictionPool) {
         let clock = access_clock(&self.settings, self.clock);
         for db in self.keyspace.indexes().filter(|db| self.candidates(*db, among) > 0) {
@@ -227,7 +222,7 @@ impl State {
     }
 }
 
-/// The stalest keys that were seen, the stalest last.
+/// The best eviction candidates seen so far, the best last.
 #[derive(Default)]
 struct EvictionPool {
     stalest: Vec<(u32, DbIndex, Blob)>,
@@ -248,7 +243,7 @@ impl EvictionPool {
     }
 }
 
-/// How uses of keys are noted and read under these settings, at this time.
+/// Returns the LRU or LFU clock for these settings at this time.
 pub(crate) fn access_clock(settings: &Settings, now: Millis) -> AccessClock {
     if is_lfu_policy(settings) {
         AccessClock::frequency(now, settings.lfu_log_factor(), settings.lfu_decay_time())
@@ -257,23 +252,22 @@ pub(crate) fn access_clock(settings: &Settings, now: Millis) -> AccessClock {
     }
 }
 
-/// Whether reads are worth noting: the policy goes by uses, and there is a limit. How often keys are used is asked for
-/// without a limit as well, by `redis-cli --hotkeys`.
+/// Whether reads must be recorded as accesses: under LRU with a memory limit, and always under LFU, because `redis-cli
+/// --hotkeys` needs the counters even without a limit.
 pub fn tracks_reads(settings: &Settings) -> bool {
     is_lfu_policy(settings) || evicts_by_access(settings)
 }
 
-/// Whether the policy is one of those that go by how often keys are used.
 pub(crate) fn is_lfu_policy(settings: &Settings) -> bool {
     matches!(policy(settings), Some((_, Strategy::Lfu)))
 }
 
-/// Whether there is a memory limit, at which uses of keys decide which of them go.
+/// Whether there is a memory limit with an LRU or LFU policy.
 pub(crate) fn evicts_by_access(settings: &Settings) -> bool {
     settings.maxmemory() > 0 && matches!(policy(settings), Some((_, Strategy::Lru | Strategy::Lfu)))
 }
 
-/// What goes at the memory limit; `None` where nothing does.
+/// Parses `maxmemory-policy`. Returns `None` for `noeviction`.
 fn policy(settings: &Settings) -> Option<(Candidates, Strategy)> {
     Some(match settings.maxmemory_policy() {
         "volatile-lru" => (Candidates::Volatile, Strategy::Lru),

@@ -1,14 +1,11 @@
-//! Expiry times in arguments.
-//!
-//! For: turning a relative or absolute time into an absolute one, with Redis' overflow errors.
-//! Leaves to others: storing it, and what a time in the past means to the command.
+//! Parsing of expiry times, with Redis' overflow errors, and the `NX`, `XX`, `GT` and `LT` conditions.
 
 use quorate_keyspace::Millis;
 
 use crate::Error;
 use crate::args::parse_integer;
 
-/// What an expiry argument counts, and from when.
+/// The unit and origin of an expiry argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unit {
     /// Seconds; otherwise milliseconds.
@@ -27,7 +24,7 @@ impl Unit {
     /// `PXAT`
     pub(crate) const PXAT: Unit = Unit { seconds: false, absolute: true };
 
-    /// The unit that an option's word names.
+    /// Parses `EX`, `PX`, `EXAT` or `PXAT`.
     pub(crate) fn from_option(word: &[u8]) -> Option<Unit> {
         [("EX", Unit::EX), ("PX", Unit::PX), ("EXAT", Unit::EXAT), ("PXAT", Unit::PXAT)]
             .into_iter()
@@ -47,7 +44,7 @@ pub(crate) fn absolute(time: &[u8], unit: Unit, now: Millis, command: &'static s
     millis.map(Millis).ok_or_else(invalid)
 }
 
-/// On what condition an expiry is set.
+/// The condition for setting an expiry.
 #[derive(Debug, Default)]
 pub(crate) struct Condition {
     nx: bool,
@@ -57,13 +54,13 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// What a word says, if it is one of a condition.
+    /// Returns the flag that `word` names, if any.
     pub(crate) fn flag(&mut self, word: &[u8]) -> Option<&mut bool> {
         let flags = [("NX", &mut self.nx), ("XX", &mut self.xx), ("GT", &mut self.gt), ("LT", &mut self.lt)];
         flags.into_iter().find_map(|(name, flag)| word.eq_ignore_ascii_case(name.as_bytes()).then_some(flag))
     }
 
-    /// What Redis says where two words rule each other out.
+    /// Returns Redis' error if two flags are incompatible.
     pub(crate) fn conflict(&self) -> Option<&'static str> {
         if self.nx && (self.xx || self.gt || self.lt) {
             return Some("ERR NX and XX, GT or LT options at the same time are not compatible");
@@ -71,7 +68,7 @@ impl Condition {
         (self.gt && self.lt).then_some("ERR GT and LT options at the same time are not compatible")
     }
 
-    /// True if what expires at `current` may get the expiry `new`. No expiry counts as never.
+    /// Whether the expiry may change from `current` to `new`. No expiry counts as infinite.
     pub(crate) fn is_met(&self, current: Option<Millis>, new: Millis) -> bool {
         !(self.nx && current.is_some()
             || self.xx && current.is_none()

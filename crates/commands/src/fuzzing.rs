@@ -1,5 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets for this crate's tests and for `fuzz/`. Each returns whether it accepted the input, and panics if an
+//! accepted input breaks an invariant.
 
 use bytes::BytesMut;
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
@@ -9,10 +9,10 @@ use crate::{
     Args, EventClasses, Events, Route, Settings, State, Work, WriteContext, glob, rdb, resolve, write,
 };
 
-/// Requests of one input, at most: each may be as long as the input.
+/// The most requests run per input. Each may be as long as the input.
 const REQUESTS_MAX: usize = 60;
 
-/// A state by itself, and where in the log it is.
+/// A standalone state and its log position.
 pub(crate) struct Machine {
     pub(crate) state: State,
     version: Version,
@@ -23,7 +23,7 @@ impl Machine {
         Machine { state, version: Version(1 << 20) }
     }
 
-    /// Runs a request at apply; its reply. One that fails has changed nothing.
+    /// Applies a request and returns its reply. Asserts that a failed request changes nothing.
     pub(crate) fn run<A: AsRef<[u8]>>(&mut self, request: &[A]) -> Value {
         let words: Vec<&[u8]> = request.iter().map(AsRef::as_ref).collect();
         let args = Args::new(&words);
@@ -46,7 +46,7 @@ impl Machine {
                     user: None,
                 };
                 write(&mut self.state, context, command, args, &mut reply);
-                // What a script has done before it fails stays, as in Redis.
+                // As in Redis, a failing script keeps its earlier writes.
                 if reply.as_bytes().starts_with(b"-") && !command.runs_script {
                     assert_eq!(before.digest(), self.state.digest(), "a request that fails changes nothing");
                 }
@@ -59,7 +59,7 @@ impl Machine {
         value
     }
 
-    /// Goes over everything that a state holds, and changes it: what was let in must not break anything later.
+    /// Reads and modifies every key, to check that accepted data causes no panic later.
     fn exercise_all_keys(&mut self) {
         let db = self.state.keyspace.db(DbIndex::ZERO);
         let names: Vec<Vec<u8>> =
@@ -78,14 +78,14 @@ impl Machine {
         }
     }
 
-    /// A snapshot brings back the same state.
+    /// Asserts that the state survives a snapshot round trip.
     fn assert_round_trip(&self) {
         let again = State::decode(self.state.capture().encode()).expect("what was just written");
         assert_eq!(again.digest(), self.state.digest(), "a snapshot brings back the same state");
     }
 }
 
-/// What is done with values of each type; an empty name is that of every type. The last takes the key away.
+/// The requests that exercise each type; `""` matches every type. The last ones delete the key.
 const EXERCISES: &[(&str, &str)] = &[
     (
         "",
@@ -126,11 +126,11 @@ const EXERCISES: &[(&str, &str)] = &[
     ("", "DUMP KEY\nRENAME KEY moved\nDEL moved"),
 ];
 
-/// Lines of requests, as a person types them: every little language that commands have.
+/// Fuzzes the commands' argument parsers with inline requests.
 pub fn requests(lines: &[u8]) -> bool {
     let (mut decoder, mut lines) = (Decoder::new(Limits::default()), BytesMut::from(lines));
     let mut machine = Machine::new(State::new(Seed([7; 16])));
-    // A few bytes may ask for half a gigabyte of zeros, which says nothing of how they are read.
+    // A few bytes could allocate 512 MiB of zeros, which tests nothing about parsing.
     machine.state.configure(&[(b"proto-max-bulk-len", b"1mb")]).expect("a setting");
     for _ in 0..REQUESTS_MAX {
         let Ok(Some(request)) = decoder.decode(&mut lines) else { break };
@@ -144,7 +144,7 @@ pub fn requests(lines: &[u8]) -> bool {
     true
 }
 
-/// The blocks of a snapshot of the state, each behind its length in four bytes.
+/// Fuzzes the snapshot decoder. Each block has a four-byte length prefix.
 pub fn state(mut bytes: &[u8]) -> bool {
     let mut blocks = Vec::new();
     while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
@@ -162,7 +162,7 @@ pub fn state(mut bytes: &[u8]) -> bool {
     true
 }
 
-/// A payload of `DUMP` by anybody, whose checksum is made right.
+/// Fuzzes `RESTORE` with a payload whose checksum is repaired first.
 pub fn payload(payload: &[u8]) -> bool {
     let Some((rest, _)) = payload.split_last_chunk::<8>() else { return false };
     let payload = [rest, &rdb::crc64(rest).to_le_bytes()].concat();
@@ -181,7 +181,7 @@ pub fn payload(payload: &[u8]) -> bool {
     true
 }
 
-/// A pattern, a line end, and a text: a pattern that holds no more than the text itself matches it.
+/// Fuzzes glob matching. The input is a pattern, a newline and a text.
 pub fn pattern(bytes: &[u8]) -> bool {
     let end = bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len());
     let (pattern, text) = bytes.split_at(end);
@@ -195,7 +195,7 @@ pub fn pattern(bytes: &[u8]) -> bool {
     matches
 }
 
-/// The name of a setting of the cluster, a space, and its value: what is taken can be given back.
+/// Fuzzes cluster settings. The input is a name, a space and a value. An accepted value must round-trip.
 pub fn setting(bytes: &[u8]) -> bool {
     let space = bytes.iter().position(|byte| *byte == b' ').unwrap_or(bytes.len());
     let (name, value) = bytes.split_at(space);

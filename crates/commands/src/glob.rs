@@ -1,22 +1,18 @@
-//! Glob patterns, matched as Redis' `stringmatchlen` matches them.
+//! Glob matching, compatible with Redis' `stringmatchlen`.
 //!
-//! For: `KEYS`, the `MATCH` option of the SCAN family, and every other pattern that a client sends.
-//! Leaves to others: the short cut that a lone `*` matches everything, the empty name included.
-//! Invariants:
-//! - `*` any bytes, `?` one byte, `[a-z]`, `[^x]`, `\x`; an unfinished class ends with the pattern.
-//! - Bytes in a class range compare as signed, as `char` does in Redis on x86-64.
-//! - A pattern does not match beyond its `STARS_MAX`th star, as in Redis, which bounds its recursion so.
-//! - Time grows with the text alone and the stack is flat, whatever a client sends: every construct but `*` consumes
-//!   exactly one byte, so only the last `*` ever needs to be tried again, and what is read again for it is bounded.
+//! - Syntax: `*`, `?`, `[a-z]`, `[^x]` and `\x`. An unterminated class ends with the pattern.
+//! - Class ranges compare signed bytes, like `char` in Redis on x86-64.
+//! - A match fails after `STARS_MAX` stars, which is Redis' recursion limit.
+//! - Time is linear in the text and there is no recursion. Every construct but `*` consumes one byte, so only the last
+//!   `*` needs backtracking, and that has a budget.
 //!
-//! Called by: whatever runs a command.
+//! Callers handle the shortcut that a lone `*` also matches the empty string.
 
-/// Stars, not counting one at the end, that a match may go through. Adjacent stars are one.
+/// The most stars that a match may pass. Adjacent stars count once, and a trailing one not at all.
 const STARS_MAX: usize = 1000;
 
-/// Bytes of the pattern that may be read again behind a star: so many for each byte of the text, and so many besides. A
-/// pattern does not match beyond both, which takes a longer part between two stars, and a text that almost matches it over
-/// and over.
+/// The backtracking budget in pattern bytes: per byte of text, plus a constant. A match fails beyond it, which takes a
+/// long run between two stars and a text that nearly matches it many times.
 const BACKTRACK_BYTES_PER_BYTE: usize = 256;
 const BACKTRACK_BYTES: usize = 1024 * 1024;
 
@@ -37,7 +33,7 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
         return pattern.is_empty();
     }
     let (mut p, mut t, mut stars) = (0, 0, 0);
-    // Where to go on when the rest does not match: behind the last star, one byte further in the text.
+    // The backtracking point: the pattern position after the last star, and the text position that it started at.
     let mut retry: Option<(usize, usize)> = None;
     let mut budget = text.len().saturating_mul(BACKTRACK_BYTES_PER_BYTE).saturating_add(BACKTRACK_BYTES);
     loop {
@@ -76,7 +72,7 @@ fn search(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     }
 }
 
-/// Matches one byte against the construct at `p`; where the construct ends, as an error if it does not match.
+/// Matches one byte against the construct at `p`. Returns the construct's end, as `Err` on a mismatch.
 fn match_one(pattern: &[u8], p: usize, byte: u8, ignore_case: bool) -> Result<usize, usize> {
     let (matched, end) = match pattern[p..] {
         [] => (false, p),
@@ -88,7 +84,7 @@ fn match_one(pattern: &[u8], p: usize, byte: u8, ignore_case: bool) -> Result<us
     if matched { Ok(end) } else { Err(end) }
 }
 
-/// Matches one byte against the class whose content begins at `p`; where the class ends.
+/// Matches one byte against the class whose content starts at `p`. Also returns the class's end.
 fn match_class(pattern: &[u8], mut p: usize, byte: u8, ignore_case: bool) -> (bool, usize) {
     let negated = pattern.get(p) == Some(&b'^');
     if negated {
@@ -221,11 +217,11 @@ mod tests {
 
     #[test]
     fn backtracking_is_bounded() {
-        // At each of a hundred thousand starts, half as many bytes fit, or have to be looked at.
+        // Each of 100,000 start positions would examine 50,000 pattern bytes.
         let text = vec![b'a'; 100_000];
         assert!(!matches(&[b"*", &[b'a'; 50_000][..], b"b"].concat(), &text));
         assert!(!matches(&[b"*[", &[b'b'; 50_000][..], b"]"].concat(), &text));
-        // What is short between its stars is found however long the text is.
+        // A short run between stars matches in a text of any length.
         let text = [&text[..], b"b"].concat();
         assert!(matches(&[b"*", &[b'a'; 250][..], b"b"].concat(), &text));
     }

@@ -1,7 +1,6 @@
-//! `COMMAND` and its subcommands, `HELP` of every container, `LOLWUT`: the table and its version as clients see them.
+//! `COMMAND` and its subcommands, each container's `HELP`, and `LOLWUT`.
 //!
-//! For: rendering rows. Leaves to others: the rows. Invariant: what Quorate does not run is not listed, so that
-//! a client that looks before it leaps is told the truth; its keys can be asked for all the same.
+//! Unsupported commands are not listed, so that feature detection works. `COMMAND GETKEYS` still accepts them.
 
 use quorate_resp::Reply;
 
@@ -28,7 +27,7 @@ pub(crate) fn info(_: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<()
     Ok(())
 }
 
-/// `LOLWUT [VERSION version]`: what Redis says of versions for which it has no picture.
+/// `LOLWUT [VERSION version]`: Redis' reply for versions without artwork.
 pub(crate) fn lolwut(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     if args.len() > 2 && args.is(1, "VERSION") {
         args.integer(2)?;
@@ -166,7 +165,7 @@ fn find(name: &[u8]) -> Option<&'static Command> {
     command.is_supported().then_some(command)
 }
 
-/// The request behind `COMMAND GETKEYS`, and its keys.
+/// Returns the request that follows `COMMAND GETKEYS`, and its keys.
 fn request_keys(args: Args<'_>) -> Result<(Args<'_>, KeyPositions), Error> {
     let request = Args::new(args.from(2));
     let container = lookup(&request[0]).ok_or(Error::text("ERR Invalid command specified"))?;
@@ -194,7 +193,7 @@ fn write_info(command: &Command, reply: &mut Reply) {
     reply.array(10);
     reply.bulk(command.full_name().as_bytes());
     reply.integer(command.arity.into());
-    // Redis keeps one flag to itself.
+    // Redis does not report `may_replicate`.
     let flags: Vec<Flag> = command.flags.iter().filter(|flag| *flag != Flag::MayReplicate).collect();
     write_names(flags.into_iter().map(Flag::name), "", reply);
     reply.integer(first);

@@ -11,7 +11,7 @@ pub(crate) fn write_item(item: Item<'_>, reply: &mut Reply) {
     }
 }
 
-/// An element as bytes of its own.
+/// Copies an element's bytes.
 pub(crate) fn item_bytes(item: Item<'_>) -> Box<[u8]> {
     match item {
         Item::Int(number) => number.to_string().into_bytes().into(),

@@ -1,8 +1,6 @@
-//! Where the keys of a request are.
+//! Finds the keys of a request from its key specifications, for ACLs, client tracking and `COMMAND GETKEYS`.
 //!
-//! For: ACLs, tracking, `COMMAND GETKEYS`: following a row's key specifications through the arguments.
-//! Leaves to others: keys that only the command itself can tell (`BeginSearch::Unknown`): its row says who finds them.
-//! Invariant: every returned position is an argument of the request.
+//! Commands with `BeginSearch::Unknown` supply their own search function. Every returned position is in bounds.
 
 use quorate_resp::parse_i64;
 use smallvec::SmallVec;
@@ -13,27 +11,26 @@ use crate::command::{BeginSearch, Command, FindKeys, KeyFlag, KeyFlags, KeySpec}
 /// A key of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyPosition {
-    /// Which argument it is.
+    /// The argument index.
     pub index: usize,
-    /// What the command does with it.
+    /// How the command accesses the key.
     pub flags: KeyFlags,
 }
 
 /// The keys of a request; usually few.
 pub type KeyPositions = SmallVec<[KeyPosition; 4]>;
 
-/// The keys of a request, in the order of the key specifications; nothing if the arguments make no sense.
+/// Returns a request's keys in specification order, or `None` if the arguments are malformed.
 pub fn keys(command: &Command, args: Args<'_>) -> Option<KeyPositions> {
     search(command, args).ok()
 }
 
-/// As [`keys`]; of a request whose arguments make no sense, or that has no key, those that there are.
+/// Like [`keys`], but returns the keys that can be found even in a malformed request.
 pub(crate) fn all_keys(command: &Command, args: Args<'_>) -> KeyPositions {
     search(command, args).unwrap_or_else(|found| found)
 }
 
-/// # Errors
-/// The arguments make no sense for all specifications: what the others find.
+/// Returns `Err` with the keys found so far if the arguments do not fit every specification.
 fn search(command: &Command, args: Args<'_>) -> Result<KeyPositions, KeyPositions> {
     if let Some(search) = command.own_search {
         return Ok(search(args));
@@ -59,13 +56,14 @@ fn search(command: &Command, args: Args<'_>) -> Result<KeyPositions, KeyPosition
     if is_valid { Ok(found) } else { Err(found) }
 }
 
-/// The keys of `MIGRATE`: one, or those behind `KEYS`, where the one is empty. An option's value may be `KEYS`, too.
+/// Finds the keys of `MIGRATE`: the key argument or, if that is empty, those after `KEYS`. An option's value may also
+/// be `KEYS`.
 pub(crate) fn keys_of_migrate(args: Args<'_>) -> KeyPositions {
     let flags = KeyFlags::of(&[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Delete]);
     let at = options_of_migrate(args).last().map_or(6, |(at, values)| at + 1 + values);
     let indexes = match args.get(3) {
         Some(key) if at < args.len() && key.is_empty() => at + 1..args.len(),
-        // Both are a mistake, which the command finds.
+        // Giving both is an error, which the command reports.
         Some(_) if at < args.len() => 0..0,
         Some(_) => 3..4,
         None => 0..0,
@@ -73,7 +71,7 @@ pub(crate) fn keys_of_migrate(args: Args<'_>) -> KeyPositions {
     indexes.map(|index| KeyPosition { index, flags }).collect()
 }
 
-/// The options of `MIGRATE` before its keys: where each stands, and how many values follow it.
+/// Iterates over the options of `MIGRATE` before `KEYS`: the index of each, and its number of values.
 pub(crate) fn options_of_migrate(args: Args<'_>) -> impl Iterator<Item = (usize, usize)> {
     let mut next = 6;
     std::iter::from_fn(move || {
@@ -131,7 +129,7 @@ fn destinations(args: Args<'_>, options: impl Iterator<Item = usize>) -> KeyPosi
         .collect()
 }
 
-/// Where the search begins; nothing if a keyword is not there or only the command knows.
+/// Returns where the search begins, or `None` if the keyword is absent or the specification is `Unknown`.
 fn begin(spec: &KeySpec, args: Args<'_>) -> Option<usize> {
     match spec.begin {
         BeginSearch::Index(index) => Some(index),
@@ -146,7 +144,7 @@ fn begin(spec: &KeySpec, args: Args<'_>) -> Option<usize> {
     }
 }
 
-/// First and last key and their distance.
+/// Returns the first key, the last key and the step.
 fn range(spec: &KeySpec, begin: usize, args: Args<'_>) -> Option<(usize, usize, usize)> {
     match spec.find {
         FindKeys::Range { last, step, .. } if last >= 0 => Some((begin, begin + last as usize, step)),

@@ -1,21 +1,20 @@
-//! The one command table and everything that a command does to the replicated state.
+//! The command table and the implementation of Redis' commands over the replicated [`State`].
 //!
-//! For: finding a request's command, checking it, and running it against [`State`].
-//! Leaves to others: the wire (`quorate-resp`), the containers (`quorate-keyspace`), and whatever a
-//! command asks of its connection or of the cluster (`Route::Session`, run by `quorate-node`).
+//! The apply task runs writes, and connection tasks run reads. Commands that need the connection or the cluster
+//! (`Route::Session`) are implemented by `quorate-node`.
 //!
-//! Invariants:
-//! - Pure and deterministic: no clock, no local randomness, no environment, no iteration order that
-//!   differs between nodes. Time, seed and version arrive with [`WriteContext`] from the log entry.
-//! - A command that fails has written nothing to the reply and changed nothing in the state.
-//! - A command's name is written in one place, its row below [`table`].
+//! # Invariants
 //!
-//! Called by: the apply task (writes), each connection's task (reads), and the tests.
+//! - Commands are deterministic: no clock, local randomness, environment or node-specific iteration order. Time, seed
+//!   and version come from the log entry through [`WriteContext`].
+//! - A command that fails has written no reply and changed nothing.
+//! - A command's name appears only in its row in [`table`]. Its cost, blocking and behaviour in `MULTI` are fields of
+//!   that row.
 //!
-//! How a command is added: write `fn name(&mut Write, Args, &mut Reply) -> Result<(), Error>` (or with
-//! `&Read`) in its group's folder, and a row in `table/<group>.rs` that points at it. A golden script in
-//! `tests/golden/<group>/` shows its replies; `docs/commands.md` follows from the row.
-//! Whatever else decides something about it is a field of the row: its cost, whether it waits, what `MULTI` does with it.
+//! # Adding a command
+//!
+//! Write `fn name(&mut Write, Args, &mut Reply) -> Result<(), Error>` (or with `&Read`) in its group's directory, a row
+//! in `table/<group>.rs`, and a golden script in `tests/golden/<group>/`. `docs/commands.md` is generated.
 
 mod acl;
 mod args;

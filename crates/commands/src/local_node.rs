@@ -1,8 +1,6 @@
-//! The node that answers a request, as commands see it.
+//! Hooks into the node that holds the client's connection: its local settings, statistics and log.
 //!
-//! For: settings that replies show, and what the node keeps of a script's doings: counters, and lines in its log.
-//! Leaves to others: where they are kept (the node).
-//! Invariant: nothing of it reaches the state. The other nodes run the same commands without one.
+//! Nothing obtained here may affect the replicated state. The other nodes run the same commands without these hooks.
 
 use std::fmt;
 
@@ -11,52 +9,52 @@ use quorate_script::LogLevel;
 
 use crate::{AclDenied, Args, Command, Settings, User};
 
-/// What became of a command that a script has called.
+/// The outcome of a command that a script called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallOutcome {
-    /// It has run.
+    /// The command succeeded.
     Done,
-    /// It has run, and its reply is an error.
+    /// The command ran and replied with an error.
     Failed,
-    /// A script may not run it, or not now.
+    /// The command was rejected before it ran.
     Rejected,
 }
 
-/// The node that answers.
+/// The node that replies to the client.
 pub trait LocalNode: fmt::Debug {
-    /// Its own settings.
+    /// Returns the node's local settings.
     fn settings(&self) -> &Settings;
 
-    /// Most connections that it has room for, whatever the cluster's setting says.
+    /// Returns how many connections the node can hold, regardless of `maxclients`.
     fn client_capacity(&self) -> usize {
         usize::MAX
     }
 
-    /// Which messages it writes to its log now, in Redis' words, if it is known.
+    /// Returns the current log level under Redis' name, if known.
     fn log_level(&self) -> Option<&'static str> {
         None
     }
 
-    /// Runs a command that a script calls, by calling `run` once, and counts it.
+    /// Calls `run` once to execute a script's command, and records its statistics.
     fn call(&self, command: &'static Command, run: &mut dyn FnMut() -> CallOutcome);
 
-    /// Sees a command that a script is about to run in this database, and may look at what it reads.
+    /// Called before a script runs a command in `db`. The node may inspect the keys that it reads.
     fn before_call(&self, db: DbIndex, command: &'static Command, args: Args<'_>);
 
-    /// Counts an error that a script was answered.
+    /// Counts an error reply that a script received.
     fn count_error(&self, text: &[u8]);
 
-    /// Hears that the script's own reply is such an error, which counts once.
+    /// Reports that the script returned such an error as its own reply, which must not be counted twice.
     fn error_propagated(&self);
 
-    /// Notes what a script wanted and its user may not do.
+    /// Records an ACL denial of a script's command.
     fn log_denial(&self, user: &User, denied: AclDenied, command: &'static Command, args: Args<'_>);
 
-    /// Takes a line of a script for its log.
+    /// Writes a line of `redis.log` to the server log.
     fn log(&self, level: LogLevel, line: &[u8]);
 }
 
-/// Settings by themselves: a node that counts and logs nothing.
+/// A node that has settings, but no statistics or log.
 impl LocalNode for Settings {
     fn settings(&self) -> &Settings {
         self

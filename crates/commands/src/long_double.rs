@@ -1,20 +1,19 @@
-//! Redis' `long double` arithmetic: that of the x87, whatever machine we run on.
+//! x87 `long double` arithmetic in software, for `INCRBYFLOAT` and `HINCRBYFLOAT`.
 //!
-//! For: `INCRBYFLOAT` and `HINCRBYFLOAT`, whose results clients compare with Redis' digit by digit, and which must
-//! be the same on every node. Leaves to others: doubles as replies show them (`quorate-resp`).
-//! Invariants: reads what C's `strtold` reads less what Redis refuses; adds with 64 bits of mantissa, to nearest,
-//! ties to even; writes what `%.17Lf` writes, exactly rounded, without trailing zeros.
+//! Results must match Redis digit for digit, on every node. Parsing follows `strtold`, minus what Redis rejects.
+//! Addition has a 64-bit mantissa and rounds to nearest, ties to even. Formatting follows `%.17Lf`, exactly rounded,
+//! without trailing zeros.
 
 use std::fmt::Write as _;
 
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round};
 
-/// Redis' buffer for a number holds one byte less than this.
+/// The size of Redis' buffer; a number must be shorter.
 const TEXT_BYTES_MAX: usize = 5 * 1024;
 /// Far beyond every exponent that can matter with [`TEXT_BYTES_MAX`] digits.
 const EXPONENT_MAX: i64 = 200_000;
-/// Digits behind the point.
+/// Digits after the decimal point.
 const FRACTION_DIGITS: usize = 17;
 
 /// A number of the x87's extended precision.
@@ -22,7 +21,7 @@ const FRACTION_DIGITS: usize = 17;
 pub(crate) struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
-    /// Reads a decimal or hexadecimal number, or an infinity; refuses NaN, spaces, overflow and underflow to zero.
+    /// Parses a decimal or hexadecimal number, or an infinity. Rejects NaN, spaces, overflow and underflow to zero.
     pub(crate) fn parse(text: &[u8]) -> Option<LongDouble> {
         if text.len() >= TEXT_BYTES_MAX {
             return None;
@@ -47,7 +46,7 @@ impl LongDouble {
         self.0.is_finite()
     }
 
-    /// The text that Redis stores and replies; zero has no sign. Of finite numbers only.
+    /// Formats a finite number as Redis does. Zero has no sign.
     pub(crate) fn to_text(self) -> String {
         assert!(self.is_finite(), "only finite numbers are stored");
         // Sign, 15 bits of exponent, and 64 bits of mantissa whose first bit is written out.
@@ -98,11 +97,11 @@ fn parse_magnitude(text: &str) -> Option<X87DoubleExtended> {
     let fraction = if fraction.is_empty() { "0" } else { fraction };
     let normal = format!("{prefix}{whole}.{fraction}{marker}{exponent}");
     let number = X87DoubleExtended::from_str_r(&normal, Round::NearestTiesToEven).ok()?.value;
-    // What does not fit is ERANGE in C, and refused.
+    // C reports `ERANGE` here, and Redis rejects the number.
     (number.is_finite() && !number.is_zero()).then_some(number)
 }
 
-/// The digits after `e` or `p`; one too large to matter is cut.
+/// Parses the digits after `e` or `p`, saturating at [`EXPONENT_MAX`].
 fn parse_exponent(text: &str) -> Option<i64> {
     let (negative, digits) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),

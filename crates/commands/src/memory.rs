@@ -1,6 +1,4 @@
-//! `MEMORY USAGE`.
-//!
-//! For: what one key costs, by the keyspace's own account. Leaves to others: the allocator's figures (the node).
+//! `MEMORY USAGE`, from the keyspace's own accounting rather than the allocator's.
 
 use quorate_resp::Reply;
 

@@ -1,17 +1,16 @@
-//! The time that commands tell, apart from the time that decides what exists.
+//! The time that replies report, as opposed to the time that decides expiry.
 
 use quorate_keyspace::Millis;
 
-/// What time it is, to tell it or what follows from it: `TTL`, `OBJECT IDLETIME`, `XPENDING`, `TIME`.
+/// The current time for replies such as `TTL`, `OBJECT IDLETIME`, `XPENDING` and `TIME`.
 ///
-/// The state's clock stands still between two entries of the log. This one goes on meanwhile, as the node that answers
-/// sees it. So it may be past the expiry of a key that is still there, and it never decides whether one is: that is what
-/// [`Read::now`](crate::Read::now) is for.
+/// The state's clock advances only with log entries. This time keeps running in between, as the replying node estimates
+/// it. It can pass the expiry of a key that still exists, so only [`Read::now`](crate::Read::now) decides expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplyTime(Millis);
 
 impl ReplyTime {
-    /// What a node takes for the time, for a look at a state at `now`: it is never before that.
+    /// Takes the node's estimate `time`, but no earlier than the state's time `now`.
     pub fn new(time: Millis, now: Millis) -> ReplyTime {
         ReplyTime(time.max(now))
     }
@@ -21,12 +20,12 @@ impl ReplyTime {
         self.0
     }
 
-    /// Milliseconds until something ends that is still there: one at least.
+    /// Returns the milliseconds until `end`. At least 1, because the key still exists.
     pub fn remaining(self, end: Millis) -> i64 {
         end.since(self.0).max(1)
     }
 
-    /// Milliseconds since something was done.
+    /// Returns the milliseconds since `then`.
     pub fn since(self, then: Millis) -> i64 {
         self.0.since(then).max(0)
     }
@@ -39,7 +38,7 @@ mod tests {
     #[test]
     fn an_existing_key_has_a_positive_ttl() {
         let cases = [
-            // What the node takes for the time, the state's clock, and what is left until 100.
+            // The node's time, the state's clock, and the time remaining until 100.
             (90, 80, 10),
             (70, 80, 20),
             (100, 80, 1),

@@ -1,7 +1,6 @@
-//! Picking elements at random: what HRANDFIELD, SRANDMEMBER and their like share.
+//! Uniform random sampling by rank, for `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 //!
-//! Every choice of elements is equally likely, for any count and in every encoding: elements have ranks, and ranks
-//! are drawn. What is drawn follows from the generator alone.
+//! The result depends only on the random number generator, and is uniform for every count and encoding.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +9,12 @@ use quorate_resp::Reply;
 
 use crate::Error;
 
-/// Largest count of elements that are picked one by one, with repeats: as many as a request may have arguments.
+/// The largest sample with replacement: as many elements as a request may have arguments.
 pub(crate) const PICKS_MAX: u64 = 1024 * 1024;
 
-/// Writes `count` elements of `len`, each picked from all, so that one may come up many times: `begin` with their
-/// number, then `write` with each one's rank.
+/// Samples `count` of `len` elements with replacement. Calls `begin` with the count, then `write` with each rank.
 ///
-/// Both the count and the bytes of such a reply have a limit, as neither is bounded by what there is.
+/// The count and the reply size are limited, because the stored data bounds neither.
 pub(crate) fn with_replacement(
     len: usize,
     count: u64,
@@ -40,8 +38,7 @@ pub(crate) fn with_replacement(
     Ok(())
 }
 
-/// Calls `take` with `count` different elements of `len`; there are at least as many. `all` walks over them, `at`
-/// finds one by its rank.
+/// Calls `take` with `count` distinct elements out of `len`. `all` iterates over them, and `at` finds one by rank.
 pub(crate) fn without_replacement<T>(
     len: usize,
     count: usize,
@@ -71,7 +68,7 @@ pub(crate) fn without_replacement<T>(
     }
 }
 
-/// `count` different numbers below `len`, by Floyd's method: no draw is ever repeated.
+/// Draws `count` distinct numbers below `len` with Floyd's algorithm, which needs no retries.
 pub(crate) fn distinct_ranks(len: u64, count: u64, rng: &mut Rng) -> BTreeSet<u64> {
     let mut ranks = BTreeSet::new();
     for top in len - count..len {

@@ -1,38 +1,34 @@
-//! What the commands of the SCAN family share: cursor and options.
+//! Cursor parsing, options and replies shared by `SCAN`, `HSCAN`, `SSCAN` and `ZSCAN`.
 //!
-//! For: `SCAN`, `HSCAN`, `SSCAN` and `ZSCAN`.
-//! Leaves to others: the walk itself (the containers of `quorate-keyspace`), whose cursor is a position in hash
-//! order and therefore good on every node, after any change and after a failover.
-//! Invariant: the work of one call is bounded by COUNT, whatever MATCH and TYPE let through.
+//! A cursor is a position in hash order, so it stays valid on every node, after any change and across a failover.
+//! `COUNT` bounds the work of a call, regardless of how many elements pass `MATCH` and `TYPE`.
 
 use quorate_keyspace::CursorFormat;
 use quorate_resp::{Deferred, Reply};
 
 use crate::{Args, Error, Read, State, glob};
 
-/// How many elements a call looks at when it does not say.
 const COUNT_DEFAULT: usize = 10;
 
-/// The options behind the cursor.
+/// The options after the cursor.
 #[derive(Debug)]
 pub(crate) struct Options<'a> {
-    /// How many elements to look at.
+    /// The number of elements to examine.
     pub(crate) count: usize,
-    /// Which names to show; all if nothing is given.
+    /// The `MATCH` pattern.
     pattern: Option<&'a [u8]>,
-    /// Which type to show; all if nothing is given.
+    /// The `TYPE` filter.
     type_name: Option<&'a [u8]>,
-    /// Names are shown without what belongs to them.
+    /// Omit values or scores.
     pub(crate) names_only: bool,
 }
 
-/// What only one command of the family takes.
+/// The option that is specific to one command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExtraOption {
     Nothing,
-    /// `TYPE`, and which.
     Type,
-    /// This word, which leaves out what belongs to a name.
+    /// `NOVALUES` or `NOSCORES`.
     NamesOnly(&'static str),
 }
 
@@ -42,7 +38,7 @@ impl<'a> Options<'a> {
         Options::parse_with(args, i, if types { ExtraOption::Type } else { ExtraOption::Nothing })
     }
 
-    /// As [`Options::parse`], with what the command has of its own.
+    /// Like [`Options::parse`], with a command-specific option.
     pub(crate) fn parse_with(args: Args<'a>, mut i: usize, extra: ExtraOption) -> Result<Options<'a>, Error> {
         let mut options = Options { count: COUNT_DEFAULT, pattern: None, type_name: None, names_only: false };
         while i < args.len() {
@@ -73,18 +69,18 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// True if an element of this name is to be shown.
+    /// Whether a name passes `MATCH`.
     pub(crate) fn matches(&self, name: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, name))
     }
 
-    /// True if a key of this type is to be shown. A type that does not exist shows nothing.
+    /// Whether a type passes `TYPE`. An unknown type matches nothing.
     pub(crate) fn is_type(&self, name: &str) -> bool {
         self.type_name.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()))
     }
 }
 
-/// Which cursors clients are given: those that every member of the cluster understands, so that a walk may go on at any.
+/// Returns the cursor format that every member understands, so that a scan can continue on any node.
 pub(crate) fn cursor_format(read: &Read<'_>) -> CursorFormat {
     if read.state.feature_level >= State::SHORT_CURSORS { CursorFormat::Short } else { CursorFormat::Long }
 }
@@ -92,7 +88,7 @@ pub(crate) fn cursor_format(read: &Read<'_>) -> CursorFormat {
 /// Reads a cursor as Redis does, with C's `strtoul`: an empty one is 0, a sign is accepted, and a negative
 /// number counts back from the largest.
 pub(crate) fn parse_cursor(bytes: &[u8]) -> Result<u64, Error> {
-    // What follows a NUL is not seen.
+    // `strtoul` stops at a NUL.
     let bytes = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     let (negative, digits) = match bytes {
         [b'-', digits @ ..] => (true, digits),
@@ -115,7 +111,7 @@ pub(crate) fn parse_cursor(bytes: &[u8]) -> Result<u64, Error> {
     Ok(if negative { number.wrapping_neg() } else { number })
 }
 
-/// The elements that a call found, gathered before the next cursor is known.
+/// Buffers a call's elements until the next cursor is known.
 #[derive(Debug)]
 pub(crate) struct ScanReply {
     elements: Reply,
@@ -124,7 +120,7 @@ pub(crate) struct ScanReply {
 }
 
 impl ScanReply {
-    /// Nothing yet, to go into `reply`.
+    /// Creates an empty buffer for `reply`.
     pub(crate) fn new(reply: &Reply) -> ScanReply {
         let elements = reply.nested();
         ScanReply { header: elements.deferred(), elements, count: 0 }

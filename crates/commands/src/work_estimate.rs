@@ -18,7 +18,7 @@ const REQUEST_BYTES: usize = 1 << 10;
 /// Keys are not looked up if even the largest value of the database keeps the request below this.
 const NEGLIGIBLE_BYTES: usize = 16 << 10;
 
-/// An upper estimate of the bytes that a request passes over; `usize::MAX` if nothing bounds them.
+/// Returns an upper estimate of the bytes that a request processes, or `usize::MAX` if they are unbounded.
 pub fn work_bytes(state: &State, db: DbIndex, command: &Command, args: Args<'_>) -> usize {
     let is_on_data = !matches!(command.group, Group::Scripting | Group::Server | Group::Connection);
     let is_bounded = command.cost.short_if.map_or(command.is_bounded(), |is_short| is_short(state, db, args));

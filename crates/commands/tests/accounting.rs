@@ -1,7 +1,7 @@
-//! What the account says of memory, held against what the allocator gave out, for every type and size.
+//! Compares the memory accounting with the allocator's statistics, for every type and size.
 //!
-//! `used_memory`, `MEMORY USAGE` and the memory limit stand on the account. It is an estimate from content and
-//! encoding alone, so that it is the same on every node; here it must be within a tenth of the truth.
+//! `used_memory`, `MEMORY USAGE` and the memory limit use an estimate from content and encoding alone, so that it is
+//! the same on every node. It must be within 10 % of the real allocation.
 
 use quorate_conformance::measured::Measured;
 
@@ -10,9 +10,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Keys of each small kind; `QUORATE_LONG` takes ten times as many.
 const KEYS: usize = 2_000;
-/// Elements of a large value for each key of a small kind, so that what its last block has in reserve is little of it.
+/// Elements of a large value per small key: enough to make the last block's spare capacity negligible.
 const ELEMENTS_PER_KEY: usize = 4;
-/// How far the account may be from the truth, as a part of it.
+/// The allowed relative error.
 const TOLERANCE: f64 = 0.1;
 
 /// What this thread has allocated and not freed, rounded up as the allocator does.
@@ -22,10 +22,10 @@ fn allocated_bytes() -> i64 {
     allocated.wrapping_sub(freed) as i64
 }
 
-/// Runs a request for each unit; what was allocated, and what the account says.
+/// Runs one request per unit, and returns the allocated and the accounted bytes.
 fn measure(units: usize, request: &dyn Fn(usize) -> String) -> (i64, usize) {
     let mut node = Measured::new();
-    // What is allocated once, whatever is stored.
+    // Exclude one-time allocations.
     node.run_line("SET warm up");
     node.run_line("DEL warm");
     let (before, accounted_before) = (allocated_bytes(), node.state.keyspace.memory_bytes());

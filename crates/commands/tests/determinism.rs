@@ -1,11 +1,10 @@
-//! The same log on machines that differ in all else: one state, the same replies, the same events.
+//! Determinism: the same log yields the same state, replies and events on machines that differ otherwise.
 //!
-//! A log is made of random commands, those of the differential test. Three machines run it: one answers its clients,
-//! one knows nothing of reads and throws replies away as a node does with the batches of others, and one is now and
-//! then made again from a snapshot of another machine and answers too. Their own settings differ. After every entry
-//! the digests of the states are compared, and what was answered and notified.
+//! Three machines with different local settings apply a log of random commands. One serves reads, one skips them, and
+//! one serves reads and is periodically restored from another's snapshot. Digests, replies and events are compared
+//! after every entry.
 //!
-//! `QUORATE_SEED` repeats one log, `QUORATE_LOGS` runs more of them.
+//! `QUORATE_SEED` repeats one log, and `QUORATE_LOGS` sets their number.
 
 use quorate_commands::{
     Args, EventClasses, Events, LocalNode, PubsubEvent, Route, Settings, State, WriteContext, resolve, write,
@@ -18,7 +17,7 @@ const LOGS: u64 = 24;
 const ENTRIES: usize = 60;
 const EXPIRED_PER_ENTRY_MAX: usize = 4;
 
-/// An entry of a log: what every machine is given.
+/// A log entry.
 struct Entry {
     index: u64,
     time: Millis,
@@ -26,7 +25,7 @@ struct Entry {
     requests: Vec<(DbIndex, Request)>,
 }
 
-/// What an entry shows: replies to writes and to reads, and events.
+/// An entry's replies and events.
 #[derive(Debug, Default, PartialEq)]
 struct Output {
     writes: Vec<u8>,
@@ -60,7 +59,7 @@ impl Machine {
             let args = Args::new(&words);
             let Ok(command) = resolve(args) else { continue };
             let version = Version(entry.index << 20 | position as u64);
-            // The chance of a read is its reader's: a machine without readers draws none.
+            // Reads have their own generator, so skipping them does not change the writes.
             let mut own = Rng::from_u64(entry.seed ^ version.0);
             let is_write = matches!(command.route, Route::Write(_));
             let (rng, reply) = if is_write { (&mut rng, &mut writes) } else { (&mut own, &mut reads) };
@@ -122,7 +121,7 @@ fn log(seed: u64) -> Vec<Entry> {
     entries
 }
 
-/// Runs a log on machines that differ; tells where they come apart.
+/// Applies a log to all machines, and describes the first divergence.
 fn divergence(seed: u64, spoil: impl Fn(&mut Machine, &Entry)) -> Option<String> {
     let mut rng = Chance::new(seed, 2);
     let mut machines = [Machine::new("1", true), Machine::new("2", false), Machine::new("3", true)];
@@ -182,7 +181,7 @@ fn a_planted_divergence_is_detected() {
     assert!(divergence(1, chosen).is_some(), "a setting of its own");
 }
 
-/// Names are in no order where scores differ, and a tree that was read from a snapshot has other nodes.
+/// If scores differ, names are unordered, and a tree restored from a snapshot has a different shape.
 #[test]
 fn lex_ranges_do_not_depend_on_the_tree_shape() {
     let mut rng = Chance::new(7, 0);

@@ -1,6 +1,4 @@
-//! `docs/commands.md` and the tables in `docs/settings.md` follow from the command and settings tables.
-//!
-//! `QUORATE_BLESS=1` writes them anew.
+//! Checks `docs/commands.md` and `docs/settings.md` against the tables. `QUORATE_BLESS=1` regenerates them.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -54,7 +52,7 @@ fn check(name: &str, generate: impl FnOnce(&str) -> String) {
     assert!(page == fresh, "docs/{name} is stale, run with QUORATE_BLESS=1; first difference: {stale:?}");
 }
 
-/// Replaces what stands between the comments that name `part`.
+/// Replaces the text between the marker comments of `part`.
 fn replace_between(page: &str, part: &str, text: &str) -> String {
     let (begin, end) = (format!("<!-- generated: {part} -->\n"), format!("<!-- end: {part} -->"));
     let start = page.find(&begin).unwrap_or_else(|| panic!("a place for the {part}")) + begin.len();

@@ -1,10 +1,8 @@
-//! Replays the golden scripts below `golden/` against a state by itself.
+//! Replays the golden scripts in `golden/` against a bare state.
 //!
-//! Those in `golden/connection/` need a connection: they are replayed here against a real Redis only, and against a
-//! cluster elsewhere.
-//!
-//! `QUORATE_BLESS=1` writes what was answered into the scripts (those of the connection: what Redis answered). `QUORATE_REDIS=127.0.0.1:6379` replays them against
-//! that Redis instead, which it empties.
+//! Those in `golden/connection/` need a connection, so here they run only against a real Redis.
+//! `QUORATE_REDIS=127.0.0.1:6379` replays against that Redis instead, and flushes it. `QUORATE_BLESS=1` writes the
+//! replies into the scripts; connection scripts take Redis' replies.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -133,7 +131,7 @@ impl Redis {
         let mut redis = Redis { requests, events, server };
         redis.events("");
         redis.requests.run(&["flushall"]);
-        // What earlier scripts have changed: each begins with the defaults of Redis, and without a configuration file.
+        // Reset the settings that earlier scripts may have changed.
         let defaults = [
             "save",
             "",

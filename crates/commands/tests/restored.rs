@@ -1,10 +1,7 @@
-//! Whatever `RESTORE` takes survives all that may come after it: no payload ends a node.
+//! No payload that `RESTORE` accepts may crash a node later: a panic at apply hits every node, at every restart.
 //!
-//! Payloads of all types are damaged and sealed again, so that the checksum tells nothing. Where one is taken, random
-//! commands of the differential test run on it, and the state is written and read as a snapshot. What panics at apply
-//! would do so on every node, and again at each start.
-//!
-//! `QUORATE_SEED` repeats one run, `QUORATE_RUNS` makes more of them.
+//! Payloads of all types are corrupted and given a valid checksum. If one is accepted, random commands run on it and
+//! the state goes through a snapshot. `QUORATE_SEED` repeats one run, and `QUORATE_RUNS` sets their number.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, rdb, resolve, write};
 use quorate_conformance::random::{Chance, FAMILIES, Generator, Known, values};
@@ -48,7 +45,7 @@ impl Node {
     }
 }
 
-/// Changes a few bytes, and puts the right checksum behind them.
+/// Corrupts a few bytes and repairs the checksum.
 fn corrupt(payload: &mut Vec<u8>, rng: &mut Chance) {
     payload.truncate(payload.len() - 8);
     for _ in 0..1 + rng.below(3) {

@@ -1,7 +1,6 @@
-//! How much one write does to a huge value while a snapshot of it is held, and how much its removal does at once,
-//! in bytes that the apply thread allocates and frees: what stalls is copying or freeing a value whole.
+//! Writes during a snapshot must not copy a huge value, and deletions must not free one on the apply thread.
 //!
-//! Times are printed by `benches/stalls/run`.
+//! These tests measure allocated and freed bytes. `benches/stalls/run` prints times.
 
 use quorate_conformance::measured::Measured;
 use quorate_keyspace::{Garbage, Millis, Rng};
@@ -13,7 +12,7 @@ const ELEMENTS: u64 = 8_000;
 /// A bucket or a block and a node for each level above it, of all structures that a value has.
 const BYTES_PER_WRITE_MAX: u64 = 64 * 1024;
 
-/// Runs a request; the bytes that were allocated and freed meanwhile, and what is to be freed elsewhere.
+/// Runs a request. Returns the bytes allocated and freed, and the garbage left for the background.
 fn run(node: &mut Measured, request: &str) -> (u64, u64, Vec<Garbage>) {
     let words: Vec<&[u8]> = request.split(' ').map(str::as_bytes).collect();
     let (allocated, freed) = (allocated_bytes(), freed_bytes());
@@ -30,7 +29,7 @@ fn freed_bytes() -> u64 {
     tikv_jemalloc_ctl::thread::deallocatedp::read().expect("the allocator counts").get()
 }
 
-/// For each type: what adds the n-th element, and what changes the value at a place of it.
+/// A type's name, the request that adds element n, and the request that changes it.
 type Kind = (&'static str, fn(u64) -> String, fn(u64) -> String);
 
 const KINDS: [Kind; 5] = [
@@ -84,7 +83,7 @@ fn no_write_during_a_snapshot_copies_more_than_a_bucket() {
     assert_eq!(snapshot.digest(), before);
 }
 
-/// What removes the value: the bytes that it allocated and freed, and what is to be freed elsewhere.
+/// Removes the value, with the same result as [`run`].
 type Removal = fn(&mut Measured) -> (u64, u64, Vec<Garbage>);
 
 #[test]

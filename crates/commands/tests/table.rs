@@ -1,4 +1,4 @@
-//! What must hold of every row of the command table and the settings table.
+//! Invariants of the command table and the settings table.
 
 use std::collections::BTreeSet;
 

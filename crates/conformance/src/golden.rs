@@ -1,24 +1,23 @@
-//! Golden scripts: requests, and every visible effect of them, as text.
+//! Golden scripts: requests and all their visible effects, as text.
 //!
-//! A script is replayed against a [`Target`] and comes back with what the target answered; where that
-//! differs from the script, the test fails, or rewrites the script when it is told to. The same scripts run against
-//! a bare [`State`], through every node of a cluster, and against a real Redis.
-//! Leaves to others: finding the scripts, and connecting to anything; scripts of several connections, which need a
-//! running server (`tests/cluster/conversations.rs`).
+//! A script is replayed against a [`Target`], which yields the same script with the target's replies. If the two
+//! differ, the test fails, or rewrites the script when blessing. The same scripts run against a bare [`State`], through
+//! every node of a cluster, and against a real Redis. Scripts with several connections need a running server: see
+//! `tests/cluster/conversations.rs`.
 //!
 //! ```text
 //! # a comment
 //! > SET a "x y"           a request; quotes and escapes as in redis-cli
 //! OK                      its reply, on one line
-//!   event 0 set "a"       keyspace events that it emitted, once asked for with `events`
-//! >~ KEYS *               the order within the reply does not matter: it is sorted
-//! >? LPOS p 1 RANK 0      a real Redis, being an older one, answers otherwise: left out there
-//! >+ HTTL h FIELDS 1 f    a Redis before 8.0 does not know it: left out there
-//! >! PTTL a               only the bare state, whose clock, seed and figures are known, answers so: left out elsewhere
-//! time +1000              the agreed time moves by milliseconds
-//! resp2                   the protocol from here on; scripts begin with RESP3
-//! db 1                    the database from here on
-//! events KEA              the events that are shown from here on
+//!   event 0 set "a"       its keyspace events, once enabled with `events`
+//! >~ KEYS *               the order within the reply is unspecified, so it is sorted
+//! >? LPOS p 1 RANK 0      skipped on a real Redis, where an older version replies differently
+//! >+ HTTL h FIELDS 1 f    skipped on a Redis before 8.0, which lacks it
+//! >! PTTL a               runs only on the bare state, whose clock, seed and statistics are known
+//! time +1000              advances cluster time by milliseconds
+//! resp2                   switches the protocol; scripts begin with RESP3
+//! db 1                    switches the database
+//! events KEA              selects the events to show
 //! ```
 
 use std::fmt::Write as _;
@@ -31,10 +30,10 @@ use quorate_commands::{
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
-/// What kind of server a script runs against: which marked requests make sense there.
+/// The kind of server that a script runs against. It determines which marked requests are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// A state by itself, with the clock and the seed of the script.
+    /// A state without a node, with the script's clock and seed.
     BareState,
     /// A running Quorate.
     Quorate,
@@ -53,11 +52,11 @@ impl Server {
     }
 }
 
-/// What a script runs against.
+/// A server that a script runs against.
 pub trait Target {
-    /// Runs a request; its reply, and the keyspace events as lines.
+    /// Runs a request. Returns its reply, and its keyspace events as lines.
     fn request(&mut self, args: &[Vec<u8>]) -> (Value, Vec<String>);
-    /// Lets time pass.
+    /// Advances time.
     fn advance(&mut self, millis: i64);
     /// Changes the protocol.
     fn protocol(&mut self, protocol: Protocol);
@@ -65,18 +64,18 @@ pub trait Target {
     fn select(&mut self, db: i64);
     /// Changes which events are shown.
     fn events(&mut self, classes: &str);
-    /// What it is: requests that make no sense there are left out, with their replies as they are.
+    /// Returns the kind of server. Skipped requests keep the replies that the script has.
     fn server(&self) -> Server;
 }
 
-/// Replays a script; it comes back with what the target answered.
+/// Replays a script, and returns it with the target's replies.
 ///
 /// # Errors
-/// A line that is none of the above, with its number.
+/// A line is invalid. The error has its number.
 pub fn replay(script: &str, target: &mut dyn Target) -> Result<String, String> {
     let mut out = String::new();
-    // Lines that follow a request are its effects and are replaced by those that we see, up to an empty line, a
-    // comment or the next request; after a request that was left out they stay.
+    // The lines after a request, up to an empty line, a comment or the next request, are its effects. They are replaced
+    // by the observed effects, unless the request was skipped.
     let mut effects = Effects::None;
     for (i, line) in script.lines().enumerate() {
         let fail = |what: &str| format!("line {}: {what}: {line}", i + 1);
@@ -136,7 +135,7 @@ fn apply_directive(line: &str, target: &mut dyn Target) -> Option<()> {
     Some(())
 }
 
-/// Splits a request into arguments; quotes and escapes as in redis-cli. Nothing if a quote stays open.
+/// Splits a request into arguments, with quotes and escapes as in redis-cli. Returns `None` for an unclosed quote.
 pub fn split(line: &str) -> Option<Vec<Vec<u8>>> {
     let mut args = Vec::new();
     let mut rest = line.as_bytes();
@@ -184,7 +183,7 @@ fn unquote<'a>(mut rest: &'a [u8], arg: &mut Vec<u8>) -> Option<&'a [u8]> {
     }
 }
 
-/// A reply on one line; with `sorted`, the elements of the outermost aggregate in the order of their texts.
+/// Renders a reply on one line. With `sorted`, the elements of the outermost aggregate are sorted as text.
 pub fn render(value: &Value, sorted: bool) -> String {
     let list = |open: &str, items: &[Value], close: &str| {
         let mut items: Vec<String> = items.iter().map(|item| render(item, false)).collect();
@@ -225,7 +224,7 @@ pub fn render(value: &Value, sorted: bool) -> String {
     }
 }
 
-/// Bytes in quotes, with escapes for what is not plain ASCII.
+/// Quotes bytes, and escapes those that are not printable ASCII.
 pub fn quote(bytes: &[u8]) -> String {
     let mut text = String::from("\"");
     for byte in bytes {
@@ -242,7 +241,7 @@ pub fn quote(bytes: &[u8]) -> String {
     text
 }
 
-/// A state by itself, without connections, log or cluster.
+/// A bare state, without connections, log or cluster.
 #[derive(Debug)]
 pub struct Local {
     state: State,
@@ -267,10 +266,10 @@ impl Default for Local {
 }
 
 impl Local {
-    /// The time at the start: some day in 2023.
+    /// The initial time, in 2023.
     pub const EPOCH: Millis = Millis(1_700_000_000_000);
 
-    /// Runs a request; its reply as it is sent, and the keyspace events.
+    /// Runs a request. Returns the encoded reply and the keyspace events.
     pub fn execute(&mut self, args: &[Vec<u8>]) -> (Vec<u8>, Vec<Event>) {
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let args = Args::new(&args);
@@ -328,12 +327,11 @@ impl Target for Local {
     }
 
     fn select(&mut self, db: i64) {
-        self.db = DbIndex::new(db).expect("scripts name databases that there are");
+        self.db = DbIndex::new(db).expect("a valid database index");
     }
 
     fn events(&mut self, classes: &str) {
-        self.events =
-            EventClasses::parse(classes.as_bytes()).expect("scripts name event classes that there are");
+        self.events = EventClasses::parse(classes.as_bytes()).expect("valid event classes");
     }
 
     fn server(&self) -> Server {

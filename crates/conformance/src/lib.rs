@@ -1,7 +1,7 @@
-//! What Redis' commands answer, as text that is replayed and as commands drawn by chance.
+//! Test support for Redis conformance: golden scripts and a random command generator.
 //!
-//! For: the tests of commands, sessions and clusters, and the program that asks a real server the same as Quorate
-//! (`examples/differential`). Leaves to others: connections, clusters, and what a test makes of a difference.
+//! Used by the tests of commands, sessions and clusters, and by the differential test (`examples/differential`).
+//! Connections and clusters are up to the caller.
 
 pub mod golden;
 pub mod measured;

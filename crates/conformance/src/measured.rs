@@ -1,13 +1,12 @@
-//! A state to measure: requests applied to it, with nothing kept of them and nothing allocated beside them.
+//! A bare state for measurements. Applying a request retains nothing and allocates nothing outside the state.
 //!
-//! For: the tests of the memory account and of stalls, and the benches of memory and of stalls. Leaves to others: what
-//! is measured.
+//! Used by the tests and benchmarks of memory accounting and of stalls.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, resolve, write};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
 
-/// A state and what it takes to apply requests to it.
+/// A state, with the context needed to apply requests to it.
 #[derive(Debug)]
 pub struct Measured {
     /// The state.
@@ -19,10 +18,10 @@ pub struct Measured {
 }
 
 impl Measured {
-    /// The time of every request: some day in 2023.
+    /// The time of every request, in 2023.
     pub const NOW: Millis = Millis(1_700_000_000_000);
 
-    /// An empty state.
+    /// Creates an empty state.
     pub fn new() -> Measured {
         Measured {
             state: State::new(Seed([7; 16])),
@@ -33,10 +32,10 @@ impl Measured {
         }
     }
 
-    /// Applies a request, as an entry of its own.
+    /// Applies a request as its own entry.
     ///
     /// # Panics
-    /// If there is no such command, or it answers with an error.
+    /// The command is unknown, or replies with an error.
     pub fn run(&mut self, words: &[&[u8]]) {
         let args = Args::new(words);
         let command = resolve(args).expect("the command exists");
@@ -51,7 +50,7 @@ impl Measured {
         assert!(!reply.starts_with(b"-"), "{}: {}", command.name, reply.escape_ascii());
     }
 
-    /// Applies a request whose words are divided by single spaces.
+    /// Applies a request whose arguments are separated by single spaces.
     ///
     /// # Panics
     /// As [`Measured::run`].

@@ -1,23 +1,22 @@
-//! Feeds parsers with bytes that nobody would write, within `cargo test` and on stable Rust.
+//! A mutation-based fuzzer for parsers that runs within `cargo test` on stable Rust.
 //!
 //! ```text
-//! valid inputs ──► changed by chance, of a seed ──► the parser ──► no panic, little memory, little time
+//! valid inputs ──► seeded random mutations ──► the parser ──► no panic, bounded memory, bounded time
 //! ```
 //!
-//! For: one test for each parser. What else must hold of an input (that what is accepted survives a round trip, say) the
-//! parser's entry point asserts itself: it is in the file `fuzzing.rs` of its crate, and `fuzz/` runs the same one for
-//! hours, guided by coverage.
-//! Leaves to others: what is valid. Every parser brings examples, best made by our own encoders or kept in fixtures.
+//! Each parser has one test, which supplies valid inputs, preferably from our encoders or from fixtures. Its entry
+//! point, in the crate's `fuzzing.rs`, asserts any further properties, such as round trips. `fuzz/` runs the same entry
+//! points for hours, guided by coverage.
 //!
-//! Invariants: the same seed makes the same input, whatever ran before; nothing is measured in the time of a clock on a
-//! wall, so that a busy machine changes nothing.
+//! A seed always yields the same input, whatever ran before. No wall-clock time is measured, so a busy machine changes
+//! nothing.
 //!
-//! | variable | effect |
-//! |---|---|
-//! | `QUORATE_SEED=17` | this one input |
-//! | `QUORATE_SEEDS=100000` | so many inputs for each parser, or `500..900` |
-//! | `QUORATE_FUZZ=3` | so many times the inputs that each parser asks for |
-//! | `QUORATE_CORPUS=FOLDER` | writes the valid inputs into folders below this one, for `fuzz/` |
+//! ```text
+//! QUORATE_SEED=17        only this input
+//! QUORATE_SEEDS=100000   this many inputs per parser, or a range such as 500..900
+//! QUORATE_FUZZ=3         multiplies each parser's number of inputs
+//! QUORATE_CORPUS=DIR     writes the valid inputs to subdirectories of DIR, for fuzz/
+//! ```
 
 mod chance;
 mod measure;
@@ -29,18 +28,18 @@ use std::{fmt::Write as _, ops::Range, path::Path};
 pub use self::chance::Chance;
 pub use tikv_jemallocator::Jemalloc as Allocator;
 
-/// Inputs are at most this long. Their length is what tells linear from quadratic time.
+/// The maximum input length: long enough to tell linear from quadratic time.
 pub const INPUT_BYTES_MAX: usize = 64 << 10;
 
-/// One input in so many is as long as an input may be.
+/// One input in this many has the maximum length.
 const LONG_ONE_IN: u64 = 100;
-/// Valid inputs are cut at no more places than this.
+/// The maximum number of truncations of each valid input.
 const TRUNCATIONS_MAX: usize = 64;
 
-/// A parser: whether it accepts these bytes. It panics if anything is wrong with what it accepts.
+/// A parser's entry point. Returns whether it accepts the bytes, and panics if an accepted input violates a property.
 pub type Accepts = fn(&[u8]) -> bool;
 
-/// A parser and what is known of its language.
+/// A parser to fuzz, with examples and tokens of its language.
 #[derive(Debug)]
 pub struct Parser {
     name: &'static str,
@@ -53,13 +52,13 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// A parser by the name that it has in `fuzz/`, and inputs that it accepts.
+    /// Creates a parser from its name in `fuzz/`, its entry point, and inputs that it accepts.
     ///
     /// # Panics
-    /// There are none.
+    /// `valid` is empty.
     #[must_use]
     pub fn new(name: &'static str, accepts: Accepts, valid: Vec<Vec<u8>>) -> Parser {
-        assert!(!valid.is_empty(), "a parser needs something to begin with");
+        assert!(!valid.is_empty(), "a parser needs at least one valid input");
         Parser {
             name,
             accepts,
@@ -71,32 +70,31 @@ impl Parser {
         }
     }
 
-    /// Words of the parser's language, which chance would not find.
+    /// Adds a dictionary of tokens that random mutations would not find.
     #[must_use]
     pub fn words<W: AsRef<[u8]>>(mut self, words: impl IntoIterator<Item = W>) -> Parser {
         self.words.extend(words.into_iter().map(|word| word.as_ref().to_vec()));
         self
     }
 
-    /// An input that ends early is refused, wherever it ends.
+    /// Requires that every truncation of a valid input is rejected.
     #[must_use]
     pub fn rejects_truncated(mut self) -> Parser {
         self.rejects_truncated = true;
         self
     }
 
-    /// What the parser may allocate for an input, all in all: so many bytes, and so many for each byte of it.
+    /// Limits the parser's total allocations for an input to `bytes_base`, plus `bytes_per_byte` for each input byte.
     #[must_use]
     pub fn allocates(mut self, bytes_base: u64, bytes_per_byte: u64) -> Parser {
         (self.bytes_base, self.bytes_per_byte) = (bytes_base, bytes_per_byte);
         self
     }
 
-    /// Feeds the valid inputs, their beginnings, and so many that are changed by chance.
+    /// Runs the parser on the valid inputs, on their prefixes, and on `inputs` mutated ones.
     ///
     /// # Panics
-    /// The parser does not stand one of them. The message has the smallest input found that shows it, and the line that
-    /// repeats it.
+    /// The parser fails on an input. The message has the shrunk input and the command that replays it.
     pub fn fuzz(self, inputs: u64) {
         if let Some(dir) = std::env::var_os("QUORATE_CORPUS") {
             return self.write_corpus(&Path::new(&dir).join(self.name));
@@ -114,7 +112,7 @@ impl Parser {
         }
     }
 
-    /// The input of a seed.
+    /// Returns the input of a seed.
     fn input(&self, seed: u64) -> Vec<u8> {
         let mut chance = Chance::new(seed);
         let mut input = chance.pick(&self.valid).clone();
@@ -129,7 +127,8 @@ impl Parser {
         input
     }
 
-    /// Valid inputs are accepted as they are. So the corpus really leads into the parser.
+    /// Checks that the valid inputs are accepted, which proves that the corpus exercises the parser, and runs their
+    /// prefixes.
     fn check_examples(&self) {
         for valid in &self.valid {
             match self.try_on(valid) {
@@ -152,7 +151,7 @@ impl Parser {
         }
     }
 
-    /// Whether the parser accepts an input, or what is wrong with the parser.
+    /// Returns whether the parser accepts an input, or how it failed.
     fn try_on(&self, input: &[u8]) -> Result<bool, String> {
         let bytes_max = self.bytes_base + self.bytes_per_byte * input.len() as u64;
         measure::run(self.accepts, input, bytes_max)
@@ -175,17 +174,17 @@ impl Parser {
     }
 
     fn write_corpus(&self, dir: &Path) {
-        std::fs::create_dir_all(dir).expect("a folder that can be made");
+        std::fs::create_dir_all(dir).expect("the corpus directory can be created");
         // Several tests may have examples for one parser.
         let test = test_name().replace("::", "-");
         for (number, valid) in self.valid.iter().enumerate() {
             std::fs::write(dir.join(format!("{test}-{number}")), valid)
-                .expect("a folder that can be written");
+                .expect("the corpus directory is writable");
         }
     }
 }
 
-/// The test that runs on this thread, as `cargo test` knows it.
+/// Returns the name of the test that runs on this thread.
 fn test_name() -> String {
     std::thread::current().name().unwrap_or_default().to_owned()
 }
@@ -205,7 +204,7 @@ fn seeds(inputs: u64) -> Range<u64> {
     }
 }
 
-/// Bytes as a Rust literal.
+/// Formats bytes as a Rust literal.
 fn text(input: &[u8]) -> String {
     const SHOWN_BYTES_MAX: usize = 4000;
     let shown = &input[..input.len().min(SHOWN_BYTES_MAX)];

@@ -1,8 +1,7 @@
-//! Runs a parser on an input, and tells what went wrong: a panic, too much memory, too much time.
+//! Runs a parser on one input, and detects panics and excessive memory or time.
 //!
-//! Memory is all that the thread has allocated meanwhile, given back or not: what grows with the square of an input is
-//! found out even if little of it is kept. Time is that of the processor, as far as the system tells it, and its bound is
-//! far above what any machine takes for linear work.
+//! Memory is the total that the thread allocated, freed or not, so quadratic copying is detected even if little is
+//! kept. Time is CPU time, where the system reports it. Its limit is far above what linear work takes on any machine.
 
 use std::{
     cell::Cell,
@@ -16,15 +15,15 @@ use tikv_jemalloc_ctl::thread;
 
 use crate::Accepts;
 
-/// For the longest input, without optimisation.
+/// Enough for the longest input in an unoptimised build.
 const CPU_TIME_MAX: Duration = Duration::from_secs(10);
 
 thread_local! {
-    /// Panics here are expected: they are told once, in the end.
+    /// Set while panics are expected. They are reported once, at the end.
     static IS_SILENT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether the parser accepts the input, or what is wrong with the parser.
+/// Returns whether the parser accepts the input, or how it failed.
 pub(crate) fn run(accepts: Accepts, input: &[u8], bytes_max: u64) -> Result<bool, String> {
     install_panic_hook();
     let (bytes_before, time_before) = (allocated_bytes(), cpu_time());
@@ -49,7 +48,7 @@ pub(crate) fn run(accepts: Accepts, input: &[u8], bytes_max: u64) -> Result<bool
     Ok(accepted)
 }
 
-/// Fails where the test's program has another allocator: then nothing would be counted.
+/// Panics unless the test binary uses jemalloc, without which no allocation would be counted.
 pub(crate) fn assert_counted() {
     let before = allocated_bytes();
     drop(std::hint::black_box(vec![0_u8; 1 << 16]));
@@ -63,14 +62,14 @@ fn allocated_bytes() -> u64 {
     thread::allocatedp::read().map_or(0, |bytes| bytes.get())
 }
 
-/// Time that this thread has had a processor, where the system tells it.
+/// Returns this thread's CPU time, or zero if the system does not report it.
 pub(crate) fn cpu_time() -> Duration {
     let schedstat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanos = schedstat.split(' ').next().and_then(|nanos| nanos.parse().ok());
     Duration::from_nanos(nanos.unwrap_or_default())
 }
 
-/// Lets this thread panic without a word while a parser runs.
+/// Installs a panic hook that prints nothing while `IS_SILENT` is set.
 fn install_panic_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

@@ -1,10 +1,10 @@
-//! Changes of valid inputs. They know what formats are made of: counted parts, numbers in digits and in bytes, lines.
+//! Structure-aware mutations of valid inputs: length-prefixed parts, textual and binary numbers, and lines.
 
 use std::ops::Range;
 
 use crate::{Chance, INPUT_BYTES_MAX};
 
-/// Numbers at which something ends, as they are typed.
+/// Boundary values as text.
 const TEXT_NUMBERS: &[&str] = &[
     "0",
     "-0",
@@ -55,7 +55,7 @@ const TEXT_NUMBERS: &[&str] = &[
     "",
 ];
 
-/// The same in bytes.
+/// Boundary values for binary integers.
 const BINARY_NUMBERS: &[u64] = &[
     0,
     1,
@@ -92,14 +92,14 @@ const BINARY_NUMBERS: &[u64] = &[
 
 const WIDTHS: [usize; 4] = [1, 2, 4, 8];
 
-/// What changes inputs of one language.
+/// Mutates the inputs of one parser.
 pub(crate) struct Mutator<'a> {
     pub(crate) valid: &'a [Vec<u8>],
     pub(crate) words: &'a [Vec<u8>],
 }
 
 impl Mutator<'_> {
-    /// Makes one change.
+    /// Applies one mutation.
     pub(crate) fn mutate(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         match chance.below(16) {
             0 | 1 => self.change_length_prefixed(input, chance),
@@ -111,7 +111,7 @@ impl Mutator<'_> {
         }
     }
 
-    /// Something small, somewhere.
+    /// Applies a small mutation at a random position.
     fn change_bytes(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         let at = chance.below(input.len() + 1);
         let part = at..at + chance.below((input.len() - at).min(32) + 1);
@@ -127,7 +127,7 @@ impl Mutator<'_> {
             5 => input.truncate(at),
             6 if !self.words.is_empty() => {
                 let word = chance.pick(self.words).clone();
-                // In the place of something, or between two things.
+                // Replace a range, or insert.
                 if chance.below(2) == 0 {
                     input.splice(part, word);
                 } else {
@@ -141,7 +141,7 @@ impl Mutator<'_> {
         }
     }
 
-    /// The beginning of this input, and the end of another.
+    /// Joins a prefix of this input with a suffix of another.
     fn splice(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         let other = chance.pick(self.valid);
         let (from, to) = (chance.below(other.len() + 1), chance.below(input.len() + 1));
@@ -149,7 +149,7 @@ impl Mutator<'_> {
         insert(input, to, &other[from..]);
     }
 
-    /// Changes a part that has its length in front of it, and the length as well. So what is around it stays whole.
+    /// Mutates a length-prefixed part and updates its length, so that the surrounding structure stays valid.
     fn change_length_prefixed(&self, input: &mut Vec<u8>, chance: &mut Chance) {
         for _ in 0..16 {
             let at = chance.below(input.len());
@@ -175,15 +175,15 @@ impl Mutator<'_> {
     }
 }
 
-/// Where the length of a part is.
+/// The position of a length prefix.
 enum Length {
-    /// In digits.
+    /// In decimal digits.
     Text(Range<usize>),
-    /// In bytes, and whether the highest comes first.
+    /// In binary, and whether it is big-endian.
     Binary(Range<usize>, bool),
 }
 
-/// What could be a length here, with as many bytes behind it.
+/// Tries to read a length prefix at `at`. Returns it and the range that it covers.
 fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Length, Range<usize>)> {
     let digits = input[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     if digits > 0 && input[at + digits..].starts_with(b"\r\n") {
@@ -204,7 +204,7 @@ fn length_prefix_at(input: &[u8], at: usize, chance: &mut Chance) -> Option<(Len
     Some((Length::Binary(at..start, is_big), start..end))
 }
 
-/// Sets a number that is written in bytes, to an odd one or to one beside it.
+/// Sets a binary integer to a boundary value, or changes it slightly.
 fn change_number(input: &mut [u8], chance: &mut Chance) {
     let width = *chance.pick(&WIDTHS);
     let Some(last) = input.len().checked_sub(width) else { return };
@@ -228,7 +228,7 @@ fn change_number(input: &mut [u8], chance: &mut Chance) {
     }
 }
 
-/// Puts an odd number in the place of one that is written in digits.
+/// Replaces a decimal number with a boundary value.
 fn change_text_number(input: &mut Vec<u8>, chance: &mut Chance) {
     let from = chance.below(input.len());
     let is_digit = |byte: &u8| byte.is_ascii_digit();
@@ -237,7 +237,7 @@ fn change_text_number(input: &mut Vec<u8>, chance: &mut Chance) {
     input.splice(start..end, chance.pick(TEXT_NUMBERS).bytes());
 }
 
-/// Takes a line away, says one twice, or puts one elsewhere.
+/// Removes a line, duplicates one, or swaps two.
 fn change_lines(input: &mut Vec<u8>, chance: &mut Chance) {
     let mut lines: Vec<&[u8]> = input.split_inclusive(|byte| *byte == b'\n').collect();
     if lines.is_empty() {
@@ -256,7 +256,7 @@ fn insert(input: &mut Vec<u8>, at: usize, part: &[u8]) {
     input.splice(at..at, part.iter().copied());
 }
 
-/// Says a part again and again, until the input is as long as an input may be.
+/// Repeats a part until the input has the maximum length.
 pub(crate) fn lengthen(input: &mut Vec<u8>, chance: &mut Chance) {
     let at = chance.below(input.len());
     let end = at + 1 + chance.below((input.len().saturating_sub(at + 1)).min(256));

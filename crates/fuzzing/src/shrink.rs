@@ -1,14 +1,14 @@
-//! Makes an input smaller while it still does what it did.
+//! Shrinks a failing input.
 
 use std::time::Duration;
 
 use crate::measure::cpu_time;
 
-/// So many inputs are tried, at most, and for so long.
+/// Limits of one shrinking run.
 const TRIES_MAX: usize = 3000;
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The smallest input found that does it.
+/// Returns the smallest input found that still `fails`.
 pub(crate) fn shrink(input: &[u8], fails: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     let begun = cpu_time();
     let fails = |input: &[u8]| cpu_time().saturating_sub(begun) < TIME_MAX && fails(input);
@@ -29,7 +29,7 @@ pub(crate) fn shrink(input: &[u8], fails: impl Fn(&[u8]) -> bool) -> Vec<u8> {
         }
         piece /= 2;
     }
-    // What means nothing is to look as if it did.
+    // Zero the bytes that do not matter, so that the others stand out.
     for at in 0..smallest.len() {
         if tries >= TRIES_MAX || matches!(smallest[at], 0 | b'0') {
             continue;

@@ -3,7 +3,7 @@ use super::*;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// A length in a byte and as many more, again and again; an `x` in a part is one too many.
+/// Parses a sequence of parts with one-byte length prefixes. Panics on an `x` in a part.
 fn parts(mut input: &[u8]) -> bool {
     while let Some((length, rest)) = input.split_first() {
         let Some((part, rest)) = rest.split_at_checked(usize::from(*length)) else { return false };

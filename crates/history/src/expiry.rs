@@ -1,17 +1,17 @@
-//! Keys that live for a time: none goes before it, none is seen long after, none comes back.
+//! Checker for keys with a TTL: no key expires early, is visible long after its TTL, or reappears.
 
 use std::collections::BTreeMap;
 
 use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply, Tolerances};
 
-/// A pause of all replies that is longer than this counts as a time without a leader, in microseconds.
+/// A gap between successful replies that is longer than this, in microseconds, counts as time without a leader.
 const PAUSE_MIN: u64 = 100_000;
 
-/// When keys end that live for a time.
+/// Computes the earliest and the latest time at which a key may expire.
 pub(crate) struct ExpiryBounds {
     rules: Tolerances,
-    /// The end of each time without a reply, and how much such time there was until then.
+    /// For each gap without replies: its end, and the total length of gaps up to there.
     pauses: Vec<(u64, u64)>,
 }
 
@@ -32,20 +32,20 @@ impl ExpiryBounds {
         Self { rules: *rules, pauses }
     }
 
-    /// Until when a key is surely there that was set after `from`.
+    /// Returns the time until which a key that was set after `from` must exist.
     pub(crate) fn earliest(&self, from: u64, ttl_ms: u64) -> u64 {
         let ttl = ttl_ms * 1000;
         from + ttl - ttl / self.rules.drift
     }
 
-    /// From when on a key is surely gone that was set before `from`, as somebody sees it at `now`. Nobody ends it while
-    /// nobody leads.
+    /// Returns the time from which a key that was set before `from` must be gone, for a read at `now`. Keys do not
+    /// expire while there is no leader.
     pub(crate) fn latest(&self, from: u64, ttl_ms: u64, now: u64) -> u64 {
         let ttl = ttl_ms * 1000;
         let until = |time: u64| {
             let count = self.pauses.partition_point(|(end, _)| *end <= time);
             let over = count.checked_sub(1).map_or(0, |last| self.pauses[last].1);
-            // Of a pause that still lasts, what has passed.
+            // Include the elapsed part of a gap that is still open.
             self.pauses.get(count).map_or(over, |(end, sum)| sum.saturating_sub(end - time).max(over))
         };
         let paused = until(now.saturating_add(PAUSE_MIN)).saturating_sub(until(from));

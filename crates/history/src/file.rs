@@ -1,4 +1,4 @@
-//! Histories in files: JSON, a line for the head, then one for each fault and each operation.
+//! The history file format: JSON lines, with a header, then one line per fault and per operation.
 //!
 //! ```text
 //! {"quorate_history":1,"title":"…","servers":["127.0.0.1:7001"]}
@@ -6,7 +6,7 @@
 //! {"client":1,"connection":1,"server":0,"called":5,"action":{"key":{"key":"a","ask":"get"}},"outcome":{"answered":[9,null]}}
 //! ```
 //!
-//! A file whose last line is torn is read up to there: the recorder may have died.
+//! A torn last line is ignored, because the recorder may have crashed.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
@@ -32,14 +32,14 @@ struct FaultLine {
     fault: Fault,
 }
 
-/// Why a file is no history.
+/// Why a history file cannot be read.
 #[derive(Debug)]
 pub enum FileError {
-    /// It cannot be read.
+    /// An I/O error.
     Io(io::Error),
-    /// A line, counted from 1, is not what it should be.
+    /// The line with this number, counted from 1, is invalid.
     Line(usize, serde_json::Error),
-    /// It has no head, or one of a later version.
+    /// The header is missing, or has a later version.
     Header,
 }
 
@@ -64,7 +64,7 @@ impl From<io::Error> for FileError {
 /// Writes a history.
 ///
 /// # Errors
-/// Those of the writer.
+/// The writer fails.
 pub fn write(history: &History, mut out: impl Write) -> io::Result<()> {
     let head =
         Header { quorate_history: VERSION, title: history.title.clone(), servers: history.servers.clone() };
@@ -84,7 +84,7 @@ fn line(out: &mut impl Write, value: &impl Serialize) -> io::Result<()> {
 /// Reads a history.
 ///
 /// # Errors
-/// The file is none, or damaged anywhere but in its last line.
+/// The input is not a history file, or is corrupt anywhere but in its last line.
 pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
     let mut text = String::new();
     input.read_line(&mut text)?;
@@ -111,7 +111,7 @@ pub fn read(mut input: impl BufRead) -> Result<History, FileError> {
     Ok(history)
 }
 
-/// What all checkers take for granted.
+/// Rejects an operation that ends before it starts, which all checkers rely on.
 fn validate(operation: Operation) -> serde_json::Result<Operation> {
     if operation.returned() < operation.called {
         return Err(serde::de::Error::custom("the operation ends before it starts"));
@@ -148,7 +148,7 @@ mod tests {
         write(&history(), &mut bytes).expect("written");
         assert_eq!(read(&bytes[..]).expect("a history"), history());
 
-        // A recorder that died in its last line loses that alone.
+        // A torn last line loses only that operation.
         bytes.truncate(bytes.len() - 9);
         let mut shorter = history();
         shorter.operations.pop();

@@ -1,8 +1,8 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`.
+//! Fuzz entry points, for this crate's tests and for `fuzz/`.
 
 use crate::{Tolerances, check_history, read, write};
 
-/// The file of a history: what is read is the same after it was written again, and every checker judges it.
+/// Parses a history file. An accepted history must survive a round trip, and all checkers must handle it.
 pub fn history(bytes: &[u8]) -> bool {
     let Ok(history) = read(bytes) else { return false };
     let mut written = Vec::new();
@@ -22,7 +22,7 @@ mod tests {
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
 
-    /// An operation of each kind, one after the other.
+    /// Returns a sequential history with one operation of each kind.
     fn sample() -> History {
         let name = |name: &str| name.to_owned();
         let entry = || Reply::List(vec![Reply::List(vec![Reply::text("1-0"), Reply::text("v")])]);

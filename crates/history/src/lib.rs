@@ -1,19 +1,19 @@
-//! Histories of what clients asked a store and were answered, and the checkers that judge them.
+//! Client histories and their consistency checkers.
 //!
 //! ```text
-//! recorder ──► History ──► judge ──► Verdict: anomalies, each with the operations that show it
+//! recorder ──► History ──► check_history ──► Verdict: anomalies, each with the operations that prove it
 //!                 ▲▼
-//!        a file, a line an operation
+//!     a file, one operation per line
 //! ```
 //!
-//! It leaves to others how operations are sent and when faults happen. It needs no network, no clock and no chance, so
-//! simulations and live clusters are judged alike: the same history always gets the same verdict.
+//! The crate uses no network, clock or randomness. Simulations and live clusters are therefore checked alike, and a
+//! history always gets the same verdict.
 //!
-//! What all checkers assume of a history:
-//! - A call is noted before the request is sent, a reply after it has arrived, both on one clock.
-//! - An operation without an answer may take effect at any time after its call, or never.
-//! - An error reply says that the operation never takes effect.
-//! - Elements, messages and tokens are unique in the history.
+//! All checkers assume that:
+//! - A call is recorded before the request is sent, and a reply after it arrives, both by the same clock.
+//! - An operation without a reply may take effect at any time after its call, or never.
+//! - An error reply means that the operation never takes effect.
+//! - Elements, messages and tokens are unique within the history.
 
 mod expiry;
 mod file;
@@ -33,23 +33,23 @@ pub use file::{FileError, read, write};
 pub use operation::{Action, Fault, History, KeyOp, Operation, Outcome, Reply, Step};
 pub use verdict::{Anomaly, AnomalyKind, Undecided, Verdict};
 
-/// What is normal for the store that is judged.
+/// Timing tolerances of the store under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tolerances {
-    /// By how much the store's clock may run faster or slower than that of the history: a part in so many.
+    /// The store's clock may run faster or slower than the history's by one part in this many.
     pub drift: u64,
-    /// How long after its time a key may still be seen, in microseconds, while requests are answered.
+    /// How long a key may stay visible after its TTL while the store serves requests, in microseconds.
     pub late_micros: u64,
 }
 
 impl Default for Tolerances {
-    /// Quorate corrects its clock by a sixteenth; a busy machine is granted a second.
+    /// Quorate slews its clock by up to a sixteenth. One second allows for a busy machine.
     fn default() -> Self {
         Self { drift: 16, late_micros: 1_000_000 }
     }
 }
 
-/// Judges a history by all checkers.
+/// Runs all checkers on a history.
 pub fn check_history(history: &History, tolerances: &Tolerances) -> Verdict {
     let mut verdict = Verdict::of(history);
     let operations = &history.operations;

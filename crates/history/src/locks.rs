@@ -1,7 +1,7 @@
-//! Locks that end by themselves: never held by two, never taken from their holder, free again after their time.
+//! Checker for locks with a TTL: a lock has at most one holder, is never lost early, and is free after its TTL.
 //!
-//! A lock is surely held from the reply to the client that took it until its time is over, counted from the call, or until the
-//! holder begins to give it back.
+//! A lock is certainly held from the reply to the acquisition until its TTL, counted from the call, has elapsed, or
+//! until the holder calls release.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,11 +11,11 @@ use crate::{Action, Operation, Reply, Tolerances};
 
 #[derive(Default)]
 struct Lock<'a> {
-    /// In the order of their calls, with the times in milliseconds. Those without an answer too.
+    /// Successful or unanswered acquisitions in call order: index, token, and TTL in milliseconds.
     taken: Vec<(usize, &'a str, u64)>,
-    /// Attempts that found it held.
+    /// Attempts that found the lock held.
     failed: Vec<usize>,
-    /// By token, in the order of their calls.
+    /// Releases by token, in call order.
     released: HashMap<&'a str, Vec<usize>>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn check(operations: &[Operation], rules: &Tolerances, verdict: &mut 
     }
 }
 
-/// Nobody else gets it while somebody surely has it, and the holder can give it back.
+/// Checks that no other client acquires a lock while it is certainly held, and that the holder can release it.
 fn check_exclusion(
     operations: &[Operation],
     bounds: &ExpiryBounds,
@@ -73,7 +73,7 @@ fn check_exclusion(
         }
         if let Some(release) = release {
             let operation = &operations[release];
-            // Somebody else may have released it under the same token.
+            // Another release with the same token may have come first.
             let others = &lock.released[token][1..];
             let was_gone = operation.reply() == Some(&Reply::Integer(0))
                 && others.first().is_none_or(|other| operations[*other].called > operation.completed());
@@ -85,7 +85,7 @@ fn check_exclusion(
     }
 }
 
-/// A client that does not get it is told so because another may have it.
+/// Checks that an acquisition fails only if another client may hold the lock.
 fn check_availability(
     operations: &[Operation],
     bounds: &ExpiryBounds,
@@ -109,7 +109,7 @@ fn check_availability(
             attempt.called <= given_back.unwrap_or(u64::MAX).min(end)
         };
         let begun = lock.taken.partition_point(|(at, ..)| operations[*at].called <= attempt.completed());
-        // The last ones are the most likely.
+        // The latest acquisitions are the most likely holders.
         if !lock.taken[..begun].iter().rev().any(|taken| may_have(&taken)) {
             let last: Vec<usize> = lock.taken[..begun].last().map(|(at, ..)| *at).into_iter().collect();
             let text =

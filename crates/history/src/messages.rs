@@ -1,4 +1,4 @@
-//! Published messages: on one connection each arrives once, in the order of their publishers, without a gap.
+//! Checker for Pub/Sub: on one connection, each message arrives once, in publishing order, and without gaps.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,11 +8,11 @@ use crate::{Action, Operation, Reply};
 #[derive(Default)]
 struct Subscription {
     begun: Option<usize>,
-    /// In the order in which they arrived.
+    /// In order of arrival.
     received: Vec<usize>,
 }
 
-/// Messages, each with the operation that sent it and its place there.
+/// For each message, the operation that published it and its position within that operation.
 type Published<'a> = HashMap<&'a str, (usize, usize)>;
 
 pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
@@ -39,7 +39,7 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
     }
     let none = HashMap::new();
     for ((channel, _), mut subscription) in subscriptions {
-        // Those that arrive at the same time are in their order in the history.
+        // The sort is stable, so messages with equal arrival times keep their order in the history.
         subscription.received.sort_by_key(|at| operations[*at].called);
         check_subscription(
             operations,
@@ -59,9 +59,9 @@ fn check_subscription(
     verdict: &mut Verdict,
 ) {
     let mut arrived: HashMap<&str, usize> = HashMap::new();
-    // The last publisher that began, of those whose messages have arrived.
+    // The latest call among the publishes whose messages have arrived.
     let mut last: Option<(u64, usize)> = None;
-    // Of each publisher, the last of its messages that has arrived.
+    // For each publish, the position of its last message that has arrived.
     let mut positions: HashMap<usize, usize> = HashMap::new();
     for at in &subscription.received {
         let message = operations[*at].reply().and_then(Reply::as_text).unwrap_or_default();

@@ -1,207 +1,205 @@
-//! What a history is made of.
-//!
-//! Times are microseconds since the history began.
+//! The types that make up a history. Times are microseconds since the history began.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What clients asked and were answered, and what was done to the servers meanwhile.
+/// The clients' operations, and the faults that were injected meanwhile.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// What it is the history of, for people.
+    /// A human-readable description.
     pub title: String,
-    /// The names of the servers that [`Operation::server`] counts.
+    /// The server names, indexed by [`Operation::server`].
     pub servers: Vec<String>,
     /// In any order.
     pub operations: Vec<Operation>,
-    /// In the order of their beginnings.
+    /// In order of their start.
     pub faults: Vec<Fault>,
 }
 
-/// Something that was done to the servers.
+/// An injected fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// What it was, for people.
+    /// A human-readable description.
     pub name: String,
-    /// When it began.
+    /// The start time.
     pub from: u64,
-    /// When it was over.
+    /// The end time.
     pub to: u64,
-    /// Whether servers did not come back by themselves afterwards.
+    /// Whether the servers failed to recover afterwards.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lasting: bool,
 }
 
-/// One request, or one transaction, and what came of it.
+/// One request or transaction, and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Who asked. A client asks one thing after the other.
+    /// The client. Each client performs one operation at a time.
     pub client: u32,
-    /// On which connection; no two connections of a history have the same number.
+    /// The connection, unique within the history.
     pub connection: u32,
-    /// Which server was asked.
+    /// The server that received the request.
     pub server: u32,
-    /// When it was asked.
+    /// The time of the call.
     pub called: u64,
-    /// What was asked.
+    /// The request.
     pub action: Action,
-    /// What came of it.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
-/// What came of an operation.
+/// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// When the reply was there, and the reply.
+    /// The time of the reply, and the reply.
     Answered(u64, Reply),
-    /// When an error reply was there, and its text: the operation never takes effect.
+    /// The time and text of an error reply. The operation never takes effect.
     Refused(u64, String),
-    /// When the client gave up: the operation may take effect at any time, or never.
+    /// The time at which the client gave up. The operation may take effect at any time, or never.
     Unknown(u64),
 }
 
-/// A reply, as all versions of the protocol have it.
+/// A reply, independent of the protocol version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Reply {
-    /// Nothing.
+    /// A null.
     Nil,
-    /// A number.
+    /// An integer.
     Integer(i64),
     /// A string or a status, such as `OK`.
     Text(String),
-    /// Several.
+    /// An array.
     List(Vec<Reply>),
 }
 
-/// What was asked. Each group has its own checker, and a name is used by one group alone.
+/// A request. Each group of variants has its own checker, and no key name is shared between groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Something of one key that is independent of all others: linearizable.
+    /// An operation on one independent key. Must be linearizable.
     Key {
         /// The key.
         key: String,
-        /// What of it.
+        /// The operation.
         ask: KeyOp,
     },
-    /// Appends to and reads of lists, as one: strictly serialisable. The reply holds one for each step.
+    /// Atomic appends to and reads of lists. Must be strictly serialisable. The reply has one part per step.
     Transaction(Vec<Step>),
-    /// Elements put into a queue, first in, first out. The reply is of no interest.
+    /// Pushes elements to a FIFO queue. The reply is ignored.
     Push {
         /// The queue.
         queue: String,
-        /// In their order.
+        /// The elements, in order.
         elements: Vec<String>,
     },
-    /// The oldest element taken out of a queue; nothing if there is none.
+    /// Pops the oldest element of a queue. The reply is nil if the queue is empty.
     Pop {
         /// The queue.
         queue: String,
-        /// Whether it waits for one. What such a client was given goes back if nobody knows that the reply has arrived.
+        /// Whether the pop blocks. Its element is put back if the store cannot tell that the reply arrived.
         waits: bool,
     },
-    /// A value that lives for a time. Each key is set once.
+    /// Sets a key with a TTL. Each key is set once.
     Lend {
         /// The key.
         key: String,
-        /// Its time in milliseconds.
+        /// The TTL in milliseconds.
         ttl_ms: u64,
     },
-    /// Whether such a key is there: any text, or nothing.
+    /// Reads a key with a TTL. The reply is any string, or nil.
     Look {
         /// The key.
         key: String,
     },
-    /// A lock taken if nobody has it: `OK`, or nothing.
+    /// Acquires a lock if it is free. The reply is `OK`, or nil.
     Acquire {
         /// The lock.
         lock: String,
-        /// Who has it then.
+        /// The holder's token.
         token: String,
-        /// How long, in milliseconds.
+        /// The TTL in milliseconds.
         ttl_ms: u64,
     },
-    /// A lock given back, if it is still that of the token: 1, or 0.
+    /// Releases a lock if the token still holds it. The reply is 1, or 0.
     Release {
         /// The lock.
         lock: String,
-        /// Who had it.
+        /// The holder's token.
         token: String,
     },
-    /// An entry added to a stream. The reply is its id.
+    /// Adds an entry to a stream (`XADD`). The reply is its id.
     Add {
         /// The stream.
         stream: String,
-        /// What it holds.
+        /// The entry's value.
         value: String,
     },
-    /// New entries for a consumer of a group. The reply lists pairs of id and value.
+    /// Reads new entries in a consumer group (`XREADGROUP`). The reply lists pairs of id and value.
     Deliver {
         /// The stream.
         stream: String,
         /// The group.
         group: String,
-        /// Whether it waits for some, as `Pop` does.
+        /// Whether the read blocks, like a blocking `Pop`.
         waits: bool,
     },
-    /// Entries of others taken over. The reply is like that of `Deliver`.
+    /// Claims other consumers' entries (`XAUTOCLAIM`). The reply is like that of `Deliver`.
     Claim {
         /// The stream.
         stream: String,
         /// The group.
         group: String,
     },
-    /// An entry confirmed: 1, or 0.
+    /// Acknowledges an entry (`XACK`). The reply is 1, or 0.
     Confirm {
         /// The stream.
         stream: String,
         /// The group.
         group: String,
-        /// Its id.
+        /// The entry's id.
         id: String,
     },
-    /// The ids of all entries that the group has given out and nobody has confirmed.
+    /// Lists the ids of the group's delivered but unacknowledged entries (`XPENDING`).
     Pending {
         /// The stream.
         stream: String,
         /// The group.
         group: String,
     },
-    /// All entries of a stream: pairs of id and value.
+    /// Reads all entries of a stream (`XRANGE`), as pairs of id and value.
     Entries {
         /// The stream.
         stream: String,
     },
-    /// A message sent.
+    /// Publishes a message.
     Publish {
         /// The channel.
         channel: String,
         /// The message.
         message: String,
     },
-    /// Messages sent as one, in their order.
+    /// Publishes several messages in one transaction.
     Announce {
         /// The channel.
         channel: String,
-        /// In their order.
+        /// The messages, in order.
         messages: Vec<String>,
     },
-    /// A subscription that begins. It ends with its connection.
+    /// Subscribes to a channel until the connection closes.
     Subscribe {
         /// The channel.
         channel: String,
     },
-    /// A message that has arrived: called and answered when it did. The reply is the message.
+    /// The arrival of a message. The call and reply times are the arrival time, and the reply is the message.
     Receive {
         /// The channel.
         channel: String,
     },
 }
 
-/// What is asked of one key.
+/// An operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyOp {
@@ -211,7 +209,7 @@ pub enum KeyOp {
     Set(String),
     /// `GETSET`
     Swap(String),
-    /// Sets the second value if the key holds the first, or nothing if that is none: 1, or 0.
+    /// Compare-and-set: sets the second value if the key holds the first (`None`: is missing). The reply is 1, or 0.
     Compare(Option<String>, String),
     /// `INCRBY`
     Increment(i64),
@@ -231,9 +229,9 @@ pub enum KeyOp {
     DropField(String),
     /// `HINCRBY`
     IncrementField(String, i64),
-    /// `HGETALL`: fields and values in turn, in any order
+    /// `HGETALL`: alternating fields and values, in any order
     Fields,
-    /// `ZADD` of one member, whole scores
+    /// `ZADD` of one member, with an integer score
     Score(String, i64),
     /// `ZINCRBY`
     Raise(String, i64),
@@ -241,22 +239,22 @@ pub enum KeyOp {
     Unscore(String),
     /// `ZPOPMIN`: member and score, or an empty list
     PopLowest,
-    /// `ZRANGE … WITHSCORES` of all: members and scores in turn
+    /// `ZRANGE 0 -1 WITHSCORES`: alternating members and scores
     Ranking,
 }
 
-/// A part of a transaction.
+/// A step of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// An element put at the end of a list. The reply is of no interest.
+    /// Appends an element to a list. The reply is ignored.
     Append(String, String),
-    /// All elements of a list.
+    /// Reads all elements of a list.
     Read(String),
 }
 
 impl Operation {
-    /// When it was surely over: never, if its outcome is unknown.
+    /// Returns the time by which the operation had certainly completed: `u64::MAX` if its outcome is unknown.
     pub fn completed(&self) -> u64 {
         match &self.outcome {
             Outcome::Answered(at, _) | Outcome::Refused(at, _) => *at,
@@ -264,14 +262,14 @@ impl Operation {
         }
     }
 
-    /// When the client went on.
+    /// Returns the time at which the client got the reply or gave up.
     pub fn returned(&self) -> u64 {
         match &self.outcome {
             Outcome::Answered(at, _) | Outcome::Refused(at, _) | Outcome::Unknown(at) => *at,
         }
     }
 
-    /// The reply, if there was one and it was no error.
+    /// Returns the reply, if the operation succeeded.
     pub fn reply(&self) -> Option<&Reply> {
         match &self.outcome {
             Outcome::Answered(_, reply) => Some(reply),
@@ -279,19 +277,19 @@ impl Operation {
         }
     }
 
-    /// Whether an error reply said that it never takes effect.
+    /// Returns whether the operation got an error reply, and so never takes effect.
     pub fn is_rejected(&self) -> bool {
         matches!(self.outcome, Outcome::Refused(..))
     }
 }
 
 impl Reply {
-    /// A text.
+    /// Creates a string reply.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
     }
 
-    /// The text, if it is one.
+    /// Returns the string, if the reply is one.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
@@ -299,7 +297,7 @@ impl Reply {
         }
     }
 
-    /// The parts of a list; none of anything else.
+    /// Returns the elements of a list, or an empty slice for any other reply.
     pub fn parts(&self) -> &[Reply] {
         match self {
             Self::List(parts) => parts,
@@ -308,7 +306,7 @@ impl Reply {
     }
 }
 
-/// How much of a long reply people are shown.
+/// How many elements of a long list are displayed.
 const SHOWN_MAX: usize = 24;
 
 impl fmt::Display for Reply {

@@ -1,11 +1,11 @@
-//! Queues: each element is handed out once, none is lost, and none overtakes another.
+//! Checker for queues: each element is delivered once, none is lost, and none overtakes another.
 //!
-//! A pop without an answer may have taken one element. That is why one may be missing, or be late, for a store may put it
-//! back when it learns that the client has gone. So elements that are missing are held against pops without an answer that
-//! had begun by then, one each: what is left over is an anomaly.
+//! An unanswered pop may have taken one element. That element may be missing, or be late if the store puts it back
+//! after noticing that the client is gone. So each missing element is matched with one unanswered pop that had been
+//! called by then, and any element left over is an anomaly.
 //!
-//! What a pop has waited for may be taken back ([`crate::handed`]). Then it is handed out again, or late while that pop gets
-//! another one.
+//! The store may also take back the element of a blocking pop ([`crate::redelivery`]). The element is then delivered
+//! twice, or late while that pop gets another one.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,15 +15,15 @@ use crate::{Action, Operation, Outcome, Reply};
 
 #[derive(Default)]
 struct Queue<'a> {
-    /// Each element, with its push and its place there.
+    /// For each element, its push and its position within that push.
     pushed: HashMap<&'a str, (usize, usize)>,
-    /// Each element, with the pops that got it.
+    /// For each element, the pops that returned it.
     popped: HashMap<&'a str, Vec<usize>>,
-    /// Pops that found nothing.
+    /// Pops that found the queue empty.
     empty: Vec<usize>,
-    /// When pops began that got no answer.
+    /// The call times of unanswered pops.
     unanswered: Vec<u64>,
-    /// Pops that may have waited for so long that an element was taken back from them: when each was over, and began.
+    /// End and call times of blocking pops that lasted long enough for an element to be taken back from them.
     long: Vec<(u64, u64)>,
 }
 
@@ -97,9 +97,9 @@ fn check_deliveries(
     }
 }
 
-/// The earliest end among operations that began after a time.
+/// Finds the earliest completion among the operations that were called after a given time.
 struct EarliestCompletion {
-    /// When each began; when the first of it and all later ones was over, and which.
+    /// Sorted by call time: the call time, then the time and index of the first completion from this entry on.
     from: Vec<(u64, u64, usize)>,
 }
 
@@ -130,7 +130,7 @@ fn check_missing(operations: &[Operation], name: &str, queue: &Queue<'_>, verdic
     });
     let later = EarliestCompletion::new(got.collect());
 
-    // When each missing element was surely not there, and the pop that shows it.
+    // For each missing element: a time at which it was certainly absent, and the pop that proves it.
     let mut missing = Vec::new();
     for (element, (push, position)) in &queue.pushed {
         if operations[*push].reply().is_none() {

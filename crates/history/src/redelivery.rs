@@ -1,14 +1,14 @@
-//! What a client has waited for is its own only once the store knows that the reply was written. Until then the store may
-//! take it back: when that server dies, or is not heard of for a while.
+//! When redelivery is allowed. An element popped by a blocking command is a pending delivery until the store knows that
+//! the reply was written. Until then, the store may take it back if the client's node dies or is unreachable.
 
 use std::collections::HashMap;
 
 use crate::Operation;
 
-/// Nothing is taken back from a living server sooner than this after it was asked for, in microseconds.
+/// The minimum time from a call until the store may take its element back from a live node, in microseconds.
 pub(crate) const NODE_TIMEOUT_MIN: u64 = 2_000_000;
 
-/// Of each connection, when its replies were there, in order.
+/// The sorted times of successful replies, by connection.
 #[derive(Default)]
 pub(crate) struct ReplyTimes(HashMap<u32, Vec<u64>>);
 
@@ -22,7 +22,8 @@ impl ReplyTimes {
         Self(times)
     }
 
-    /// Whether what `first` has waited for and got may have been taken back, for `second` to get it.
+    /// Returns whether the element that the blocking call `first` received may have been taken back and given to
+    /// `second`.
     pub(crate) fn may_redeliver(&self, first: &Operation, second: &Operation) -> bool {
         let times = &self.0[&first.connection];
         let next = times.get(times.partition_point(|at| *at <= first.completed()));

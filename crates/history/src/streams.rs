@@ -1,5 +1,5 @@
-//! Streams with groups: every entry that was acknowledged stays, has a later id than those before it, and is given to a
-//! consumer of the group once, or is pending.
+//! Checker for streams with consumer groups. Every added entry persists, has a greater id than earlier entries, and is
+//! either delivered to the group once or pending.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,7 +7,7 @@ use crate::redelivery::ReplyTimes;
 use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply};
 
-/// A consumer that got no answer may hold entries for so long, in microseconds: until the store knows that it has gone.
+/// How long entries may be held for a consumer that got no reply, until the store notices it is gone. In microseconds.
 const PENDING_DELIVERY_MAX: u64 = 10_000_000;
 
 type Id = (u64, u64);
@@ -18,7 +18,7 @@ struct Group {
     claimed: Vec<usize>,
     acked: Vec<usize>,
     pending: Vec<usize>,
-    /// When the last consumer without an answer gave up.
+    /// The last time that a consumer gave up on an unanswered read.
     unanswered: u64,
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
                         group.unanswered = group.unanswered.max(operation.returned());
                         continue;
                     }
-                    // A client that confirms an entry has heard of it somehow.
+                    // Even an unanswered `XACK` shows that the client had received the entry.
                     Action::Confirm { .. } => &mut group.acked,
                     _ if !is_answered => continue,
                     Action::Deliver { .. } => &mut group.delivered,
@@ -77,7 +77,7 @@ fn id(text: &str) -> Option<Id> {
     Some((time.parse().ok()?, number.parse().ok()?))
 }
 
-/// The pairs of id and value in a reply.
+/// Returns the pairs of id and value in a reply.
 fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)> {
     let parts = operation.reply().map(Reply::parts).unwrap_or_default();
     parts.iter().filter_map(|pair| match pair.parts() {
@@ -86,7 +86,7 @@ fn pairs(operation: &Operation) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Who adds an entry after another one was acknowledged gets a later id.
+/// Checks that an entry added after another was acknowledged has a greater id.
 fn check_ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
     let mut added: Vec<(Id, usize)> = stream
         .added
@@ -111,7 +111,7 @@ fn check_ids(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict:
     }
 }
 
-/// A read of the stream shows all that was acknowledged, and nothing else.
+/// Checks that a read of the stream returns every acknowledged entry, and none that was not added.
 fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verdict: &mut Verdict) {
     for read in &stream.read {
         let seen: HashMap<&str, &str> = pairs(&operations[*read]).map(|(id, value)| (value, id)).collect();
@@ -142,7 +142,7 @@ fn check_entries(operations: &[Operation], name: &str, stream: &Stream<'_>, verd
     }
 }
 
-/// A new entry is given out once, unless the server cannot know that the first reply has arrived.
+/// Checks that an entry is delivered as new only once, unless the store cannot know that the first reply arrived.
 fn check_deliveries(
     operations: &[Operation],
     name: &str,
@@ -166,7 +166,7 @@ fn check_deliveries(
     }
 }
 
-/// What was confirmed is over.
+/// Checks that an entry is neither pending nor claimed after its `XACK`.
 fn check_acks(operations: &[Operation], name: &str, group: &Group, verdict: &mut Verdict) {
     let mut confirmed: HashMap<&str, usize> = HashMap::new();
     for at in &group.acked {
@@ -190,7 +190,7 @@ fn check_acks(operations: &[Operation], name: &str, group: &Group, verdict: &mut
     }
 }
 
-/// What was never given to anybody is pending, or still to be given out.
+/// Checks that an entry that no consumer received is pending, or still to be delivered.
 fn check_missing(
     operations: &[Operation],
     name: &str,
@@ -198,7 +198,7 @@ fn check_missing(
     group: &Group,
     verdict: &mut Verdict,
 ) {
-    // A list of what is pending, and after it somebody who found nothing new.
+    // This needs a list of pending entries, followed by a read that found nothing new.
     let empty = group.delivered.iter().filter(|at| pairs(&operations[**at]).next().is_none());
     let Some(empty) = empty.max_by_key(|at| operations[**at].called) else { return };
     let settled = |at: &&usize| {

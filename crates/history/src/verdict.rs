@@ -1,4 +1,4 @@
-//! What the checkers say.
+//! The result of checking a history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,83 +7,83 @@ use serde::{Deserialize, Serialize};
 
 use crate::{History, Outcome};
 
-/// Of each kind so many anomalies are described; all are counted.
+/// The number of anomalies of each kind that are described. All are counted.
 const DESCRIBED_MAX: usize = 10;
 
-/// What kind of fault of the store shows in an anomaly.
+/// The kind of an anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AnomalyKind {
-    /// No order of the operations on a key explains the replies: a stale read, a lost write, one done twice.
+    /// No order of a key's operations explains the replies: a stale read, or a lost or repeated write.
     NotLinearizable,
     /// A read that contradicts another, or that no order of appends explains.
     IncompatibleOrder,
-    /// The same element twice in a list.
+    /// A list contains the same element twice.
     Duplicate,
-    /// What nobody wrote was seen.
+    /// A value was read but never written.
     NeverWritten,
-    /// G1a: what was refused was seen.
+    /// G1a: a rejected write was read.
     AbortedRead,
-    /// G1b: a transaction was seen half done.
+    /// G1b: only part of a transaction's writes was read.
     IntermediateRead,
-    /// Transactions whose writes are in a circle.
+    /// A cycle of write-write dependencies.
     G0,
-    /// Transactions that saw each other's writes in a circle.
+    /// A cycle of write-write and write-read dependencies.
     G1c,
-    /// A circle with one read that misses a write: read skew, a lost update, a stale read.
+    /// A cycle with one anti-dependency: read skew, a lost update or a stale read.
     GSingle,
-    /// A circle with several reads that miss writes: write skew.
+    /// A cycle with several anti-dependencies: write skew.
     G2,
-    /// An element that was acknowledged, and that nobody got.
+    /// An acknowledged element was never delivered.
     Lost,
-    /// An element that was handed out twice.
+    /// An element was delivered twice.
     HandedOutTwice,
-    /// An element that was overtaken by a later one.
+    /// An element was overtaken by a later one.
     OutOfOrder,
-    /// A key gone before its time, or a lock that a second one got.
+    /// A key or a lock expired before its TTL.
     Early,
-    /// A key that was there long after its time, or again.
+    /// A key or a lock existed long after its TTL, or reappeared.
     Late,
-    /// A lock that two had at a time.
+    /// Two clients held a lock at the same time.
     HeldByTwo,
 }
 
-/// Something that no correct store answers.
+/// Behaviour that no correct store shows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anomaly {
-    /// Its kind.
+    /// The kind of anomaly.
     pub kind: AnomalyKind,
-    /// Which key, queue, stream or channel.
+    /// The key, queue, stream or channel concerned.
     pub about: String,
-    /// What is wrong, in a sentence.
+    /// A one-sentence description.
     pub text: String,
-    /// The operations that show it, by their place in the history, in the order of their calls.
+    /// The history indexes of the operations that prove it, in ascending order.
     pub operations: Vec<usize>,
 }
 
-/// A part of a history that took too long to judge.
+/// A key whose check exceeded the search limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undecided {
-    /// Which key.
+    /// The key.
     pub about: String,
-    /// How many operations on it.
+    /// The number of operations on it.
     pub operations: usize,
 }
 
-/// What the checkers say of a history.
+/// The result of checking a history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// How many operations were answered.
+    /// The number of successful operations.
     pub answered: usize,
-    /// How many were refused.
+    /// The number of rejected operations.
     pub refused: usize,
-    /// How many have an unknown outcome.
+    /// The number of operations of unknown outcome.
     pub unknown: usize,
-    /// How many anomalies there are of each kind.
+    /// The number of anomalies of each kind.
     pub counts: BTreeMap<AnomalyKind, usize>,
-    /// The first of each kind.
+    /// The first few anomalies of each kind.
     pub anomalies: Vec<Anomaly>,
-    /// What could not be judged.
+    /// The keys that could not be checked.
     pub undecided: Vec<Undecided>,
 }
 
@@ -100,12 +100,12 @@ impl Verdict {
         verdict
     }
 
-    /// Whether no anomaly was found.
+    /// Returns whether no anomaly was found.
     pub fn is_valid(&self) -> bool {
         self.counts.is_empty()
     }
 
-    /// Whether another one of this kind would be described.
+    /// Returns whether the next anomaly of this kind would be described.
     pub(crate) fn describes(&self, kind: AnomalyKind) -> bool {
         self.counts.get(&kind).is_none_or(|count| *count < DESCRIBED_MAX)
     }
@@ -126,7 +126,7 @@ impl Verdict {
         *self.counts.entry(kind).or_default() += 1;
     }
 
-    /// The verdict for people, with the operations behind each anomaly.
+    /// Returns a human-readable report, with the operations of each anomaly.
     pub fn describe(&self, history: &History) -> String {
         let mut text = self.to_string();
         for anomaly in &self.anomalies {

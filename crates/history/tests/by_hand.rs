@@ -1,10 +1,10 @@
-//! Histories written by hand: what is right passes, and of what is wrong the verdict names the operations that show it.
+//! Small fixed histories: valid ones pass, and the verdict of an invalid one names the operations that prove it.
 
 use quorate_history::{
     Action, AnomalyKind, History, KeyOp, Operation, Outcome, Reply, Step, Tolerances, check_history,
 };
 
-/// A history of operations that need a client each.
+/// Builds a history in which each operation has its own client.
 fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
     let each = |(at, (called, action, outcome))| Operation {
         client: at as u32,
@@ -17,7 +17,7 @@ fn history(operations: Vec<(u64, Action, Outcome)>) -> History {
     History { operations: operations.into_iter().enumerate().map(each).collect(), ..History::default() }
 }
 
-/// Checks what is found, and which operations show it.
+/// Asserts the kinds of the anomalies and their operations.
 fn check(what: &str, operations: Vec<(u64, Action, Outcome)>, expected: &[(AnomalyKind, &[usize])]) {
     let history = history(operations);
     let verdict = check_history(&history, &Tolerances::default());
@@ -64,13 +64,13 @@ fn keys_are_linearizable() {
     check("increments without an answer", unknown, &[]);
     let once = vec![increment(1, 0, 0), increment(3, 4, 3)];
     check("one without an answer that counts twice", once, &[(wrong, &[1])]);
-    // Only the write without an answer explains why the comparison fails.
+    // Only the unanswered write explains why the comparison fails.
     let compare = |old: &str, done| KeyOp::Compare(Some(old.into()), format!("{done}"));
     let compared = vec![set(1, 2, "a"), set(3, 0, "b"), key(5, 6, compare("a", 0), Reply::Integer(0))];
     check("a comparison", compared, &[]);
 }
 
-/// Transactions in a line each: `a1` appends, `a?12` has read 1 and 2.
+/// Parses a transaction: `a1` appends 1 to list `a`, and `a?12` is a read of `a` that returned 1 and 2.
 fn transaction(called: u64, over: u64, steps: &str) -> (u64, Action, Outcome) {
     let (mut parsed, mut replies) = (Vec::new(), Vec::new());
     for step in steps.split_whitespace() {
@@ -94,7 +94,7 @@ fn transaction(called: u64, over: u64, steps: &str) -> (u64, Action, Outcome) {
     (called, Action::Transaction(parsed), outcome)
 }
 
-/// What it is, the transactions, and what is found.
+/// A description, the transactions, and the expected anomalies.
 type Case = (&'static str, &'static [(u64, u64, &'static str)], &'static [(AnomalyKind, &'static [usize])]);
 
 #[test]
@@ -148,7 +148,7 @@ fn push(called: u64, elements: &str) -> (u64, Action, Outcome) {
     (called, Action::Push { queue: "q".into(), elements }, Outcome::Answered(called + 1, Reply::Integer(1)))
 }
 
-/// A pop that waits; `-` found nothing, `?` got no answer.
+/// A blocking pop. `-` found nothing, and `?` got no reply.
 fn pop(called: u64, element: &str) -> (u64, Action, Outcome) {
     let outcome = match element {
         "-" => Outcome::Answered(called + 1, Reply::Nil),
@@ -180,7 +180,7 @@ fn queues_deliver_each_element_once() {
     check("nobody pushed it", vec![pop(3, "a")], &[(AnomalyKind::NeverWritten, &[0])]);
     check("twice, and the first reply may have been lost", vec![push(1, "a"), pop(3, "a"), pop(5, "a")], &[]);
 
-    // The first client has asked again on the same connection, so the server knows that it got the element.
+    // The first client got another reply on the same connection, so the server knows that the element arrived.
     let mut twice = history(vec![push(1, "a"), pop(3, "a"), pop(5, "a"), pop(7, "-")]);
     twice.operations[3].connection = 1;
     let verdict = check_history(&twice, &Tolerances::default());
@@ -261,7 +261,7 @@ fn locks_and_keys_respect_their_ttl() {
         &[(AnomalyKind::Late, &[0, 1, 2])],
     );
     let mut late = vec![set_with_ttl(1)];
-    // Somebody is answered all the time, so there is a leader.
+    // Requests succeed throughout, so there is a leader.
     late.extend((0..40).map(|i| get(50 * ms * i + 1, 50 * ms * i + 2, "")));
     late.push(read(1900, true));
     check("there long after", late, &[(AnomalyKind::Late, &[0, 41])]);

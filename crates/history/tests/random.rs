@@ -1,4 +1,4 @@
-//! Random histories: those of a right store always pass, and each fault put into it is found.
+//! Random histories: those of a correct store always pass, and every injected bug is found.
 
 mod simulated;
 
@@ -57,7 +57,7 @@ fn every_injected_bug_is_found() {
     }
 }
 
-/// How long it takes: `cargo test --release -p quorate-history -- --ignored --nocapture`.
+/// Measures the checkers' speed: `cargo test --release -p quorate-history -- --ignored --nocapture`.
 #[test]
 #[ignore = "a measurement"]
 fn long_history_is_checked_in_seconds() {

@@ -1,50 +1,50 @@
-//! When a key was last used, or how often: what eviction goes by, and OBJECT IDLETIME and FREQ tell.
+//! LRU and LFU access tracking, for eviction, `OBJECT IDLETIME` and `OBJECT FREQ`.
 //!
-//! Each entry has 32 bits for it, which are a part of the replicated state. They hold a time or a
-//! frequency, as the eviction policy wants it; after a change of policy they are read as the other, as in
-//! Redis, until keys have been used again.
+//! Each entry has a 32-bit access field, which is part of the replicated state. It holds a time or a frequency,
+//! depending on the eviction policy. As in Redis, a policy change reinterprets the old bits until the key is accessed
+//! again.
 //!
 //! ```text
-//! time      := seconds of agreed time since the Unix epoch, modulo 2^32
-//! frequency := 0 (8 bits)  minutes of agreed time, modulo 2^16  counter (8 bits)
+//! time      := seconds of cluster time since the Unix epoch, modulo 2^32
+//! frequency := 0 (8 bits)  minutes of cluster time, modulo 2^16  counter (8 bits)
 //! ```
 //!
-//! The counter is logarithmic: each use raises it with a chance that shrinks as it grows, and it sinks by
-//! one for each period in which the key was not used. What stands for chance comes from the caller.
+//! The counter is logarithmic: an access increments it with a probability that falls as the counter grows. It decays by
+//! one for each idle period. The caller supplies the random number.
 
 use crate::Millis;
 
-/// How uses are noted from now on, and read.
+/// The current time and the mode in which key accesses are recorded and interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessClock {
-    /// By time, in seconds.
+    /// LRU: the time in seconds.
     Time(u32),
-    /// By frequency.
+    /// LFU.
     Frequency {
-        /// The time.
+        /// The time in minutes.
         minutes: u16,
-        /// The larger, the more uses it takes to raise a counter (`lfu-log-factor`).
+        /// The larger it is, the more accesses it takes to increment a counter (`lfu-log-factor`).
         log_factor: u32,
-        /// Minutes after which an unused counter sinks by one; 0: never (`lfu-decay-time`).
+        /// Idle minutes after which a counter decays by one; 0 disables decay (`lfu-decay-time`).
         decay_minutes: u32,
     },
 }
 
-/// The counter of a new key, so that it is not the first to go.
+/// The counter of a new key, so that it is not evicted first.
 const INITIAL_COUNTER: u8 = 5;
 
 impl AccessClock {
-    /// Notes times.
+    /// Returns an LRU clock.
     pub fn time(now: Millis) -> AccessClock {
         AccessClock::Time(seconds(now))
     }
 
-    /// Notes frequencies.
+    /// Returns an LFU clock.
     pub fn frequency(now: Millis, log_factor: u32, decay_minutes: u32) -> AccessClock {
         AccessClock::Frequency { minutes: (seconds(now) / 60) as u16, log_factor, decay_minutes }
     }
 
-    /// What is noted for a new key.
+    /// Returns the access field of a new key.
     pub(crate) fn initial(self) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
@@ -52,7 +52,7 @@ impl AccessClock {
         }
     }
 
-    /// What is noted for a key that is used once more; `chance` is any number that is as good as random.
+    /// Returns the access field after one more access. `random` is a pseudo-random number.
     pub(crate) fn after_access(self, before: u32, random: u64) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
@@ -65,7 +65,7 @@ impl AccessClock {
         }
     }
 
-    /// What stands for a key that was not used for this long (RESTORE IDLETIME).
+    /// Returns the access field of a key with this idle time (RESTORE IDLETIME).
     pub fn idle_for(self, idle_seconds: u32) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds.wrapping_sub(idle_seconds),
@@ -73,7 +73,7 @@ impl AccessClock {
         }
     }
 
-    /// What stands for a key with this counter (RESTORE FREQ).
+    /// Returns the access field of a key with this counter (RESTORE FREQ).
     pub fn with_counter(self, counter: u8) -> u32 {
         match self {
             AccessClock::Time(seconds) => seconds,
@@ -84,7 +84,7 @@ impl AccessClock {
     /// Seconds since a key was used (OBJECT IDLETIME).
     pub fn idle_seconds(self, accessed: u32) -> u32 {
         match self {
-            // A clock that a snapshot has left behind is no reason for an idle time of a century.
+            // An access time ahead of the clock, as after a snapshot, must not wrap around to a huge idle time.
             AccessClock::Time(seconds) => {
                 let idle = seconds.wrapping_sub(accessed);
                 if idle > u32::MAX / 2 { 0 } else { idle }
@@ -93,7 +93,7 @@ impl AccessClock {
         }
     }
 
-    /// The counter of a key by now (OBJECT FREQ).
+    /// Returns a key's counter after decay (OBJECT FREQ).
     pub fn counter(self, accessed: u32) -> u8 {
         let AccessClock::Frequency { minutes, decay_minutes, .. } = self else { return INITIAL_COUNTER };
         let elapsed = u32::from(minutes.wrapping_sub((accessed >> 8) as u16));
@@ -101,7 +101,7 @@ impl AccessClock {
         (accessed as u8).saturating_sub(u8::try_from(periods).unwrap_or(u8::MAX))
     }
 
-    /// Whether it makes a difference to note another use of a key now.
+    /// Whether recording another access now could change the access field.
     pub fn needs_update(self, accessed: u32) -> bool {
         match self {
             AccessClock::Time(seconds) => accessed != seconds,
@@ -109,7 +109,7 @@ impl AccessClock {
         }
     }
 
-    /// How willingly a key is given up: the larger, the sooner.
+    /// Returns the eviction score: keys with a larger one are evicted first.
     pub fn staleness(self, accessed: u32) -> u32 {
         match self {
             AccessClock::Time(_) => self.idle_seconds(accessed),

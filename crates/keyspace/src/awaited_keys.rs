@@ -1,10 +1,8 @@
-//! Keys that somebody waits for, and which of them have changed.
+//! Keys that clients are blocked on, and which of them have changed (Redis' blocking keys and ready keys).
 //!
-//! For: telling those who wait for a key (a list to pop from, a stream to read) that it is worth looking again, whatever
-//! it was that changed the key. Leaves to others: who waits, and what for (`quorate-commands`).
-//! Invariants: without anybody who waits a change costs one comparison; a change is noted once, in the order in which
-//! keys first changed, so that it is the same on every node. A key that is noted may turn out to be of no use to those
-//! who wait; a change that is of use is never left out.
+//! Any change to such a key marks it, so that `quorate-commands` retries the blocked requests. Without blocked clients,
+//! a change costs one comparison. Each key is reported once, in order of first change, so the order is the same on
+//! every node. False positives are possible; a change that could unblock a client is never missed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +16,9 @@ pub(crate) struct AwaitedKeys {
 
 #[derive(Debug)]
 struct KeyState {
-    /// How many wait.
+    /// The number of blocked clients.
     count: usize,
-    /// The key is among the changed.
+    /// Whether the key is in `changed`.
     is_changed: bool,
 }
 
@@ -44,7 +42,7 @@ impl AwaitedKeys {
         }
     }
 
-    /// A key was changed, set or removed.
+    /// Records that a key was changed, set or removed.
     #[inline]
     pub(crate) fn mark_changed(&mut self, key: &[u8]) {
         if !self.keys.is_empty() {
@@ -60,7 +58,7 @@ impl AwaitedKeys {
         }
     }
 
-    /// Every key may have changed.
+    /// Records that every key may have changed.
     pub(crate) fn mark_all_changed(&mut self) {
         for (key, waits) in &mut self.keys {
             if !std::mem::replace(&mut waits.is_changed, true) {
@@ -69,7 +67,6 @@ impl AwaitedKeys {
         }
     }
 
-    /// How many keys somebody waits for.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
@@ -82,7 +79,7 @@ impl AwaitedKeys {
         self.changed.len()
     }
 
-    /// Forgets the changes that were noted after the first `len`.
+    /// Discards all recorded changes but the first `len`.
     pub(crate) fn truncate_changed(&mut self, len: usize) {
         for key in self.changed.drain(len..) {
             if let Some(waits) = self.keys.get_mut(&key) {
@@ -94,7 +91,7 @@ impl AwaitedKeys {
     pub(crate) fn take_changed(&mut self) -> Vec<Arc<[u8]>> {
         let changed = std::mem::take(&mut self.changed);
         for key in &changed {
-            // Those who waited may have gone since.
+            // The key's blocked clients may have left since.
             if let Some(waits) = self.keys.get_mut(key) {
                 waits.is_changed = false;
             }

@@ -1,8 +1,8 @@
-//! Immutable bytes, the short ones in place: a key, a field, a short string.
+//! Immutable byte strings with small-string optimisation, for keys, fields and short values.
 //!
-//! Up to 23 bytes live inside the value itself. Up to [`UNSHARED_BYTES_MAX`] are an allocation of their own, which a
-//! clone copies: the counts of references would take 16 bytes more of each, and a bucket of keys is copied for a
-//! snapshot once, at a few microseconds. More are shared, the longest as a buffer that can grow in place.
+//! Up to 23 bytes are stored inline. Up to [`UNSHARED_BYTES_MAX`] are boxed and copied on clone: reference counts would
+//! add 16 bytes to each, whereas a bucket is copied only once per snapshot, in a few microseconds. Longer strings are
+//! reference-counted, and the longest use a buffer that can grow in place.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -17,10 +17,9 @@ pub struct Blob(Repr);
 
 /// Bytes kept inside the blob itself.
 const INLINE_BYTES_MAX: usize = 23;
-/// The longest bytes of which a clone is a copy, here and in small values: so the copy of a bucket of 64 pairs stays
-/// a matter of microseconds.
+/// The most bytes that a clone copies, here and in small values. Copying a bucket of 64 pairs then takes microseconds.
 pub(crate) const UNSHARED_BYTES_MAX: usize = 256;
-/// The longest bytes beside their counts; of longer ones the first change in place must not copy them.
+/// The most bytes stored in an `Arc<[u8]>`. Longer ones use a `Vec`, so that the first in-place change needs no copy.
 const SHARED_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Clone)]
@@ -34,7 +33,7 @@ enum Repr {
 // A larger blob makes every entry of every map larger.
 const _: () = assert!(size_of::<Blob>() == 24 && size_of::<Option<Blob>>() == 24);
 
-/// 0 to 23 as an enum: the 232 values that a byte has left are where the compiler keeps the tag.
+/// The lengths 0 to 23 as an enum, so that the compiler can store the tag of `Repr` in the byte's other 232 values.
 #[derive(Clone, Copy)]
 #[rustfmt::skip]
 #[repr(u8)]
@@ -54,7 +53,7 @@ impl InlineLen {
     };
 }
 
-/// Where bytes of a length are kept.
+/// The representation that a length selects.
 enum StorageClass {
     Inline,
     Boxed,
@@ -77,7 +76,7 @@ impl StorageClass {
 }
 
 impl Blob {
-    /// No bytes.
+    /// The empty byte string.
     pub const EMPTY: Blob = Blob(Repr::Inline { len: InlineLen::L0, data: [0; INLINE_BYTES_MAX] });
 
     /// A copy of these bytes.
@@ -90,7 +89,7 @@ impl Blob {
         }
     }
 
-    /// A copy of these bytes that its clones share, for what is kept in two places.
+    /// Copies these bytes into a blob whose clones share them, for data that is stored in two places.
     pub(crate) fn shared(bytes: &[u8]) -> Blob {
         match StorageClass::of(bytes.len()) {
             StorageClass::Inline => Blob::inline(bytes),
@@ -114,7 +113,7 @@ impl Blob {
         }
     }
 
-    /// The bytes as a growable buffer, without a copy where they are long and not shared.
+    /// Converts the blob into a growable buffer. Large, unshared bytes are not copied.
     pub(crate) fn into_buffer(self) -> Arc<Vec<u8>> {
         match self.0 {
             Repr::Large(bytes) => bytes,
@@ -123,7 +122,7 @@ impl Blob {
         }
     }
 
-    /// Bytes of heap behind a blob of this length: a function of content, for accounting.
+    /// Returns the heap size of a blob of this length, for memory accounting.
     pub(crate) fn heap_bytes(len: usize) -> usize {
         match StorageClass::of(len) {
             StorageClass::Inline => 0,
@@ -133,7 +132,7 @@ impl Blob {
         }
     }
 
-    /// As [`Blob::heap_bytes`], of one that was made to be shared.
+    /// Like [`Blob::heap_bytes`], for a blob created by `shared`.
     pub(crate) fn shared_heap_bytes(len: usize) -> usize {
         match StorageClass::of(len) {
             StorageClass::Inline => 0,
@@ -142,7 +141,7 @@ impl Blob {
     }
 }
 
-/// The counts of references in front of shared bytes.
+/// The size of an `Arc`'s reference counts.
 const REFCOUNT_BYTES: usize = 16;
 
 impl Default for Blob {
@@ -172,7 +171,7 @@ impl From<&[u8]> for Blob {
 }
 
 impl From<Vec<u8>> for Blob {
-    /// Keeps the vector's allocation where it is the right one.
+    /// Reuses the vector's allocation if the representation allows it.
     fn from(mut bytes: Vec<u8>) -> Blob {
         match StorageClass::of(bytes.len()) {
             StorageClass::Inline => Blob::inline(&bytes),

@@ -1,21 +1,21 @@
-//! Which keys a stretch of the log has changed, where this node wants to know.
+//! Node-local records of changed keys, for client-side caching (`CLIENT TRACKING`) and for the Redis replica feed.
 //!
-//! For: clients that keep what they read, and replicas that follow. Leaves to others: telling them. Invariants: nothing of it is in a snapshot or
-//! in what a reply follows from; off, it costs a look at a flag for each change.
+//! The records are not part of snapshots, and no reply depends on them. While disabled, they cost a flag check per
+//! change.
 
-/// Keys that are noted one by one; of more, only that there were many.
+/// The most keys that tracking records individually. Beyond that, all keys count as changed.
 const KEYS_MAX: usize = 4096;
 
-/// What has changed since somebody last asked.
+/// The keys that have changed since the changes were last taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Any key may have changed.
     pub all: bool,
-    /// These have, otherwise; some may stand here more than once.
+    /// The changed keys, unless `all` is set. May contain duplicates.
     pub keys: Vec<Box<[u8]>>,
 }
 
-/// The notes of one database, for two who want to know, each in its own time.
+/// The changed keys of one database. Tracking and the replica feed take theirs independently.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedKeys {
     is_tracking: bool,
@@ -24,7 +24,7 @@ pub(crate) struct ChangedKeys {
     feed: Changes,
 }
 
-/// The notes of a [`ChangedKeys`] from before a journal began.
+/// The records of a [`ChangedKeys`] from before a journal began.
 #[derive(Debug)]
 pub(crate) struct SavedChanges {
     tracked: Changes,
@@ -52,13 +52,13 @@ impl Changes {
 }
 
 impl ChangedKeys {
-    /// Begins to note changes, or ends it and forgets what was noted.
+    /// Enables or disables recording for tracking, and clears its records.
     pub(crate) fn set_tracking(&mut self, on: bool) {
         self.is_tracking = on;
         self.tracked = Changes::default();
     }
 
-    /// As [`ChangedKeys::set`], for those who follow.
+    /// Like [`ChangedKeys::set_tracking`], for the replica feed.
     pub(crate) fn set_feeding(&mut self, on: bool) {
         self.is_feeding = on;
         self.feed = Changes::default();
@@ -70,7 +70,7 @@ impl ChangedKeys {
             self.tracked.keys.push(key.into());
             self.tracked.enforce_limit();
         }
-        // Taken after every entry, so that the entry bounds it.
+        // Needs no limit: the feed's changes are taken after every entry.
         if self.is_feeding && !self.feed.all {
             self.feed.keys.push(key.into());
         }
@@ -86,17 +86,17 @@ impl ChangedKeys {
         }
     }
 
-    /// Takes all notes out, so that later ones can be discarded by themselves.
+    /// Takes all records out, so that later ones can be discarded separately.
     pub(crate) fn save(&mut self) -> SavedChanges {
         SavedChanges { tracked: self.take_tracked(), feed: self.take_feed() }
     }
 
-    /// Puts earlier notes back in place of the present ones.
+    /// Replaces the current records with earlier ones.
     pub(crate) fn restore(&mut self, earlier: SavedChanges) {
         (self.tracked, self.feed) = (earlier.tracked, earlier.feed);
     }
 
-    /// Puts earlier notes back in front of the present ones.
+    /// Puts earlier records in front of the current ones.
     pub(crate) fn prepend(&mut self, earlier: SavedChanges) {
         let SavedChanges { tracked: changes, feed: mut followed } = self.save();
         self.restore(earlier);
@@ -125,7 +125,7 @@ mod tests {
     fn feed_changes_are_separate_and_per_database() {
         let mut keyspace = Keyspace::new(Seed([1; 16]));
         let (db, now, version) = (DbIndex::ZERO, Millis(10), Version(1));
-        let other = DbIndex::new(3).expect("there is");
+        let other = DbIndex::new(3).expect("a valid index");
         keyspace.feed_changes(true);
         keyspace.db_mut(db).set(b"a", Value::integer(1), None, version);
         keyspace.db_mut(other).set(b"b", Value::integer(1), None, version);
@@ -182,6 +182,6 @@ mod tests {
         };
         let many = change(true, &many);
         assert!(many.all && many.keys.is_empty());
-        assert!(change(true, &|all| all.swap(db, DbIndex::new(1).expect("there is"), now, version)).all);
+        assert!(change(true, &|all| all.swap(db, DbIndex::new(1).expect("a valid index"), now, version)).all);
     }
 }

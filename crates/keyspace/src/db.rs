@@ -1,12 +1,12 @@
 //! One database: keys with values, expiries and versions.
 //!
-//! A hash whose fields expire is in an index of its own, by the first of them. Such a field goes as a key does: it is there
-//! for no look-up that names a later time ([`crate::HashValue::at`]), and stored until a write finds it or
-//! [`crate::Keyspace::expire_fields`] reaches it.
+//! Lookups take `now`. A key whose expiry is not after `now` is invisible, but stays stored and counted until a write
+//! finds it or [`crate::Keyspace::remove_expired_keys`] reaches it. Both happen at apply, so every node stores the same
+//! keys.
 //!
-//! Look-ups take `now`: a key whose expiry is not after it does not exist, though it is still
-//! stored and counted until a write finds it or [`crate::Keyspace::remove_expired_keys`] reaches it.
-//! Both happen at apply, so that what is stored is the same on every node.
+//! Hash fields expire in the same way: [`crate::HashValue::at`] hides them, and a write or
+//! [`crate::Keyspace::remove_expired_fields`] removes them. A separate index orders hashes by their earliest field
+//! expiry.
 
 mod entry_mut;
 mod journal;
@@ -38,10 +38,10 @@ pub struct Db {
     pub(crate) map: Keys,
     /// Every key with an expiry, in order of expiry. Derived from `map`, so snapshots leave it out.
     expiries: CowTree<(Millis, Blob)>,
-    /// Every hash of which a field expires, in order of the first such expiry. Derived from `map` as well.
+    /// Every hash with expiring fields, ordered by its earliest field expiry. Also derived from `map`.
     field_expiries: CowTree<(Millis, Blob)>,
     pub(crate) removals: Removals,
-    /// Keys that clients wait for. Derived from those who wait, so snapshots leave it out.
+    /// The keys that clients are blocked on. Derived from the blocked clients, so snapshots leave it out.
     awaited_keys: AwaitedKeys,
     /// Sum of the entries' accounted bytes.
     accounted_bytes: usize,
@@ -74,7 +74,7 @@ impl Db {
         self.access = clock;
     }
 
-    /// How uses of keys are noted and read.
+    /// Returns the clock for LRU or LFU access tracking.
     pub fn access_clock(&self) -> AccessClock {
         self.access
     }
@@ -84,7 +84,7 @@ impl Db {
         self.map.get(key).filter(|entry| !entry.is_expired(now))
     }
 
-    /// The entry of a key that is stored, whether expired or not.
+    /// Returns the stored entry of a key, even if it has expired.
     pub fn stored(&self, key: &[u8]) -> Option<&Entry> {
         self.map.get(key)
     }
@@ -94,7 +94,7 @@ impl Db {
         self.get(key, now).is_some()
     }
 
-    /// The entry of a key for changes, stamped with `version`. An expired key is removed instead.
+    /// Returns a key's entry for writing, and sets its version. An expired key is removed instead.
     pub fn get_mut<'a>(&'a mut self, key: &'a [u8], now: Millis, version: Version) -> Option<EntryMut<'a>> {
         self.get_mut_within(key, Scope::Value, now, version)
     }
@@ -111,7 +111,7 @@ impl Db {
         self.entry_mut(key, scope, now, version)
     }
 
-    /// As [`Db::get_mut`], for a change that nobody who waits for the key could be waiting for.
+    /// Like [`Db::get_mut`], for a change that cannot unblock a client.
     pub fn get_mut_without_wakeup<'a>(
         &'a mut self,
         key: &'a [u8],
@@ -151,8 +151,7 @@ impl Db {
         })
     }
 
-    /// Sets a key whole, with its expiry or without; returns the entry that was stored, which may
-    /// have been expired.
+    /// Sets a key's value and expiry. Returns the previous entry, which may have expired.
     pub fn set(
         &mut self,
         key: &[u8],
@@ -162,7 +161,7 @@ impl Db {
     ) -> Option<Entry> {
         let hash = self.map.seed().hash(key);
         let accessed = match (self.access, self.map.get_hashed(hash, key)) {
-            // What takes the place of a value goes on with its frequency.
+            // An overwritten key keeps its LFU counter.
             (AccessClock::Frequency { .. }, Some((_, old))) => {
                 self.access.after_access(old.accessed(), pseudo_random(hash, version))
             }
@@ -196,8 +195,8 @@ impl Db {
         old
     }
 
-    /// Notes a use of a key; whether it exists at `now`. The key does not count as changed. `version` stands
-    /// for chance.
+    /// Records an access to a key, without counting as a change. Returns whether the key exists at `now`. `version`
+    /// seeds the LFU increment.
     pub fn touch(&mut self, key: &[u8], now: Millis, version: Version) -> bool {
         let hash = self.map.seed().hash(key);
         let Some((_, entry)) = self.map.get_hashed(hash, key).filter(|(_, entry)| !entry.is_expired(now))
@@ -205,7 +204,7 @@ impl Db {
             return false;
         };
         let accessed = self.access.after_access(entry.accessed(), pseudo_random(hash, version));
-        // Most uses follow another within the clock's unit; a change would copy what a snapshot shares.
+        // Most accesses leave the field unchanged, and a write would copy nodes that a snapshot shares.
         if accessed != entry.accessed() {
             self.save(hash, key, Scope::Metadata);
             self.map.get_mut_hashed(hash, key).expect("the key was just found").set_accessed(accessed);
@@ -213,8 +212,8 @@ impl Db {
         true
     }
 
-    /// Removes a key; returns its entry where it existed at `now`. A value that is slow to free is
-    /// kept for [`crate::Keyspace::take_garbage`] as well.
+    /// Removes a key, and returns its entry if it existed at `now`. A value that is slow to free is also kept for
+    /// [`crate::Keyspace::take_garbage`].
     pub fn remove(&mut self, key: &[u8], now: Millis, version: Version) -> Option<Entry> {
         let entry = self.take(key, now, version)?;
         self.defer_free(entry.value());
@@ -233,8 +232,8 @@ impl Db {
         Some(entry)
     }
 
-    /// Removes the key where it is stored but expired at `now`; whether it was. Commands that emit
-    /// `expired` events call it before their change.
+    /// Removes the key if it is stored but expired, and returns whether it was. Commands that emit `expired` events
+    /// call this before their change.
     pub fn remove_expired(&mut self, key: &[u8], now: Millis) -> bool {
         self.remove_if_expired(self.map.seed().hash(key), key, now)
     }
@@ -248,13 +247,13 @@ impl Db {
         true
     }
 
-    /// When a key that exists at `now` expires: the outer `None` where there is no key.
+    /// Returns a key's expiry. The outer `None` means that the key does not exist at `now`.
     pub fn expires(&self, key: &[u8], now: Millis) -> Option<Option<Millis>> {
         self.get(key, now).map(Entry::expires)
     }
 
-    /// Gives a key another expiry, or none; false where the key does not exist at `now`. An expiry
-    /// in the past is the caller's to turn into a removal.
+    /// Sets or clears a key's expiry. Returns false if the key does not exist at `now`. For an expiry in the past, the
+    /// caller must remove the key instead.
     pub fn set_expiry(&mut self, key: &[u8], expires: Option<Millis>, now: Millis, version: Version) -> bool {
         let Some(entry) = self.get_mut_within(key, Scope::Metadata, now, version) else { return false };
         let old = entry.expires();
@@ -264,7 +263,7 @@ impl Db {
         true
     }
 
-    /// How many keys are stored, the expired ones that are not yet removed included (DBSIZE).
+    /// Returns the number of stored keys, including expired ones that are not yet removed (DBSIZE).
     pub fn len(&self) -> usize {
         self.map.len()
     }
@@ -289,8 +288,7 @@ impl Db {
         self.map.iter().filter(move |(_, entry)| !entry.is_expired(now))
     }
 
-    /// Visits keys from a cursor on, expired ones left out but counted as work; returns the next
-    /// cursor, 0 at the end. See [`CowMap::scan`].
+    /// Visits keys from a cursor on, like [`CowMap::scan`]. Expired keys are skipped, but count towards `count`.
     pub fn scan(
         &self,
         cursor: u64,
@@ -319,7 +317,7 @@ impl Db {
                 return Some(key);
             }
         }
-        // Nearly all are expired: uniform no more, but a key that exists is found.
+        // Nearly all keys have expired. Give up on uniformity, and search for a live one.
         let live = |(key, entry): (_, &Entry)| (!entry.is_expired(now)).then_some(key);
         self.map.iter().skip(rank).find_map(live).or_else(|| self.map.iter().find_map(live))
     }
@@ -337,22 +335,20 @@ impl Db {
         self.map.get_key_value(key)
     }
 
-    /// What WATCH remembers of a key: it differs from what EXEC finds if the key was changed,
-    /// created, removed, or has expired in between. It may differ though nothing happened to this
-    /// key, where another key of the same hash prefix was removed.
+    /// Returns the version that WATCH records for a key. It changes when the key is modified, created or removed, or
+    /// expires. It may also change when another key with the same hash prefix is removed.
     pub fn key_version(&self, key: &[u8], now: Millis) -> Version {
         let hash = self.map.seed().hash(key);
         let removed = self.removals.get(hash);
         match self.map.get_hashed(hash, key) {
-            // The lowest bit tells a live key from a missing one, so that an expiry is seen though
-            // nothing was written.
+            // The lowest bit distinguishes a live key from a missing one, so that an expiry shows without a write.
             Some((_, entry)) if !entry.is_expired(now) => {
                 let version = entry.version().max(self.removals.swapped()).0 << 1 | 1;
                 Version(
                     version ^ if entry.has_expiring_fields() { expired_fields_mark(entry, now) } else { 0 },
                 )
             }
-            // As if it were removed already, so that the physical removal shows nothing.
+            // Answer as if the key were already removed, so that its physical removal changes nothing.
             Some((_, entry)) => Version(entry.version().max(removed).0 << 1),
             None => Version(removed.0 << 1),
         }
@@ -380,7 +376,8 @@ impl Db {
         self.accounted_bytes
     }
 
-    /// An upper bound of the size of any one key with its value. It depends on this node's history: no result may.
+    /// Returns an upper bound on the size of any entry. It depends on this node's history, so no result may depend on
+    /// it.
     pub fn largest_entry_bytes(&self) -> usize {
         self.largest_entry_bytes.min(self.accounted_bytes)
     }
@@ -410,29 +407,29 @@ impl Db {
         other.awaited_keys.mark_all_changed();
     }
 
-    /// From now on changes of this key are noted, until [`Db::release_key`] was called as often. Gives the key, of
-    /// which all who wait share one copy.
+    /// Registers a blocked client on a key, until a matching [`Db::release_key`]. Returns the copy of the key that all
+    /// its blocked clients share.
     pub fn await_key(&mut self, key: &[u8]) -> Arc<[u8]> {
         self.awaited_keys.add(key)
     }
 
-    /// Somebody waits no longer for the key.
+    /// Unregisters a blocked client from a key.
     pub fn release_key(&mut self, key: &[u8]) {
         self.awaited_keys.remove(key);
     }
 
-    /// How many keys somebody waits for.
+    /// Returns the number of keys that clients are blocked on.
     pub fn awaited_len(&self) -> usize {
         self.awaited_keys.len()
     }
 
-    /// Whether an awaited key has changed since [`Db::take_changed`].
+    /// Whether a key with blocked clients has changed since [`Db::take_ready_keys`].
     pub fn has_ready_keys(&self) -> bool {
         self.awaited_keys.has_changed()
     }
 
-    /// The awaited keys that were changed, set or removed since the last call, each once, in the order of their first
-    /// change. Where all keys went at once they are in their own order.
+    /// Returns the keys with blocked clients that were changed, set or removed since the last call. Each appears once,
+    /// in order of first change; a flush or swap adds them in key order.
     pub fn take_ready_keys(&mut self) -> Vec<Arc<[u8]>> {
         self.awaited_keys.take_changed()
     }
@@ -450,12 +447,12 @@ impl Db {
         Some(key)
     }
 
-    /// The hash of which a field expires first, and when.
+    /// Returns the earliest field expiry and the key of its hash.
     pub(crate) fn first_field_expiry(&self) -> Option<&(Millis, Blob)> {
         self.field_expiries.first()
     }
 
-    /// As [`Db::remove_expired_fields`], of the hash of which a field expires first; gives its key as well.
+    /// Calls [`Db::remove_expired_fields`] on the hash with the earliest field expiry, and also returns its key.
     pub(crate) fn remove_first_fields(
         &mut self,
         now: Millis,
@@ -467,8 +464,8 @@ impl Db {
         Some((key, removed, is_empty))
     }
 
-    /// Removes at most `max` expired fields of a hash that is stored; gives how many went. Where all have expired the key
-    /// goes whole, however many they are, as what is slow to free is freed elsewhere; and whether it did.
+    /// Removes at most `max` expired fields of a hash. Returns their number, and whether the key was removed. If all
+    /// fields have expired, the key is removed regardless of `max`, because large values are freed on another thread.
     fn remove_expired_fields(
         &mut self,
         key: &[u8],
@@ -499,7 +496,7 @@ impl Db {
         self.garbage.take(self.accounted_bytes, into);
     }
 
-    /// Removes an entry from map, index and account.
+    /// Removes an entry from the map, the expiry indexes and the memory accounting.
     fn unlink(&mut self, hash: u64, key: &[u8]) -> Option<Entry> {
         self.save(hash, key, Scope::Value);
         let entry = self.map.remove_hashed(hash, key)?;
@@ -510,8 +507,8 @@ impl Db {
         Some(entry)
     }
 
-    /// Removes the key where it is stored but expired; whether it was. It was gone before: the
-    /// removal is noted with the entry's own version, as `key_version` answered since it expired.
+    /// Removes the key if it is stored but expired, and returns whether it was. The removal is recorded with the
+    /// entry's own version, which `key_version` has reported since the key expired.
     fn remove_if_expired(&mut self, hash: u64, key: &[u8], now: Millis) -> bool {
         if !self.map.get_hashed(hash, key).is_some_and(|(_, entry)| entry.is_expired(now)) {
             return false;
@@ -528,7 +525,8 @@ impl Db {
         update_expiry_index(&mut self.expiries, key, old, new, stored);
     }
 
-    /// Keeps a share of a value that is slow to free, so that nobody else drops the last one; see [`GarbageBin`].
+    /// Keeps a reference to a value that is slow to free, so that the caller does not drop the last one. See
+    /// [`GarbageBin`].
     fn defer_free(&mut self, value: &Value) {
         if value.is_slow_to_free() {
             let share = || Garbage::Value(value.clone());
@@ -537,7 +535,7 @@ impl Db {
     }
 }
 
-/// Moves a key to another place in an index of expiries, or into it, or out of it; `name` is the key to keep there.
+/// Moves, inserts or removes a key in an expiry index. `name` supplies the copy of the key to store.
 fn update_expiry_index(
     index: &mut CowTree<(Millis, Blob)>,
     key: &[u8],
@@ -561,26 +559,25 @@ fn update_expiry_index(
     }
 }
 
-/// What tells a hash from itself before more of its fields expired, as long as they are stored: their removal changes its
-/// version. The lowest bit is left alone.
+/// Returns a value that changes as more stored fields of a hash expire, so that WATCH sees each expiry. Removing them
+/// changes the version instead. The lowest bit is always 0.
 fn expired_fields_mark(entry: &Entry, now: Millis) -> u64 {
     let expired = entry.value().as_hash().map_or(0, |hash| hash.expired_len(now));
     (expired as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & !1
 }
 
-/// A number as good as random that is the same on every node.
+/// Returns a pseudo-random number that is the same on every node.
 fn pseudo_random(hash: u64, version: Version) -> u64 {
     (hash ^ version.0).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
-/// Notes the removal of keys that exist, for WATCH on those that come to be missing; of each by itself where there
-/// are few, else of all that could be.
+/// Records the removal of all keys in `map`, for WATCH: individually if there are few, otherwise for all hash prefixes.
 fn record_removals(map: &CowMap<Entry>, removals: &mut Removals, now: Millis, version: Version) {
     if map.len() > SLOTS {
         return removals.raise_floor(version);
     }
     for (key, entry) in map.iter() {
-        // An expired key was gone before.
+        // An expired key already counted as missing.
         let version = if entry.is_expired(now) { entry.version() } else { version };
         removals.record(map.seed().hash(key), version);
     }

@@ -1,7 +1,7 @@
-//! Why bytes are not a keyspace.
+//! Errors in decoding a snapshot.
 
-/// What [`crate::Decoder`] found wrong. The bytes passed their checksums before they came here, so
-/// this is damage in memory, or a newer format.
+/// An error of [`crate::Decoder`]. Storage has already verified the checksums, so it means memory corruption or a newer
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Not a snapshot at all.
@@ -15,15 +15,15 @@ pub enum Error {
     /// A record or value of a kind that this build does not know.
     #[error("unknown {what} {tag:#04x} in a keyspace snapshot")]
     Unknown {
-        /// What was to be read.
+        /// The kind of item that was being read.
         what: &'static str,
         /// Its tag.
         tag: u8,
     },
-    /// A block ended inside this.
+    /// A block ended inside the named item.
     #[error("keyspace snapshot truncated in {0}")]
     Truncated(&'static str),
-    /// Something that no keyspace encodes.
+    /// Data that the encoder never produces.
     #[error("corrupt keyspace snapshot: {0}")]
     Corrupt(&'static str),
 }

@@ -1,27 +1,24 @@
-//! What a database has removed and somebody else is to free.
+//! Lazy freeing: removed values wait here for another thread to free them, so that apply does not stall.
 //!
-//! For: keeping apply from waiting while large values are freed. Leaves to others: the freeing.
-//! Invariant: what waits here is little but for one value, or together with what is stored hardly more than what was stored
-//! when garbage was last taken. The account of memory, by which data is evicted, knows nothing of garbage; without a bound one entry could make
-//! and remove any number of large values while all of them stay allocated.
-//! Called by: whatever removes, at apply.
+//! Memory accounting and eviction ignore garbage, so it needs its own bound: one entry could otherwise create and
+//! remove any number of large values and keep them all allocated. A value is accepted if the bin is small, or if
+//! garbage and stored data together barely exceed what was stored when the bin was last emptied.
 
 use crate::keyspace::Garbage;
 
-/// Bytes of garbage that may wait whatever is stored, and by which it may exceed what was stored when it was last taken.
+/// The garbage that is always allowed, and the allowed excess over the size stored when the bin was last emptied.
 const SURPLUS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct GarbageBin {
     items: Vec<Garbage>,
     bytes: usize,
-    /// What was stored when garbage was last taken.
+    /// The stored size when the bin was last emptied.
     before_bytes: usize,
 }
 
 impl GarbageBin {
-    /// Keeps something of this size beside so many bytes that are still stored. Where there is no room it is freed here
-    /// and now.
+    /// Defers freeing `bytes` of garbage, given the size still stored. If the bound forbids that, it is freed at once.
     pub(crate) fn keep(&mut self, stored_bytes: usize, bytes: usize, garbage: impl FnOnce() -> Garbage) {
         let is_small = self.bytes <= SURPLUS_BYTES_MAX;
         if is_small || stored_bytes + self.bytes + bytes <= self.before_bytes + SURPLUS_BYTES_MAX {
@@ -34,7 +31,7 @@ impl GarbageBin {
         self.bytes
     }
 
-    /// Empties it, with so many bytes stored now.
+    /// Empties the bin, and remembers the size now stored.
     pub(crate) fn take(&mut self, stored_bytes: usize, into: &mut Vec<Garbage>) {
         into.append(&mut self.items);
         (self.bytes, self.before_bytes) = (0, stored_bytes);

@@ -1,8 +1,8 @@
-//! The hash type: a packed list of pairs while it is small, a table once it is not.
+//! The hash type: a packed list of pairs while it is small, then a hash table.
 //!
-//! A hash of which fields expire is *timed*: it has a form of its own, so that others pay nothing for it, and goes back to
-//! the plain one with the last such field. What is stored includes fields that have expired, until somebody removes
-//! them; [`HashValue::at`] shows a hash without them.
+//! A hash with expiring fields is *timed*. It has separate encodings, so that other hashes pay nothing for the feature,
+//! and reverts to a plain one when no field expires any more. Expired fields stay stored until they are removed;
+//! [`HashValue::at`] hides them.
 
 mod live;
 #[cfg(test)]
@@ -30,19 +30,19 @@ pub struct HashValue {
     repr: Repr<Shared>,
 }
 
-/// What clones share until it is changed.
+/// The reference-counted, copy-on-write encodings.
 #[derive(Clone, Debug)]
 enum Shared {
-    /// More bytes than a small hash has.
+    /// Packed, but too large to be stored as a small value.
     Packed(Packed),
     Table(Box<Table>),
-    /// As packed, where a field expires.
+    /// Packed, with expiring fields.
     TimedPack(Box<TimedPack>),
-    /// As a table, where a field expires.
+    /// A table with expiring fields.
     TimedTable(Box<TimedTable>),
 }
 
-/// A hash to read.
+/// A read-only view of any encoding.
 enum View<'a> {
     Packed(PackedIter<'a>),
     Table(&'a Table),
@@ -50,7 +50,7 @@ enum View<'a> {
     TimedTable(&'a TimedTable),
 }
 
-/// Pairs in a table, with what they amount to.
+/// A hash table with its accounted sizes.
 #[derive(Clone, Debug)]
 struct Table {
     map: CowMap<Blob>,
@@ -59,13 +59,13 @@ struct Table {
     encoded_bytes: usize,
 }
 
-/// What a snapshot and a digest see of a hash.
+/// The contents of a hash, for snapshots and digests.
 pub(crate) enum HashContents<'a> {
     Packed(&'a [u8]),
     /// The pairs and their length in a snapshot.
     Table(&'a CowMap<Blob>, usize),
     TimedPack(&'a [u8]),
-    /// The table, for its pairs, and what knows their expiries.
+    /// The pairs, and the table that holds their expiries.
     TimedTable(&'a CowMap<Blob>, &'a TimedTable),
 }
 
@@ -84,7 +84,7 @@ impl Default for HashLimits {
     }
 }
 
-/// What `OBJECT ENCODING` says of a hash.
+/// The `OBJECT ENCODING` of a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HashEncoding {
     /// Packed.
@@ -96,7 +96,7 @@ pub enum HashEncoding {
 }
 
 impl HashEncoding {
-    /// Redis' name of it.
+    /// Returns Redis' name for the encoding.
     pub fn name(self) -> &'static str {
         match self {
             HashEncoding::Listpack => "listpack",
@@ -107,12 +107,12 @@ impl HashEncoding {
 }
 
 impl HashValue {
-    /// An empty hash. A keyspace holds none: the command that empties one removes its key.
+    /// Creates an empty hash. A keyspace never stores one: the command that empties a hash removes its key.
     pub fn new() -> HashValue {
         HashValue { repr: Repr::Small(Box::default()) }
     }
 
-    /// How many fields are stored.
+    /// Returns the number of stored fields, including expired ones.
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Small(data) => PackedIter::new(data).count(),
@@ -142,13 +142,12 @@ impl HashValue {
         self.get(field).is_some()
     }
 
-    /// Sets a field, which then does not expire; true where it is new. `seed` is the keyspace's
-    /// ([`crate::Keyspace::seed`]).
+    /// Sets a field and clears its expiry. Returns whether the field is new. `seed` is [`crate::Keyspace::seed`].
     pub fn insert(&mut self, field: &[u8], value: &[u8], limits: HashLimits, seed: Seed) -> bool {
         self.put(field, value, false, limits, seed)
     }
 
-    /// As [`HashValue::insert`], but a field that is there goes on to expire when it would have.
+    /// Like [`HashValue::insert`], but an existing field keeps its expiry.
     pub fn update(&mut self, field: &[u8], value: &[u8], limits: HashLimits, seed: Seed) -> bool {
         self.put(field, value, true, limits, seed)
     }
@@ -180,7 +179,7 @@ impl HashValue {
                     timed.table.insert(field, value)
                 }
             };
-            // Redis looks at the number after the insertion, so the table starts at one above it.
+            // Redis checks the count after the insertion, so the table starts at one field above the limit.
             if hash.len() > limits.entries_max {
                 hash.make_table(seed);
             }
@@ -198,7 +197,7 @@ impl HashValue {
         })
     }
 
-    /// When a field that is stored expires: the outer `None` where there is no such field.
+    /// Returns the expiry of a stored field. The outer `None` means that there is no such field.
     pub fn expires(&self, field: &[u8]) -> Option<Option<Millis>> {
         match self.view() {
             View::TimedPack(mut records) => {
@@ -209,8 +208,8 @@ impl HashValue {
         }
     }
 
-    /// Gives a field that is stored another expiry, or none; whether it is there. What is later than fields can expire
-    /// becomes the latest such time, and what is earlier than 1970 that year's beginning.
+    /// Sets or clears the expiry of a stored field, and returns whether it exists. The time is clamped to the range
+    /// from 1970 to the latest field expiry.
     pub fn set_expires(&mut self, field: &[u8], expires: Option<Millis>) -> bool {
         let expires = expires.map(|at| at.clamp(Millis(0), FIELD_EXPIRY_MAX));
         match self.expires(field) {
@@ -257,7 +256,7 @@ impl HashValue {
         }
     }
 
-    /// Removes at most `max` fields that have expired, the earliest first; how many.
+    /// Removes at most `max` expired fields, earliest first, and returns their number.
     pub fn remove_expired(&mut self, now: Millis, max: usize) -> usize {
         let count = self.expired_len(now).min(max);
         if count > 0 {
@@ -272,7 +271,7 @@ impl HashValue {
         count
     }
 
-    /// The hash as it is at a time: without the fields that have expired.
+    /// Returns a view without the fields that have expired at `now`.
     pub fn at(&self, now: Millis) -> LiveHash<'_> {
         LiveHash::new(self, now)
     }
@@ -288,8 +287,8 @@ impl HashValue {
         }
     }
 
-    /// Every pair that is stored: in order of insertion while packed, or of expiry where fields expire; in hash order
-    /// as a table.
+    /// Iterates over the stored pairs: in insertion order if packed, in expiry order if packed and timed, and otherwise
+    /// in hash order.
     pub fn iter(&self) -> HashIter<'_> {
         HashIter::new(self.view(), None)
     }
@@ -334,7 +333,7 @@ impl HashValue {
         }
     }
 
-    /// What `OBJECT ENCODING` says.
+    /// Returns the `OBJECT ENCODING`.
     pub fn encoding(&self) -> HashEncoding {
         match self.view() {
             View::Packed(_) => HashEncoding::Listpack,
@@ -371,12 +370,12 @@ impl HashValue {
         }
     }
 
-    /// A packed hash of these bytes; `None` where they are not pairs, or none.
+    /// Loads a packed hash. Returns `None` if the bytes are malformed or empty.
     pub(crate) fn from_packed(data: Vec<u8>) -> Option<HashValue> {
         Some(HashValue { repr: Repr::of(Shared::Packed(Packed::from_data(data)?)) })
     }
 
-    /// A packed hash of these bytes, where fields expire; `None` where they are no records in order, or nothing expires.
+    /// Loads a packed hash with expiries. Returns `None` if the records are malformed or unsorted, or if none expires.
     pub(crate) fn from_timed_pack(data: Vec<u8>) -> Option<HashValue> {
         Some(HashValue { repr: Repr::of(Shared::TimedPack(Box::new(TimedPack::from_data(data)?))) })
     }
@@ -387,7 +386,7 @@ impl HashValue {
         HashValue { repr: Repr::of(Shared::Table(Box::new(Table { map, ..table }))) }
     }
 
-    /// A table of which these fields expire; `None` where none does.
+    /// Builds a table with these field expiries. Returns `None` if there are none.
     pub(crate) fn from_timed_table(map: CowMap<Blob>, expiries: Vec<(Blob, Millis)>) -> Option<HashValue> {
         let mut hash = HashValue::from_table(map);
         let is_timed = !expiries.is_empty();
@@ -434,7 +433,7 @@ impl MutableForm for Shared {
         }
     }
 
-    /// Takes the plain form again where no field expires any more.
+    /// Reverts to the plain encoding once no field expires.
     fn normalize(&mut self) {
         if let Shared::TimedPack(pack) = self
             && let Some(packed) = pack.to_plain()
@@ -479,7 +478,7 @@ impl Shared {
         }
     }
 
-    /// Takes the form in which fields can expire.
+    /// Converts to the encoding that supports field expiry.
     fn make_timed(&mut self) {
         *self = match std::mem::take(self) {
             Shared::Packed(packed) => Shared::TimedPack(Box::new(TimedPack::of(&packed))),
@@ -545,5 +544,5 @@ fn pair_bytes(field_bytes: usize, value_bytes: usize) -> usize {
     PAIR_BYTES + Blob::heap_bytes(field_bytes) + Blob::heap_bytes(value_bytes)
 }
 
-/// Field, value and hash in a bucket, with its spare room.
+/// Field, value and hash in a bucket, plus a share of its spare capacity.
 const PAIR_BYTES: usize = 62;

@@ -1,4 +1,4 @@
-//! The small numbers that must not be mixed up: times, versions and database indexes.
+//! Newtypes for times, versions and database indexes.
 
 /// How many databases every keyspace holds, as Redis' default `databases 16`.
 pub const DATABASES: usize = 16;
@@ -6,7 +6,7 @@ pub const DATABASES: usize = 16;
 /// How many databases a keyspace can hold. The log and snapshots store a database's number in one byte.
 pub const DATABASES_MAX: usize = 256;
 
-/// Agreed time: milliseconds since the Unix epoch, as the log's stamps carry it.
+/// Cluster time: milliseconds since the Unix epoch, as in the log's entry timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub i64);
 
@@ -22,9 +22,8 @@ impl Millis {
     }
 }
 
-/// The position of a change, for WATCH. It must grow with every request that changes data: where
-/// two requests share one log entry they need different versions, or WATCH misses a change between
-/// them. At most `u64::MAX / 2`, because [`crate::Db::key_version`] takes one bit for itself.
+/// The version of a change, for WATCH. It must increase with every request that changes data, even within one log
+/// entry, or WATCH would miss a change. At most `u64::MAX / 2`, because [`crate::Db::key_version`] uses one bit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(pub u64);
 

@@ -1,4 +1,4 @@
-//! An element as it is stored: its bytes, or the number that they spell.
+//! A stored collection element: bytes, or an integer in place of its decimal text.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub enum Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    /// The element of these bytes: a number where they are one's canonical text.
+    /// Creates an element: an integer if the bytes are the canonical text of one.
     pub fn new(bytes: &'a [u8]) -> Item<'a> {
         match canonical_integer(bytes) {
             Some(number) => Item::Int(number),
@@ -41,12 +41,12 @@ impl<'a> Item<'a> {
         f(self.text(&mut Buffer::new()))
     }
 
-    /// Its text as a value of its own.
+    /// Returns its text as an owned value.
     pub fn to_blob(self) -> Blob {
         Blob::new(self.text(&mut Buffer::new()))
     }
 
-    /// The number that its text spells, if it is one's canonical text.
+    /// Returns the integer, if the text is the canonical form of one.
     pub fn integer(self) -> Option<i64> {
         match self {
             Item::Int(number) => Some(number),

@@ -6,8 +6,7 @@ use crate::{
     AccessClock, Blob, Changes, CowTree, DATABASES, Db, DbIndex, Keys, Millis, Seed, Snapshot, Value, Version,
 };
 
-/// All databases. A keyspace that is replaced whole (a snapshot was installed) is slow to free:
-/// drop it where nobody waits.
+/// All databases. A keyspace that a snapshot replaces is slow to free, so drop it on a background thread.
 ///
 /// The first [`DATABASES`] always exist. Each further one is allocated on first use, so that unused databases cost
 /// nothing. Nodes differ in which empty databases they have allocated, so no result may depend on that.
@@ -17,7 +16,7 @@ pub struct Keyspace {
     dbs: Vec<Db>,
     /// The number of each of `dbs`, in ascending order.
     indexes: Vec<DbIndex>,
-    /// What a read sees of a database that is not allocated.
+    /// The empty database that reads of an unallocated one see.
     unallocated: Db,
     is_tracking: bool,
     is_feeding: bool,
@@ -49,7 +48,7 @@ impl Keyspace {
         self.indexes.iter().copied()
     }
 
-    /// The same with their contents.
+    /// Iterates over the allocated databases and their indexes.
     pub fn dbs(&self) -> impl Iterator<Item = (DbIndex, &Db)> {
         self.indexes().zip(&self.dbs)
     }
@@ -88,11 +87,11 @@ impl Keyspace {
         db
     }
 
-    /// Records all changes from now on, until [`Keyspace::commit`] or [`Keyspace::roll_back`]. Meanwhile nobody may take
-    /// the notes of changed keys, or start or stop waiting for a key.
+    /// Records all changes until [`Keyspace::commit`] or [`Keyspace::roll_back`]. Meanwhile, callers must not take the
+    /// changed keys, nor block or unblock a client.
     ///
     /// # Panics
-    /// A journal is open already.
+    /// If a journal is already open.
     pub fn begin_journal(&mut self) {
         assert!(self.journaled.replace(SmallVec::new()).is_none(), "journals are not nested");
     }
@@ -103,7 +102,7 @@ impl Keyspace {
     }
 
     /// Ends the journal, if there is one, and undoes the changes: data, expiries, versions, accounted memory, and the
-    /// notes for tracking, replicas and blocked clients.
+    /// changed keys recorded for tracking, replicas and blocked clients.
     pub fn roll_back(&mut self) {
         self.journaled.take().into_iter().flatten().for_each(|db| self.db_mut(db).roll_back());
     }
@@ -113,15 +112,14 @@ impl Keyspace {
         self.journaled.iter().flatten().map(|db| self.db(*db).journal_bytes()).sum()
     }
 
-    /// Says how uses of keys are noted from now on. Not a part of snapshots: it follows from the clock
-    /// and the settings, so set it whenever either changes.
+    /// Sets the clock for LRU or LFU access tracking. Snapshots omit it: it is derived from cluster time and the
+    /// settings, so call this whenever either changes.
     pub fn set_access_clock(&mut self, clock: AccessClock) {
         self.dbs.iter_mut().for_each(|db| db.set_access_clock(clock));
         self.unallocated.set_access_clock(clock);
     }
 
-    /// Has changed keys noted from now on, or not; [`Keyspace::take_changes`] tells them. What is stored does not
-    /// depend on it.
+    /// Enables or disables recording changed keys for [`Keyspace::take_changes`]. This does not affect the stored data.
     pub fn track_changes(&mut self, on: bool) {
         if on != self.is_tracking {
             self.is_tracking = on;
@@ -129,7 +127,7 @@ impl Keyspace {
         }
     }
 
-    /// What has changed since this was last asked, of all databases; nothing unless it is noted.
+    /// Returns the keys of all databases that changed since the last call. Empty unless tracking is enabled.
     pub fn take_changes(&mut self) -> Changes {
         let mut changes = Changes::default();
         if self.is_tracking {
@@ -138,7 +136,8 @@ impl Keyspace {
         changes
     }
 
-    /// As [`Keyspace::track_changes`], for those who ask [`Keyspace::take_followed`] after every entry.
+    /// Like [`Keyspace::track_changes`], for the replica feed, which calls [`Keyspace::take_feed_changes`] after every
+    /// entry.
     pub fn feed_changes(&mut self, on: bool) {
         if on != self.is_feeding {
             self.is_feeding = on;
@@ -146,7 +145,7 @@ impl Keyspace {
         }
     }
 
-    /// What has changed in which database since this was last asked; nothing unless it is followed.
+    /// Returns the keys that changed since the last call, by database. Empty unless the feed is enabled.
     pub fn take_feed_changes(&mut self) -> Vec<(DbIndex, Changes)> {
         if !self.is_feeding {
             return Vec::new();
@@ -155,11 +154,11 @@ impl Keyspace {
         self.indexes.iter().copied().zip(taken).filter(|(_, changes)| !changes.is_empty()).collect()
     }
 
-    /// Exchanges two different databases (SWAPDB). Keys that exist in either count as changed in both.
-    /// Where an expired key is still stored, a missing one of that name may do so too: remove those first.
+    /// Swaps two databases (SWAPDB). Keys that exist in either count as changed in both. Remove expired keys first: one
+    /// that is still stored may make a missing key of that name count as changed.
     ///
     /// # Panics
-    /// They are the same one.
+    /// If `a` and `b` are equal.
     pub fn swap(&mut self, a: DbIndex, b: DbIndex, now: Millis, version: Version) {
         // This allocates them and starts their journals.
         self.db_mut(a);
@@ -181,8 +180,8 @@ impl Keyspace {
         dbs.map(|(index, _)| index).collect()
     }
 
-    /// All that a snapshot holds, as of now, in constant time; it stays as it is while this
-    /// keyspace changes. Drop it off the apply task: it may hold the last share of much.
+    /// Takes a copy-on-write snapshot in constant time. Drop it off the apply task, because it may hold the last
+    /// reference to a lot of data.
     pub fn capture(&self) -> Snapshot {
         let is_used = |db: &Db| !db.map.is_empty() || !db.removals.is_empty();
         let used = self.dbs().filter(|(index, db)| index.index() < DATABASES || is_used(db));
@@ -201,24 +200,24 @@ impl Keyspace {
         self.dbs.iter().map(Db::memory_bytes).sum()
     }
 
-    /// The size of what [`Keyspace::take_garbage`] would return. It depends on this node's history: no result may.
+    /// Returns the size of the pending garbage. It depends on this node's history, so no result may depend on it.
     pub fn garbage_bytes(&self) -> usize {
         self.dbs.iter().map(Db::garbage_bytes).sum()
     }
 
-    /// What was removed and is slow to free; drop it on another thread.
+    /// Returns the removed data that is slow to free. Drop it on another thread.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         let mut garbage = Vec::new();
         self.dbs.iter_mut().for_each(|db| db.take_garbage(&mut garbage));
         garbage
     }
 
-    /// Whether a key that somebody waits for has changed; see [`Db::take_changed`].
+    /// Whether a key with blocked clients has changed; see [`Db::take_ready_keys`].
     pub fn has_ready_keys(&self) -> bool {
         self.dbs.iter().any(Db::has_ready_keys)
     }
 
-    /// The first such database after `after`.
+    /// Returns the first database after `after` that has ready keys.
     pub fn next_ready_db(&self, after: Option<DbIndex>) -> Option<DbIndex> {
         self.dbs().find(|(index, db)| db.has_ready_keys() && Some(*index) > after).map(|(index, _)| index)
     }
@@ -243,8 +242,8 @@ impl Keyspace {
         expired
     }
 
-    /// Removes at most `max` fields that are expired at `now`; a hash that has no other goes whole. Returns which hashes,
-    /// ordered by (first expiry, database, key). Those that stay count as changed at `version`.
+    /// Removes at most `max` fields that are expired at `now`; a hash without live fields is removed whole. Returns the
+    /// affected hashes, ordered by (first expiry, database, key). Those that remain count as changed at `version`.
     pub fn remove_expired_fields(&mut self, now: Millis, version: Version, max: usize) -> Vec<ExpiredFields> {
         let (mut expired, mut left) = (Vec::new(), max);
         while left > 0 {
@@ -265,14 +264,14 @@ impl Keyspace {
     }
 }
 
-/// A hash of which [`Keyspace::expire_fields`] removed fields.
+/// A hash from which [`Keyspace::remove_expired_fields`] removed fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiredFields {
     /// Its database.
     pub db: DbIndex,
     /// Its key.
     pub key: Blob,
-    /// How many fields went.
+    /// The number of removed fields.
     pub fields: usize,
     /// Whether they were the last, and the key is gone.
     pub is_emptied: bool,
@@ -289,7 +288,7 @@ pub struct Expired {
     pub at: Millis,
 }
 
-/// Something removed that is slow to free. Its only use is to be dropped where nobody waits.
+/// Removed data that is slow to free. Drop it on a background thread.
 #[derive(Debug)]
 pub enum Garbage {
     /// A large value.

@@ -1,18 +1,16 @@
 //! The replicated data of Quorate: numbered databases of keys, values, expiries and versions.
 //!
-//! It leaves commands, replies and settings to `commands`, the agreed clock and the log to `node`,
-//! and files to `storage`; snapshots leave here as blocks of plain bytes.
+//! Commands, replies and settings are in `commands`, cluster time and the log in `node`, and files in `storage`. This
+//! crate encodes snapshots as blocks of plain bytes.
 //!
 //! Invariants:
-//! - Everything is a pure function of the calls made: no clock, no randomness, no address, and no
-//!   iteration order that depends on history. Time, versions and seeds are arguments.
-//! - Taking a [`Snapshot`] costs the same however large the data is, and no single write after it
-//!   copies more than one small node per level, with what is small in it, and the value that it changes.
-//! - A key whose expiry is not after `now` does not exist for any look-up that names `now`, and neither does a hash of
-//!   which all fields have expired by then.
+//! - The crate is deterministic: it uses no clock, randomness or addresses, and no iteration order depends on history.
+//!   Time, versions and seeds are arguments.
+//! - Taking a [`Snapshot`] takes constant time. A later write copies at most one small node per level, with the small
+//!   values in it, and the value that it changes.
+//! - A lookup at `now` does not see a key whose expiry is not after `now`, nor a hash whose fields have all expired.
 //!
-//! The apply task alone calls what changes a [`Keyspace`]; connection tasks call what reads it; the
-//! snapshot thread owns a [`Snapshot`].
+//! Only the apply task changes a [`Keyspace`]. Connection tasks read it, and the snapshot thread owns a [`Snapshot`].
 
 mod access;
 mod awaited_keys;

@@ -10,14 +10,14 @@
 
 use crate::size_class;
 
-/// A list of pairs; look-ups walk it.
+/// A list of pairs, searched linearly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Packed {
     data: Vec<u8>,
     pairs: u32,
 }
 
-/// Where one pair lies in the data.
+/// The byte offsets of one pair.
 struct PairSpan {
     start: usize,
     value_start: usize,
@@ -33,7 +33,7 @@ impl Packed {
         &self.data
     }
 
-    /// The list of bytes that are whole pairs.
+    /// Wraps bytes that are known to be valid pairs.
     pub(crate) fn of(data: Vec<u8>) -> Packed {
         let pairs = PackedIter::new(&data).count();
         Packed { data, pairs: u32::try_from(pairs).expect("pairs are counted before they are kept") }
@@ -43,8 +43,8 @@ impl Packed {
         self.data
     }
 
-    /// These bytes as a list, where they are whole pairs and at least one. That no field is there
-    /// twice is not checked: it would cost more than reading the rest of a snapshot.
+    /// Loads untrusted bytes. Returns `None` if they are malformed or empty. Duplicate fields are not detected: the
+    /// check would cost more than the rest of loading a snapshot.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<Packed> {
         let mut pairs = PackedIter::new(&data);
         let count = pairs.by_ref().count();
@@ -55,7 +55,7 @@ impl Packed {
         Some(Packed { data, pairs })
     }
 
-    /// Sets a field; true where it is new. A new one goes to the end, an old one keeps its place.
+    /// Sets a field, and returns whether it is new. A new field is appended; an existing one keeps its position.
     pub(crate) fn insert(&mut self, field: &[u8], value: &[u8]) -> bool {
         match self.find(field) {
             Some(place) => {
@@ -103,8 +103,7 @@ impl Packed {
 /// Longest length prefix.
 const LENGTH_BYTES_MAX: usize = 5;
 
-/// The pairs in order. Also reads bytes that did not come from here: it ends at the first length
-/// that does not fit.
+/// Iterates over the pairs. It accepts untrusted bytes, and ends at the first invalid length.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedIter<'a> {
     rest: &'a [u8],
@@ -150,7 +149,7 @@ pub(crate) fn encoded_bytes(len: usize) -> usize {
     bits.div_ceil(7) as usize + len
 }
 
-/// One length and its bytes off the front; `None` where they are not all there, or no length.
+/// Splits off one length-prefixed string. Returns `None` if it is incomplete or the length is invalid.
 pub(crate) fn split_one(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut len = 0u64;
     for (i, &byte) in data.iter().enumerate().take(LENGTH_BYTES_MAX) {

@@ -1,15 +1,13 @@
-//! Redis' listpack: elements, each a byte string or an integer, in one run of bytes.
+//! Redis' complete listpack format, including the header and the end marker.
 //!
-//! Streams keep their entries in it, byte for byte as Redis does, so that they become full at the
-//! same entry and move in and out without being encoded anew.
+//! Streams store their entries in it exactly as Redis does, so that blocks fill up at the same entry and can be
+//! imported and exported without re-encoding.
 //!
 //! ```text
 //! listpack := total_bytes:u32le elements:u16le element* 0xFF       elements 0xFFFF: not known
 //! ```
 //!
-//! The elements are those of our own listpacks, see `listpack::entry`.
-//!
-//! Reading never trusts the bytes: what is damaged ends the walk.
+//! `listpack::entry` describes the elements. Reading never trusts the bytes: iteration ends at a corrupt element.
 
 use crate::Item;
 use crate::listpack::entry;
@@ -38,7 +36,7 @@ pub fn push_bytes(pack: &mut Vec<u8>, bytes: &[u8]) {
     append(pack, |pack| entry::push(pack, bytes));
 }
 
-/// Puts another number in the place of the element that begins at `at`.
+/// Replaces the element at byte offset `at` with an integer.
 ///
 /// # Panics
 /// If no element begins there.
@@ -56,7 +54,7 @@ pub(crate) fn replace_integer(pack: &mut Vec<u8>, at: usize, number: i64) {
     }
 }
 
-/// Takes away the elements from `at` on, where one begins.
+/// Removes the elements from byte offset `at` on, which must be the start of one.
 pub(crate) fn truncate(pack: &mut Vec<u8>, at: usize) {
     pack.truncate(at);
     pack.push(END);
@@ -71,7 +69,7 @@ pub(crate) const fn first() -> usize {
     HEADER_BYTES
 }
 
-/// The elements of a listpack; nothing where its length is not that of the bytes, or it has no end.
+/// Iterates over a listpack. Returns `None` if its total length is wrong or its end marker is missing.
 pub fn elements(bytes: &[u8]) -> Option<Elements<'_>> {
     let (total, rest) = bytes.split_first_chunk::<4>()?;
     let whole =
@@ -79,7 +77,7 @@ pub fn elements(bytes: &[u8]) -> Option<Elements<'_>> {
     whole.then_some(Elements { bytes, at: HEADER_BYTES })
 }
 
-/// A walk over elements.
+/// An iterator over the elements of a listpack.
 #[derive(Clone, Copy, Debug)]
 pub struct Elements<'a> {
     bytes: &'a [u8],
@@ -87,7 +85,7 @@ pub struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// A walk that begins at a known place.
+    /// Starts at a known byte offset.
     pub(crate) fn from(bytes: &'a [u8], at: usize) -> Elements<'a> {
         Elements { bytes, at }
     }

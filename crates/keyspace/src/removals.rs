@@ -1,23 +1,22 @@
-//! When keys were last removed, for WATCH on keys that do not exist; and when a whole database changed.
+//! The versions of key removals, flushes and swaps, for WATCH on keys that do not exist.
 //!
-//! One version per hash prefix, not per key, so that it is bounded: a removal may abort a
-//! transaction that watched another missing key of the same prefix, never the reverse. Replies
-//! depend on it, so it is in the snapshot. It belongs to a database's number: where two databases
-//! are exchanged, their removals stay.
+//! To bound memory, there is one version per hash prefix rather than per key. A removal may therefore abort a
+//! transaction that watched another missing key with the same prefix, but is never missed. Replies depend on these
+//! versions, so snapshots include them. They belong to the database index and do not move with SWAPDB.
 
 use std::sync::Arc;
 
 use crate::Version;
 
-/// How many hash prefixes are told apart.
+/// The number of hash prefixes.
 pub(crate) const SLOTS: usize = 4096;
 
 /// Versions of the last removals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removals {
-    /// Every slot is at least this: the last change of the whole database.
+    /// The minimum for every slot: the version of the last change to the whole database.
     floor: Version,
-    /// Every key that exists counts as changed at this version at the earliest.
+    /// The version of the last SWAPDB: the minimum version of every existing key.
     swapped: Version,
     /// Allocated with the first removal; shared with snapshots until the next.
     slots: Option<Arc<[Version; SLOTS]>>,
@@ -36,17 +35,17 @@ impl Removals {
         self.swapped
     }
 
-    /// Notes that every key which exists is another one now.
+    /// Records a swap, which changes every existing key.
     pub(crate) fn record_swap(&mut self, version: Version) {
         self.swapped = self.swapped.max(version);
     }
 
-    /// Nothing was ever noted.
+    /// Whether nothing was ever recorded.
     pub(crate) fn is_empty(&self) -> bool {
         self.floor.0 == 0 && self.swapped.0 == 0 && self.above_floor().next().is_none()
     }
 
-    /// Notes a removal. Versions only grow.
+    /// Records a removal. Versions only increase.
     pub(crate) fn record(&mut self, hash: u64, version: Version) {
         self.record_slot(slot(hash), version);
     }
@@ -61,14 +60,14 @@ impl Removals {
         }
     }
 
-    /// Undoes a [`Removals::note`]; `version` is what [`Removals::get`] returned before it.
+    /// Undoes a [`Removals::record`]; `version` is what [`Removals::get`] returned before it.
     pub(crate) fn restore(&mut self, hash: u64, version: Version) {
         if let Some(slots) = &mut self.slots {
             Arc::make_mut(slots)[slot(hash)] = version;
         }
     }
 
-    /// Notes a change of every key.
+    /// Records a removal for every hash prefix.
     pub(crate) fn raise_floor(&mut self, version: Version) {
         if version > self.floor {
             self.floor = version;
@@ -78,7 +77,7 @@ impl Removals {
         }
     }
 
-    /// The slots that say more than the floor, in order.
+    /// Iterates over the slots whose version exceeds the floor, in order.
     pub(crate) fn above_floor(&self) -> impl Iterator<Item = (usize, Version)> {
         self.slots.iter().flat_map(|slots| slots.iter().copied().enumerate()).filter(|(_, v)| *v > self.floor)
     }

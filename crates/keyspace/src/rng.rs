@@ -1,4 +1,4 @@
-//! Random numbers from the log's stamp: the same on every node, platform and version.
+//! Random numbers seeded by a log entry. The sequence is the same on every node, platform and version.
 
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -8,10 +8,9 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 pub struct Rng(Xoshiro256PlusPlus);
 
 impl Rng {
-    /// A generator for one stamp's seed. Each of the four words of state comes from splitmix64 over
-    /// both halves: words that depended on one half alone would be constant where callers vary only
-    /// the other, and then the second draw follows from the first. It is written out here so that
-    /// no library can change what old logs replay to.
+    /// Creates a generator from an entry's seed. Each of the four state words mixes both halves with splitmix64. A word
+    /// derived from one half would be constant when callers vary only the other, which makes the second draw depend on
+    /// the first. The seeding is written out so that no library update can change how old logs replay.
     pub fn new(seed: [u8; 16]) -> Rng {
         let [mut low, mut high] = [0, 8].map(|at| {
             let mut half = [0; 8];
@@ -83,12 +82,11 @@ mod tests {
         assert_eq!(drawn, GOLDEN);
     }
 
-    /// What replaying an old log must draw again.
+    /// The values that replaying an old log must reproduce.
     const GOLDEN: [u64; 4] =
         [1824226541200678908, 966501504233966656, 9265555486056895799, 11895503170061165285];
 
-    /// Floyd's sampling drew the same two of ten twice as often as it should, because the second
-    /// draw of every generator followed from the first.
+    /// If the second draw depends on the first, Floyd's sampling picks some pairs twice as often as it should.
     #[test]
     fn the_first_draws_of_many_generators_are_independent() {
         let mut pairs = [0u32; 100];

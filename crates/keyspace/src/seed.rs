@@ -4,8 +4,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
-/// The hash seed: part of the replicated state, so that all nodes share one order, and secret, so
-/// that nobody outside can choose keys that collide.
+/// The hash seed. It is replicated, so that all nodes iterate in one order, and secret, to prevent hash flooding.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Seed(pub [u8; 16]);
 

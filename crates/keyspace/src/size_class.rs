@@ -1,8 +1,7 @@
-//! How much room to ask for, so that none is lost to the allocator's rounding.
+//! Allocator size classes, for choosing capacities that lose nothing to rounding.
 //!
-//! Nodes of maps and trees, and small values, are very many and grow by one item at a time: whatever their
-//! capacity leaves of its size class is paid for and never used. The classes are jemalloc's, four to each
-//! doubling; another allocator loses a little more.
+//! Map nodes, tree nodes and small values are numerous and grow by one item at a time, so unused bytes in their size
+//! class add up. The classes are jemalloc's, four per doubling; other allocators waste a little more.
 
 use crate::blob::UNSHARED_BYTES_MAX;
 
@@ -11,7 +10,7 @@ pub(crate) fn capacity_for(len: usize, item_bytes: usize) -> usize {
     round_up(len * item_bytes).checked_div(item_bytes).unwrap_or(len)
 }
 
-/// What the allocator gives for so many bytes.
+/// Returns the size that the allocator rounds this request up to.
 pub(crate) fn round_up(bytes: usize) -> usize {
     if bytes <= 16 {
         return bytes.next_multiple_of(8);
@@ -20,17 +19,17 @@ pub(crate) fn round_up(bytes: usize) -> usize {
     bytes.next_multiple_of(1 << step)
 }
 
-/// Makes room for so many bytes more in a compact value: no more than the allocator gives anyway.
+/// Reserves `bytes` more in a packed value, growing at most to the next size class.
 pub(crate) fn reserve(data: &mut Vec<u8>, bytes: usize) {
     if data.capacity() - data.len() < bytes {
         let needed = data.len() + bytes;
-        // What is small is kept without any room: see `small`.
+        // Small values are stored without spare capacity: see `small`.
         let capacity = if needed <= UNSHARED_BYTES_MAX { needed } else { round_up(needed) };
         data.reserve_exact(capacity - data.len());
     }
 }
 
-/// Gives the room of a compact value back where it is much.
+/// Releases the spare capacity of a packed value, if it is large.
 pub(crate) fn shrink_excess(data: &mut Vec<u8>) {
     if data.capacity() > 2 * data.len() + 64 {
         data.shrink_to_fit();

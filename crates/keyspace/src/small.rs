@@ -1,27 +1,26 @@
-//! How hashes, sets and sorted sets are kept: a small one as its bytes alone, which a clone copies, and any other behind a
-//! count of references, shared with its clones until it is changed.
+//! Small-value optimisation for hashes, sets and sorted sets.
 //!
-//! Leaves to others: what the bytes are, and when a value takes another form. Invariant: a value of no more than
-//! [`UNSHARED_BYTES_MAX`](crate::blob::UNSHARED_BYTES_MAX) bytes in one piece is small, whatever it has been.
+//! A small value is stored as plain bytes, which a clone copies. Any other is reference-counted and copied on write.
+//! Invariant: a packed value of at most [`UNSHARED_BYTES_MAX`](crate::blob::UNSHARED_BYTES_MAX) bytes is always small.
 
 use std::sync::Arc;
 
-/// A hash, a set or a sorted set as it is worked with.
+/// The mutable form of a hash, a set or a sorted set.
 pub(crate) trait MutableForm: Clone + Default {
-    /// That of a small one.
+    /// Wraps the bytes of a small value.
     fn from_small(data: Vec<u8>) -> Self;
 
-    /// Whether it is a small one.
+    /// Whether the value is small enough to be stored as plain bytes.
     fn is_small(&self) -> bool;
 
-    /// The bytes of a small one; any other as it is.
+    /// Returns the bytes of a small value, or else the value itself.
     fn into_small(self) -> Result<Box<[u8]>, Self>;
 
-    /// Takes the form that fits after a change.
+    /// Adjusts the encoding after a change.
     fn normalize(&mut self) {}
 }
 
-/// A value as it is kept.
+/// The stored form of a value.
 #[derive(Clone, Debug)]
 pub(crate) enum Repr<F> {
     Small(Box<[u8]>),
@@ -36,7 +35,7 @@ impl<F: MutableForm> Repr<F> {
         }
     }
 
-    /// Changes the value, unshared from its clones, and keeps it as it then has to be.
+    /// Changes the value, copying it first if it is shared, and then stores it in the form that fits its size.
     pub(crate) fn change<T>(&mut self, change: impl FnOnce(&mut F) -> T) -> T {
         match self {
             Repr::Small(data) => {

@@ -1,4 +1,4 @@
-//! A keyspace as it was at one moment, shared with the live one.
+//! Point-in-time snapshots of a keyspace, and their digest.
 
 use std::hash::Hasher;
 
@@ -10,8 +10,8 @@ use crate::{Blob, DbIndex, Entry, Keys, Keyspace, Seed};
 
 /// All databases as they were at [`Keyspace::capture`].
 ///
-/// It is plain data: send it to another thread, encode it there ([`Snapshot::encode`]) and drop it
-/// there, because it may hold the last share of much that the live keyspace has replaced since.
+/// Encode it ([`Snapshot::encode`]) and drop it on another thread, because it may hold the last reference to a lot of
+/// data that the live keyspace has replaced since.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(crate) seed: Seed,
@@ -28,8 +28,8 @@ const _: fn() = || {
 };
 
 impl Snapshot {
-    /// Whether there is a hash of which a field expires: older programs cannot read such a snapshot, and older replicas
-    /// no such hash.
+    /// Whether any hash has expiring fields. Older versions cannot read such a snapshot, nor older replicas such a
+    /// hash.
     pub fn has_expiring_fields(&self) -> bool {
         self.has_timed_hashes
     }
@@ -64,10 +64,9 @@ impl Snapshot {
         Some(&self.dbs[position].1)
     }
 
-    /// A checksum of all that is stored, expired keys included: equal on nodes that applied the same
-    /// log, whatever came by snapshot. It walks everything.
-    ///
-    /// It is a sum over entries, so that it can be kept up to date with each change one day.
+    /// Computes a checksum over all stored data, including expired keys. It is equal on nodes that applied the same
+    /// log, whether or not they installed a snapshot. It is a sum over entries, so it could be maintained
+    /// incrementally.
     pub fn digest(&self) -> u64 {
         let mut digest = Digest::new(0, 0);
         digest.bytes(&self.seed.0);

@@ -11,7 +11,7 @@ const EMBSTR_BYTES_MAX: usize = 44;
 const INTEGER_BYTES_MAX: usize = 20;
 /// Up to here a growing buffer doubles; beyond, it grows by a quarter.
 const DOUBLING_BYTES_MAX: usize = 1024 * 1024;
-/// A larger gap in a shorter string is not filled, but allocated as zeros.
+/// A gap larger than this and than the string is not filled; a zeroed buffer is allocated instead.
 const LAZY_ZEROS_BYTES_MIN: usize = 4 * 1024 * 1024;
 
 /// A string value. Which variant a value has is part of the replicated state, because
@@ -26,7 +26,7 @@ pub enum StringValue {
     Raw(Arc<Vec<u8>>),
 }
 
-/// What `OBJECT ENCODING` says of a string.
+/// The `OBJECT ENCODING` of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StringEncoding {
     /// A number.
@@ -38,7 +38,7 @@ pub enum StringEncoding {
 }
 
 impl StringEncoding {
-    /// Redis' name of it.
+    /// Returns Redis' name for the encoding.
     pub fn name(self) -> &'static str {
         match self {
             StringEncoding::Int => "int",
@@ -49,7 +49,7 @@ impl StringEncoding {
 }
 
 impl StringValue {
-    /// A value of these bytes, as SET stores it: a number where the bytes are one's canonical text.
+    /// Creates a value as SET stores it: as an integer if the bytes are the canonical text of one.
     pub fn new(bytes: &[u8]) -> StringValue {
         match canonical_integer(bytes) {
             Some(number) => StringValue::Int(number),
@@ -98,7 +98,7 @@ impl StringValue {
         }
     }
 
-    /// What `OBJECT ENCODING` says.
+    /// Returns the `OBJECT ENCODING`.
     pub fn encoding(&self) -> StringEncoding {
         match self {
             StringValue::Int(_) => StringEncoding::Int,
@@ -107,8 +107,7 @@ impl StringValue {
         }
     }
 
-    /// Adds bytes at the end, in amortised time of their number; returns the new length.
-    /// The caller has checked the length limit.
+    /// Appends bytes in amortised linear time, and returns the new length. The caller has checked the length limit.
     pub fn append(&mut self, bytes: &[u8]) -> usize {
         let buffer = self.make_raw_for(self.len() + bytes.len());
         reserve(buffer, bytes.len());
@@ -148,7 +147,7 @@ impl StringValue {
         self.make_raw_for(0)
     }
 
-    /// As [`StringValue::make_raw`]. A copy gets room for `len` bytes at once, so that growing does not copy it again.
+    /// Like [`StringValue::make_raw`]. A copy reserves `len` bytes at once, so that growing it needs no second copy.
     fn make_raw_for(&mut self, len: usize) -> &mut Vec<u8> {
         if !matches!(self, StringValue::Raw(_)) {
             let old = std::mem::replace(self, StringValue::Int(0));
@@ -181,8 +180,7 @@ impl StringValue {
     }
 }
 
-/// The number whose canonical text these bytes are: no sign `+`, no leading zeros, no `-0`, in
-/// the range of `i64` (Redis' `string2ll`).
+/// Parses a canonical `i64`: no `+`, no leading zeros and no `-0` (Redis' `string2ll`).
 pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
     if bytes.len() > INTEGER_BYTES_MAX {
         return None;
@@ -209,7 +207,7 @@ pub(crate) fn canonical_integer(bytes: &[u8]) -> Option<i64> {
 
 fn grow_to(buffer: &mut Vec<u8>, len: usize) {
     if len > buffer.capacity() && len.saturating_sub(buffer.len()) > buffer.len().max(LAZY_ZEROS_BYTES_MIN) {
-        // Zeroed memory comes from the system without being written, which is what takes the time.
+        // The kernel provides zeroed pages lazily, which avoids the cost of writing them.
         let mut grown = vec![0; len];
         grown[..buffer.len()].copy_from_slice(buffer);
         *buffer = grown;

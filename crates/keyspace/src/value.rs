@@ -5,8 +5,7 @@ use std::sync::Arc;
 use crate::{HashEncoding, ListEncoding, SetEncoding, SortedSetEncoding};
 use crate::{HashValue, ListValue, Millis, SetValue, SortedSetValue, StreamValue, StringValue, Version};
 
-/// A value. Types that come later are variants here; every one clones in constant time:
-/// what is large is shared, what is small copied.
+/// A value of any type. Every variant clones in constant time: large data is shared, and small data is copied.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Value {
@@ -196,8 +195,8 @@ impl Value {
         }
     }
 
-    /// An estimate of the bytes that a change of one element may copy or search: all of a string or a packed value; of
-    /// another value, what exceeds elements of ordinary size.
+    /// Estimates the bytes that changing one element may copy or search: all of a string or a packed value, and
+    /// otherwise the excess over elements of ordinary size.
     pub fn largest_part_bytes(&self) -> usize {
         const ORDINARY_ELEMENT_BYTES: usize = 512;
         let separate_elements = match self {
@@ -221,7 +220,7 @@ impl Value {
         self.as_hash().is_some_and(|hash| hash.at(now).is_empty())
     }
 
-    /// Whether freeing the value may take longer than apply should wait.
+    /// Whether freeing the value could stall apply.
     pub(crate) fn is_slow_to_free(&self) -> bool {
         match self {
             _ if self.heap_bytes() > LAZY_FREE_BYTES_MIN => true,
@@ -243,7 +242,7 @@ const LAZY_FREE_BYTES_MIN: usize = 1024 * 1024;
 /// Stands for "never expires". No key is ever stored with this expiry: it is in the past.
 const NEVER: i64 = i64::MIN;
 
-/// What a key maps to.
+/// A key's value and metadata.
 #[derive(Clone, Debug)]
 pub struct Entry {
     value: Value,
@@ -252,7 +251,8 @@ pub struct Entry {
     version: Version,
     /// See [`crate::AccessClock`].
     accessed: u32,
-    /// Whether the value is a hash of which a field expires: told here, so that others are not looked into for it.
+    /// Whether the value is a hash with expiring fields. Cached here, so that expiry checks need not touch other
+    /// values.
     is_timed: bool,
 }
 
@@ -269,8 +269,7 @@ impl Entry {
         &self.value
     }
 
-    /// The value for changes. To put another in its place use [`crate::EntryMut::replace`], which
-    /// frees what is large elsewhere.
+    /// Returns the value mutably. To replace it, use [`crate::EntryMut::replace`], which frees large values lazily.
     pub fn value_mut(&mut self) -> &mut Value {
         &mut self.value
     }
@@ -290,12 +289,12 @@ impl Entry {
         self.version
     }
 
-    /// When the key was used, or how often: see [`crate::AccessClock`].
+    /// Returns the LRU time or LFU counter: see [`crate::AccessClock`].
     pub fn accessed(&self) -> u32 {
         self.accessed
     }
 
-    /// Sets when the key was used, or how often.
+    /// Sets the LRU time or LFU counter.
     pub fn set_accessed(&mut self, accessed: u32) {
         self.accessed = accessed;
     }
@@ -321,7 +320,7 @@ impl Entry {
         if self.is_timed { self.value.first_field_expiry() } else { None }
     }
 
-    /// As [`Entry::first_field_expiry`], after a change of the value.
+    /// Recomputes [`Entry::first_field_expiry`] after a change of the value.
     pub(crate) fn refresh_field_expiry(&mut self) -> Option<Millis> {
         let first = self.value.first_field_expiry();
         self.is_timed = first.is_some();
@@ -347,5 +346,5 @@ impl Entry {
 /// Blob, entry and hash in a bucket, with the bucket's spare room and its share of the directory,
 /// as measured by the keyspace bench at a million keys.
 const ENTRY_BYTES: usize = 89;
-/// A place in the index of expiries of keys, or of fields.
+/// One item in the expiry index of keys or of fields.
 const EXPIRY_BYTES: usize = 40;

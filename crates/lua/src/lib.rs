@@ -1,11 +1,11 @@
 //! Lua 5.1.5 with a step budget, deterministic garbage collection, and a safe Rust interface.
 //!
-//! For: both script runtimes of `quorate-script`, which owns the sandbox and the libraries of Redis.
-//! - V1 (below feature level 5) uses this crate only as the library behind `mlua`.
+//! Both runtimes of `quorate-script`, which owns the sandbox and Redis' libraries, use this crate:
+//! - V1 (below feature level 5) only links it as the library behind `mlua`.
 //! - V2 uses [`State`] and [`Frame`].
 //!
-//! Invariants: all work counts against one budget for all threads of a state. In V2, steps, heap size, the moments of
-//! collection and the order of `next` depend only on the script and its inputs.
+//! Invariants: all threads of a state share one budget. In V2, the step count, the heap size, the timing of collections
+//! and the order of `next` depend only on the script and its inputs.
 //!
 //! The sources are those of the package `lua-src`. The build applies our changes to a copy: `build/changes.rs` and
 //! `build/v2.rs` list them with their reasons, and `c/` has the longer ones.

@@ -89,7 +89,7 @@ unsafe extern "C" {
     ) -> c_int;
 }
 
-/// A count as C takes it.
+/// Converts a count to C's type, capped at `UNLIMITED`.
 #[inline]
 pub(crate) fn clamped(count: impl TryInto<isize>) -> isize {
     count.try_into().map_or(UNLIMITED, |count| count.min(UNLIMITED))

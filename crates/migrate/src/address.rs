@@ -7,10 +7,9 @@ use quorate_tls::Client;
 
 use crate::Error;
 
-/// The default port of Redis.
 const DEFAULT_PORT: u16 = 6379;
 
-/// Where a server is, and as whom to speak to it.
+/// A server's address, credentials and TLS settings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Address {
     /// Its host's name or address.
@@ -21,18 +20,18 @@ pub struct Address {
     pub user: Option<String>,
     /// The password.
     pub password: Option<String>,
-    /// Whether TLS is spoken.
+    /// Whether to use TLS.
     pub tls: bool,
-    /// What it is spoken with; `None`: the CAs of the system are trusted, and no certificate is shown.
+    /// The TLS client. `None` trusts the system's CAs and sends no client certificate.
     pub tls_client: Option<Client>,
 }
 
 impl Address {
-    /// Reads `host:port`, `redis://[[user]:password@]host[:port][/0]` or the same with `rediss://`, which is TLS. A port
-    /// without a host is one of this machine.
+    /// Parses `host:port`, `redis://[[user]:password@]host[:port][/0]`, or the same with `rediss://` for TLS. A bare
+    /// port means this machine.
     ///
     /// # Errors
-    /// It is malformed, or selects a database other than 0.
+    /// The address is malformed, or selects a database other than 0.
     pub fn parse(text: &str) -> Result<Address, Error> {
         match Address::parse_with_database(text)? {
             (address, 0) => Ok(address),
@@ -91,7 +90,7 @@ impl Address {
         Ok((address, db))
     }
 
-    /// As people know it, without the password.
+    /// Returns `host:port`, without credentials.
     pub fn name(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)
@@ -130,7 +129,7 @@ fn percent_decoded(text: &str) -> Option<String> {
             continue;
         }
         let (digits, behind) = rest.split_at_checked(2)?;
-        // A sign would do for the standard library.
+        // `from_str_radix` would accept a sign.
         digits.iter().all(u8::is_ascii_hexdigit).then_some(())?;
         bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
         rest = behind;

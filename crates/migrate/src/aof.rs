@@ -1,13 +1,15 @@
-//! Append-only files: one file, with an RDB preamble or without, or a folder of parts and their manifest.
+//! Reader for append-only files: a single file with or without an RDB preamble, or a directory of parts with a
+//! manifest.
 //!
 //! ```text
 //! file     := [ rdb ] ( "#" note CRLF | "*" count CRLF ( "$" len CRLF bytes CRLF )* )*
 //! manifest := ( "file" name "seq" number "type" ( "b" | "h" | "i" ) LF )*      base, history, increments in order
 //! ```
 //!
-//! For: finding the parts, and reading commands. Leaves to others: the preamble ([`crate::rdb`]), the target.
-//! Invariant: a last file that ends in the middle of a command or a transaction has lost its tail, as Redis loses it in a
-//! crash; what stands before is whole. One before it was whole when the next one began, so there it is damage.
+//! This module finds the parts and reads their commands; [`crate::rdb`] reads the preamble.
+//! Invariant: only the last file may end inside a command or a transaction, as it does after a crash of Redis;
+//! everything before that tail is intact. An earlier file was complete when the next one began, so truncation there is
+//! corruption.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Component, Path, PathBuf};
@@ -23,14 +25,14 @@ const ARG_BYTES_MAX: u64 = 1 << 30;
 const ARGS_MAX: u64 = 1 << 24;
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
-/// What a path stands for.
+/// The files that an input path refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Files {
     /// In the order in which they are read.
     pub(crate) parts: Vec<PathBuf>,
     /// Whether a manifest names them.
     pub(crate) in_manifest: bool,
-    /// What people are to know of the choice.
+    /// A note for the user that explains the choice.
     pub(crate) note: Option<String>,
 }
 
@@ -39,7 +41,7 @@ impl Files {
         Files { parts: vec![path], in_manifest: false, note: None }
     }
 
-    /// Whether one of them is a log, as its name tells.
+    /// Whether a part is an AOF, judging by its name.
     pub(crate) fn is_aof(&self, part: &Path) -> bool {
         let is_gzip = part.extension().is_some_and(|ending| ending == "gz");
         let name = if is_gzip { part.with_extension("") } else { part.to_owned() };
@@ -51,11 +53,11 @@ impl Files {
     }
 }
 
-/// Finds the files of a path: the file itself; of a folder its manifest's parts, or else its AOF, or else its dump. A dump
-/// that is newer than what is beside it goes first.
+/// Resolves a path: a file is itself; a directory yields its manifest's parts, else its AOF, else its dump. A dump that
+/// is newer than the AOF takes precedence.
 ///
 /// # Errors
-/// There is nothing, the manifest is damaged, or nobody can tell whether the dump is newer.
+/// There are no files, the manifest is corrupt, or it is unclear whether the dump is newer.
 pub(crate) fn find(path: &Path) -> Result<Files, Error> {
     let is_manifest = |path: &Path| path.extension().is_some_and(|ending| ending == "manifest");
     if !path.is_dir() {
@@ -91,7 +93,7 @@ pub(crate) fn find(path: &Path) -> Result<Files, Error> {
     }
 }
 
-/// Takes the log of a folder, which this name stands for, or the dump beside it.
+/// Chooses between a directory's AOF, which the user knows as `name`, and its dump.
 fn choose(dir: &Path, name: &Path, log: Files) -> Result<Files, Error> {
     let dump = dir.join("dump.rdb");
     if !dump.is_file() {
@@ -119,7 +121,7 @@ fn manifest(path: &Path) -> Result<Files, Error> {
     parse_manifest(path, &text)
 }
 
-/// What the text of a manifest names.
+/// Parses the text of a manifest.
 pub(crate) fn parse_manifest(path: &Path, text: &str) -> Result<Files, Error> {
     let mut parts = Vec::new();
     let mut offset = 0;
@@ -141,7 +143,7 @@ pub(crate) fn parse_manifest(path: &Path, text: &str) -> Result<Files, Error> {
             }
             .ok_or_else(corrupt)?;
             let kind = rest.split_whitespace().skip_while(|word| *word != "type").nth(1);
-            // A name with folders could lead anywhere, and one that is none to a folder.
+            // Accept only a plain file name, which cannot point outside the directory or at a directory.
             if !matches!(Path::new(name).components().collect::<Vec<_>>()[..], [Component::Normal(part)] if part == name)
             {
                 return Err(corrupt());
@@ -164,7 +166,7 @@ pub(crate) fn parse_manifest(path: &Path, text: &str) -> Result<Files, Error> {
     Ok(Files { parts, in_manifest: true, note: None })
 }
 
-/// Commands of a file, from an offset on.
+/// Reads the commands of a file.
 pub(crate) struct Commands<R> {
     input: BufReader<R>,
     offset: u64,
@@ -174,12 +176,12 @@ pub(crate) struct Commands<R> {
 enum Next {
     Command(Vec<Vec<u8>>),
     End,
-    /// It ends in the middle of a command.
+    /// The file ends inside a command.
     Truncated,
 }
 
 impl<R: Read> Commands<R> {
-    /// Reads on from an offset.
+    /// Creates a reader for `source`, which is positioned at `offset` in the file.
     pub(crate) fn new(source: R, offset: u64) -> Commands<R> {
         Commands { input: BufReader::with_capacity(64 * 1024, source), offset }
     }
@@ -188,7 +190,7 @@ impl<R: Read> Commands<R> {
         Error::Corrupt { offset: self.offset, what: what.into() }
     }
 
-    /// A line without its end; none where it is not whole.
+    /// Reads a line without its terminator. Returns `None` if the line is incomplete.
     fn line(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let mut line = Vec::new();
         let read = self.input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
@@ -261,10 +263,10 @@ impl<R: Read> Commands<R> {
 /// A command for the target, and its database there.
 type Queued = (u32, Vec<Vec<u8>>);
 
-/// Sends the commands of a file to a target, in their order; gives how many.
+/// Sends a file's commands to `target` in order, and returns their number.
 ///
 /// # Errors
-/// The file is damaged before its end, or has lost its tail though it is not the last; or the target refuses a command.
+/// The file is corrupt, or truncated without being the last; or the target rejects a command.
 pub(crate) fn replay(
     commands: &mut Commands<impl Read>,
     is_last: bool,
@@ -277,7 +279,7 @@ pub(crate) fn replay(
     let mut count = 0;
     let mut db = 0;
     let mut has_scripts = false;
-    // A transaction is sent once it is whole.
+    // A transaction is buffered until its `EXEC`.
     let mut transaction: Option<Vec<Queued>> = None;
     let is_truncated = loop {
         let offset = commands.offset;
@@ -340,7 +342,7 @@ pub(crate) fn replay(
     Ok(count)
 }
 
-/// What is sent for a command that the source ran in a database.
+/// Applies the database mapping to a command that the source ran in `db`.
 fn map_command(args: Vec<Vec<u8>>, db: u32, databases: &Databases) -> Result<Vec<Queued>, String> {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     Ok(match databases.map_command(db, &slices)? {
@@ -450,7 +452,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("appendonlydir")).expect("a folder");
         let saved = b"REDIS0010\xfa\x05ctime\x0a1700000000\xff\0\0\0\0\0\0\0\0";
         let dump = write("dump.rdb", saved, 1_700_000_001);
-        // What Redis 6 leaves, then what Redis 7 does.
+        // The layouts of Redis 6 and of Redis 7.
         for (file, name) in
             [("appendonly.aof", "appendonly.aof"), ("appendonlydir/a.1.incr.aof", "appendonlydir")]
         {
@@ -464,7 +466,7 @@ mod tests {
             write(file, command, 1_700_000_002);
             let found = find(dir.path()).expect("the log");
             assert!(found.parts == [log.clone()] && found.note.is_none());
-            // In the second of the dump either may be newer. Both names that are told do.
+            // Within the same second either may be newer. Both paths that the error suggests must work.
             write(file, command, 1_700_000_000);
             let error = find(dir.path()).expect_err("no choice").to_string();
             for (path, part) in [(dump.clone(), &dump), (dir.path().join(name), &log)] {

@@ -1,8 +1,7 @@
-//! What a server says of the commands that it has run, by its `INFO`.
+//! Detects writes on a server from the counters in its `INFO`.
 //!
-//! For: whether it was written between two moments, and commands that change data and that this program does not know.
-//! Leaves to others: what follows from it.
-//! Invariant: a server that does not tell is never taken for one that was not written.
+//! Also lists the write commands that the server has run and that Quorate does not support.
+//! Invariant: a server that hides its counters is never assumed to be unchanged.
 
 use std::collections::HashMap;
 
@@ -10,10 +9,10 @@ use quorate_commands::{Flag, lookup};
 
 use crate::{Connection, Error};
 
-/// How often a server was written, by what it counts itself.
+/// A snapshot of a server's write counters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct WriteCounters {
-    /// Changes since a dump, and when that was.
+    /// The number of changes since the last save, and the time of that save.
     changes: Option<(u64, u64)>,
     /// Calls of commands that may change data.
     calls: Option<u64>,
@@ -22,9 +21,9 @@ pub(crate) struct WriteCounters {
 }
 
 impl WriteCounters {
-    /// Whether nothing was written since then; none if that cannot be said.
+    /// Whether nothing was written since `before`; `None` if that is unknown.
     pub(crate) fn none_since(&self, before: &WriteCounters) -> Option<bool> {
-        // Either is enough: expiries are changes, and some commands that may write do not.
+        // One unchanged counter is enough: expiry counts as a change, and a write command may change nothing.
         let same = [
             self.changes.zip(before.changes).map(|(now, before)| now == before),
             self.calls.zip(before.calls).map(|(now, before)| now == before),
@@ -33,15 +32,15 @@ impl WriteCounters {
     }
 }
 
-/// Asks a server, and remembers what it said of commands.
+/// Reads a server's command statistics.
 #[derive(Debug, Default)]
 pub(crate) struct CommandStats {
-    /// Whether commands that this program does not know change data.
+    /// Caches, for commands that Quorate does not know, whether they write.
     unknown: HashMap<String, bool>,
 }
 
 impl CommandStats {
-    /// How often it was written until now.
+    /// Reads the current write counters.
     pub(crate) fn writes(&mut self, server: &mut Connection) -> Result<WriteCounters, Error> {
         let Some(pairs) = optional_info(server, "persistence")? else { return Ok(WriteCounters::default()) };
         let number = |name: &str| pairs.iter().find(|(key, _)| key == name)?.1.parse().ok();
@@ -61,7 +60,7 @@ impl CommandStats {
         Ok(WriteCounters { changes, calls: Some(sum), flushes: Some(flushes) })
     }
 
-    /// The commands that it has run, that change data, and that this program does not run; none if it does not tell.
+    /// Returns the unsupported write commands that the server has run, as far as it reports them.
     pub(crate) fn unknown(&mut self, server: &mut Connection) -> Result<Vec<String>, Error> {
         let mut unknown = Vec::new();
         for (name, _) in calls(server)?.unwrap_or_default() {
@@ -98,7 +97,7 @@ impl CommandStats {
     }
 }
 
-/// Whether this program runs a command, by the name that `INFO` gives it.
+/// Whether Quorate supports a command, given its name in `INFO commandstats`.
 pub(crate) fn is_supported_command(name: &str) -> bool {
     let (container, sub) = name.split_once('|').map_or((name, None), |(name, sub)| (name, Some(sub)));
     lookup(container.as_bytes()).is_some_and(|command| match sub {
@@ -107,7 +106,7 @@ pub(crate) fn is_supported_command(name: &str) -> bool {
     })
 }
 
-/// A section of `INFO`; none if the user may not ask.
+/// Returns a section of `INFO`, or `None` if the user is not allowed to read it.
 pub(crate) fn optional_info(
     server: &mut Connection,
     section: &str,
@@ -120,7 +119,7 @@ pub(crate) fn optional_info(
     }
 }
 
-/// How often each command was called; none if the server does not tell.
+/// Returns the call count of each command, or `None` if the server does not report them.
 fn calls(server: &mut Connection) -> Result<Option<Vec<(String, u64)>>, Error> {
     let calls =
         optional_info(server, "commandstats")?.unwrap_or_default().into_iter().filter_map(|(name, value)| {

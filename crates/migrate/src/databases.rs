@@ -1,41 +1,41 @@
-//! Which databases are moved, and what a source's commands mean where not all are, or not to themselves.
+//! The database mapping of `--db`, and its effect on commands from an AOF or a replication stream.
 //!
-//! For: files and streams alike. Leaves to others: what a connection has selected.
-//! Invariant: where databases are chosen, no command touches one that is not, whatever the source has done to all of its
-//! own; what cannot be said in commands is an error.
+//! The caller tracks which database a connection has selected.
+//! Invariant: with a mapping, no command touches an unselected database, even if it affected all of the source's. A
+//! command that cannot be expressed under the mapping is an error.
 
-/// Which databases are moved, and to where.
+/// Maps source databases to target databases.
 #[derive(Debug, Clone, Default)]
 pub struct Databases(Vec<(u32, u32)>);
 
-/// What is sent for a command of the source.
+/// The commands to send for one command of the source.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Mapped {
-    /// The same, in this database.
+    /// The same command, in this database.
     Same(u32),
-    /// These, each in its database; nothing where there are none.
+    /// Zero or more other commands, each with its database.
     Replaced(Vec<(u32, Vec<Vec<u8>>)>),
 }
 
 const NOTHING: Mapped = Mapped::Replaced(Vec::new());
 
 impl Databases {
-    /// These alone, each to another; without any, all to themselves.
+    /// Selects `(source, target)` pairs. Without any, every database maps to itself.
     pub fn new(pairs: Vec<(u32, u32)>) -> Databases {
         Databases(pairs)
     }
 
-    /// Whether all are moved to themselves.
+    /// Whether every database maps to itself.
     pub fn is_identity(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The databases that were chosen, each with the one that it becomes; none where all are moved.
+    /// Returns the `(source, target)` pairs; empty for the identity mapping.
     pub(crate) fn pairs(&self) -> &[(u32, u32)] {
         &self.0
     }
 
-    /// Where a database goes; none if it is left out.
+    /// Returns the target database of `db`, or `None` if it is excluded.
     pub fn to(&self, db: u32) -> Option<u32> {
         match self.is_identity() {
             true => Some(db),
@@ -43,10 +43,10 @@ impl Databases {
         }
     }
 
-    /// What a command means that the source ran in a database.
+    /// Maps a command that the source ran in `db`.
     ///
     /// # Errors
-    /// It cannot be said here, and why.
+    /// The command cannot be expressed under this mapping; the error describes it.
     pub(crate) fn map_command(&self, db: u32, args: &[&[u8]]) -> Result<Mapped, String> {
         if self.is_identity() {
             return Ok(Mapped::Same(db));
@@ -95,7 +95,7 @@ impl Databases {
     }
 }
 
-/// The command with other databases in these places.
+/// Replaces the database numbers at the given argument indexes.
 fn with_databases(db: u32, args: &[&[u8]], replacements: &[(usize, u32)]) -> Mapped {
     let mut args: Vec<Vec<u8>> = args.iter().map(|arg| arg.to_vec()).collect();
     for (at, db) in replacements {

@@ -1,13 +1,13 @@
-//! Why data could not be moved.
+//! The error type of imports and exports.
 
 use crate::rejection::Rejection;
 use std::io;
 
-/// Why data could not be moved. Its text is for people, and says what to do where there is a choice.
+/// A failed import or export. The text is for users, and includes the remedy if there is one.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The bytes are no file of Redis, or are damaged.
+    /// The input is corrupt, or is not a Redis file.
     #[error("byte {offset}: {what}")]
     Corrupt {
         /// Where in the file.
@@ -15,10 +15,10 @@ pub enum Error {
         /// What is wrong.
         what: String,
     },
-    /// A file is of another kind than those that are read; the text names it.
+    /// The file has another format, which the text names.
     #[error("{0}")]
     WrongFormat(String),
-    /// Something that exists and is not read.
+    /// The input uses a feature that the import does not support.
     #[error("byte {offset}: {what} cannot be imported")]
     Unsupported {
         /// Where in the file.
@@ -26,16 +26,16 @@ pub enum Error {
         /// What it is.
         what: String,
     },
-    /// Keys of types that do not exist here, which the text names.
+    /// Keys have types that Quorate lacks, which the text names.
     #[error("{0}. Quorate does not support this data type; use --skip-unsupported to import the other keys")]
     UnsupportedType(String),
     /// The data does not fit the target or the options; the text says why and what to do.
     #[error("{0}")]
     Unimportable(String),
-    /// A file failed.
+    /// A file operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// Which, and during what.
+        /// The file and the operation.
         what: String,
         /// Why.
         source: io::Error,
@@ -43,20 +43,20 @@ pub enum Error {
     /// A connection could not be made, or broke.
     #[error("{what}: {source}")]
     Lost {
-        /// To whom, and during what.
+        /// The server and the operation.
         what: String,
         /// Why.
         source: io::Error,
     },
-    /// A server answered something that nobody understands.
+    /// A server sent an invalid or unexpected reply.
     #[error("unexpected reply from {who}: {what}")]
     Protocol {
         /// Which server.
         who: String,
-        /// What it said.
+        /// What was wrong with the reply.
         what: String,
     },
-    /// A server refused.
+    /// A server sent an error reply.
     #[error("{who} rejected {request}: {text}")]
     Rejected {
         /// Which server.
@@ -66,7 +66,7 @@ pub enum Error {
         /// The error reply.
         text: String,
     },
-    /// A server refuses to feed a replica.
+    /// The source rejects replication.
     #[error(
         "{who} rejected PSYNC ({text}). Many managed servers do not allow replication; use --by-scan instead"
     )]
@@ -76,22 +76,22 @@ pub enum Error {
         /// The error reply.
         text: String,
     },
-    /// A key is there already, and is not to be replaced.
+    /// A key already exists in the target and may not be replaced.
     #[error(
         "{0} already exists in the target; use --on-conflict replace to overwrite it, or --on-conflict skip to \
              keep it"
     )]
     Conflict(String),
-    /// The target holds data, and the source cannot be laid over it.
+    /// The import needs an empty target.
     #[error("{0}")]
     NotEmpty(String),
-    /// Both sides are not the same in the end.
+    /// The target differs, or would differ, from the source.
     #[error("{0}")]
     Diverged(String),
-    /// The observer of the work has ended it.
+    /// The observer interrupted the work.
     #[error("interrupted by a signal before the import was complete")]
     Interrupted,
-    /// An address, or a wish that cannot be met.
+    /// An address or an option is invalid.
     #[error("{0}")]
     Usage(String),
 }
@@ -107,17 +107,17 @@ impl Error {
         move |source| Error::Lost { what, source }
     }
 
-    /// Whether a connection broke, so that another one may do.
+    /// Whether a connection failed, so that reconnecting may help.
     pub fn is_broken_connection(&self) -> bool {
         matches!(self, Error::Lost { .. })
     }
 
-    /// Whether the same may go well a little later: a connection broke, or a server is not ready.
+    /// Whether a retry may succeed: a connection failed, or a server is not ready.
     pub fn is_transient(&self) -> bool {
         self.is_broken_connection() || matches!(self.rejection(), Some(Rejection::NotReady | Rejection::Busy))
     }
 
-    /// What a server has refused for, if one has.
+    /// Classifies the error reply, if this is one.
     pub(crate) fn rejection(&self) -> Option<Rejection> {
         match self {
             Error::Rejected { text, .. } => Some(Rejection::of(text.as_bytes())),
@@ -126,7 +126,7 @@ impl Error {
     }
 }
 
-/// Bytes as people can read them, cut where they are long.
+/// Quotes and escapes bytes for a message, truncating long ones.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 80;
     let (bytes, cut) = if bytes.len() > BYTES_MAX { (&bytes[..BYTES_MAX], "…") } else { (bytes, "") };

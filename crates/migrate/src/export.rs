@@ -1,7 +1,6 @@
-//! A node's data as an RDB file.
+//! Exports a node's data as an RDB file, by requesting a full resync as a replica does.
 //!
-//! For: asking as a replica does, and keeping the copy. Leaves to others: making it (the node).
-//! Invariant: the file has its name only once it is whole, checked and on disk.
+//! Invariant: the file gets its final name only once it is complete, verified and fsynced.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
@@ -12,7 +11,6 @@ use crate::live::{SnapshotStream, request_snapshot};
 use crate::rdb::{Item, Reader};
 use crate::{Address, Error, Observer, Progress, Stage};
 
-/// How much is read at once.
 const READ_BYTES: usize = 256 * 1024;
 
 /// What was exported.
@@ -26,10 +24,10 @@ pub struct Exported {
     pub bytes: u64,
 }
 
-/// Takes a copy of all that a server holds, as of one moment. A file that is there is replaced.
+/// Writes a point-in-time snapshot of a server to `path`, replacing any existing file.
 ///
 /// # Errors
-/// The server is not reached or refuses, the copy is damaged, or the file cannot be written.
+/// The server is unreachable or rejects the request, the snapshot is corrupt, or the file cannot be written.
 pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Result<Exported, Error> {
     let shown = path.display();
     let name = path.file_name().ok_or_else(|| {
@@ -39,7 +37,7 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
         ))
     })?;
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        // A new file in the place of a device or a pipe would take it from everybody who uses it.
+        // Renaming over a device or a pipe would remove it for all its other users.
         return Err(Error::Usage(format!(
             "cannot write {shown}: it exists and is not a regular file; choose another \
                                          path"
@@ -56,7 +54,7 @@ pub fn export(source: &Address, path: &Path, observer: &mut dyn Observer) -> Res
         Ok(exported)
     });
     if result.is_err() {
-        // What is left of it is of no use to anybody.
+        // A partial file is useless.
         let _removed = fs::remove_file(&partial);
     }
     result
@@ -79,7 +77,7 @@ fn download(source: &Address, path: &Path, observer: &mut dyn Observer) -> Resul
     check(path, progress.bytes, observer)
 }
 
-/// Reads the file that was written to its end.
+/// Parses the whole file to verify it and to count its contents.
 fn check(path: &Path, bytes: u64, observer: &mut dyn Observer) -> Result<Exported, Error> {
     let file = File::open(path).map_err(Error::io(format!("reading {}", path.display())))?;
     let mut reader = Reader::new(file)?;
@@ -103,7 +101,7 @@ fn check(path: &Path, bytes: u64, observer: &mut dyn Observer) -> Result<Exporte
 }
 
 impl SnapshotStream {
-    /// The next bytes of the copy; none at its end.
+    /// Returns the next bytes of the snapshot, or `None` at its end.
     fn next_bytes(&mut self, max: usize) -> Result<Option<Vec<u8>>, Error> {
         loop {
             if let Some(bytes) = self.take_known(max) {

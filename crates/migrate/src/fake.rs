@@ -1,4 +1,4 @@
-//! For tests: a server that answers as it is told, and remembers what it was asked; who watches, and remembers what was said.
+//! Test doubles: a scripted RESP server that records its requests, and an observer that records its events.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,14 +9,14 @@ use quorate_resp::{Decoder, Limits};
 
 use crate::{Address, Error, Event, Observer, Progress};
 
-/// A server on a port of its own, until the process ends.
+/// A server on a free port. It runs until the process exits.
 pub(crate) struct Fake {
     pub(crate) address: Address,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Fake {
-    /// Answers each request with these bytes; without any it breaks the connection.
+    /// Starts a server that replies with the result of `answer`. An empty reply closes the connection.
     pub(crate) fn start(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> Fake {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
@@ -31,7 +31,7 @@ impl Fake {
         Fake { address: Address::parse(&address).expect("an address"), requests: asked }
     }
 
-    /// What it was asked so far, each request as one line, without those that only look.
+    /// Returns the requests so far, one line each, without the common read-only ones.
     pub(crate) fn changes(&self) -> Vec<String> {
         let reads = ["PING", "INFO", "CONFIG GET", "GET"];
         let asked = self.requests.lock().expect("no panic");
@@ -56,7 +56,7 @@ fn serve(mut stream: TcpStream, answer: &dyn Fn(&str) -> String, asked: &Mutex<V
     }
 }
 
-/// The notes and warnings of some work.
+/// Records notes and warnings.
 pub(crate) struct Recorder(pub(crate) Vec<String>);
 
 impl Observer for Recorder {

@@ -15,25 +15,25 @@ use crate::{
     Comparison, Databases, Error, Event, Observer, OnConflict, Progress, Stage, Target, aof, compare_file,
 };
 
-/// What is to be done.
+/// Options of a file import.
 #[derive(Debug, Clone, Default)]
 pub struct FileOptions {
-    /// Which databases are moved.
+    /// The database mapping.
     pub databases: Databases,
     /// Compare every key in the end.
     pub verify: bool,
-    /// Leave out what has no counterpart here.
+    /// Skip keys of unsupported types.
     pub skip_unsupported: bool,
 }
 
-/// What came of it.
+/// The result of a file import.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// What the RDB parts held.
     pub loaded: Loaded,
     /// Commands of the AOF parts.
     pub commands: u64,
-    /// Keys that were left as they were.
+    /// Keys that already existed and were kept.
     pub skipped: u64,
     /// What the comparison found, if there was one.
     pub comparison: Option<Comparison>,
@@ -210,7 +210,7 @@ fn compare(
         observer.event(Event::Note(what.into()));
         return Ok(None);
     }
-    // A log without a command has changed nothing of what the dump before it holds.
+    // An AOF without commands leaves the preceding dump's data unchanged.
     let dumps = parts.iter().filter(|part| part.format == Format::Rdb);
     let mut progress =
         Progress { stage: Stage::Compare, bytes_total: total_bytes(dumps.clone()), ..Progress::default() };
@@ -254,7 +254,7 @@ fn total_bytes<'a>(parts: impl Iterator<Item = &'a InputFile>) -> Option<u64> {
     parts.map(InputFile::content_bytes).sum()
 }
 
-/// An error of reading says in which file it was.
+/// Adds the file's path to a read error.
 fn with_path(error: Error, path: &Path) -> Error {
     let path = path.display();
     match error {
@@ -378,12 +378,12 @@ mod tests {
         write("a.1.base.rdb", DUMP);
         write("a.1", b"");
         write("a.2.incr.aof", b"");
-        // There is no command that could meet the keys of the target.
+        // Without commands, nothing can conflict with the target's keys.
         for on_conflict in [OnConflict::Error, OnConflict::Skip] {
             let (result, told) = import(dir.path(), on_conflict);
             assert!(result.is_ok_and(|report| report.comparison.is_some()) && told.is_empty(), "{told:?}");
         }
-        // A tail is told of, and what stands before it is compared.
+        // A truncated tail gets a warning, and the data before it is verified.
         write("a.2.incr.aof", b"*2\r\n$4\r\nINCR\r\n$1");
         let (result, told) = import(dir.path(), OnConflict::Replace);
         assert!(result.is_ok_and(|report| report.comparison.is_some()) && told.len() == 1, "{told:?}");

@@ -1,5 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets, for this crate's tests and for `fuzz/`. Each returns whether it accepted the input, and panics if
+//! accepted input breaks an invariant.
 
 use std::{io::Read, path::Path};
 
@@ -13,7 +13,7 @@ use crate::{
     sink::Discard,
 };
 
-/// Gives a few bytes at a time, so that whatever is read is split somewhere.
+/// Yields a few bytes per read, so that every item is split somewhere.
 struct ShortReads<'a>(&'a [u8]);
 
 impl Read for ShortReads<'_> {
@@ -40,7 +40,7 @@ fn items(file: impl Read) -> (Vec<Item>, Option<String>) {
     (items, None)
 }
 
-/// An RDB file, whose checksum is made right: its values come the same however it arrives, and can be restored or not.
+/// Parses an RDB file after fixing its checksum. The items must not depend on how the reads are split.
 pub fn rdb(file: &[u8]) -> bool {
     let Some((rest, _)) = file.split_last_chunk::<8>() else { return false };
     let file = [rest, &values::crc64(rest).to_le_bytes()].concat();
@@ -58,7 +58,7 @@ pub fn rdb(file: &[u8]) -> bool {
     whole.1.is_none()
 }
 
-/// Takes what is told, and tells nobody.
+/// An observer that ignores everything.
 struct NullObserver;
 
 impl Observer for NullObserver {
@@ -69,7 +69,7 @@ impl Observer for NullObserver {
     fn event(&mut self, _: Event) {}
 }
 
-/// The commands of an append-only file, of which a next one follows.
+/// Parses an append-only file, both as the last part and as an earlier one.
 pub fn log(file: &[u8]) -> bool {
     let databases = Databases::default();
     let replay = |is_last| {
@@ -84,11 +84,11 @@ pub fn log(file: &[u8]) -> bool {
         )
     };
     let (last, followed) = (replay(true), replay(false));
-    assert!(followed.is_err() || followed.ok() == last.ok(), "what is whole is whole as the last file too");
+    assert!(followed.is_err() || followed.ok() == last.ok(), "a valid part is also valid as the last one");
     replay(false).is_ok()
 }
 
-/// The manifest of an append-only file: it names files beside it.
+/// Parses an AOF manifest, which may name only files in its own directory.
 pub fn manifest(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
     let Ok(files) = aof::parse_manifest(Path::new("folder/a.manifest"), text) else { return false };
@@ -98,7 +98,7 @@ pub fn manifest(text: &[u8]) -> bool {
     true
 }
 
-/// The address of a server, as people type it: its name leads to the same.
+/// Parses a server address, whose `name` must parse to the same host and port.
 pub fn address(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
     let Ok(address) = Address::parse(text) else { return false };

@@ -1,25 +1,23 @@
-//! Data in from Redis and out to it: its files, and a running server as its replica.
+//! Imports data from Redis files and servers, and exports it as an RDB file.
 //!
 //! ```text
 //! dump.rdb ──► rdb ──┐
 //! AOF ───────► aof ──┼──► load ──► target ──► a node, by RESP
 //! Redis ─────► live ─┘              compare: both sides, key by key
-//!       └────► scan ──────────────► a node, for a Redis that feeds no replica
+//!       └────► scan ──────────────► a node, for a Redis that rejects replication
 //! a node ────► export ──► dump.rdb
 //! ```
 //!
-//! For: `quorate import` and `quorate export`. Leaves to others: the encodings of values (`quorate_commands::rdb`), the
-//! command line, and what people are shown of it ([`Observer`]).
+//! `quorate import` and `quorate export` call this crate from one blocking thread, and show its progress through an
+//! [`Observer`]. `quorate_commands::rdb` has the encodings of values.
 //!
 //! Invariants:
-//! - A client like any other: data gets into a cluster by its RESP port only, so every promise holds for it.
-//! - Files and sources are streamed: what is held at once is bounded by the largest single string, and by
-//!   [`rdb::WHOLE_BYTES_MAX`] for values of many elements.
+//! - Data enters a cluster only through its RESP port, so all guarantees for ordinary clients apply.
+//! - Input is streamed. Memory is bounded by the largest single string, and by [`rdb::WHOLE_BYTES_MAX`] for
+//!   collections.
 //! - No key or field expires in the target while commands are replayed (`deferral`).
 //! - A file import checks all of its input before it writes (`check`).
-//! - No bytes from a file or a server make this crate panic; damage is an error with its offset.
-//!
-//! Called by: one blocking thread of the command line.
+//! - No bytes from a file or a server cause a panic. Corruption is an error with its offset.
 
 mod address;
 mod aof;

@@ -1,6 +1,4 @@
-//! One pass over an RDB file, into the target or into the check that precedes it.
-//!
-//! For: one pass over the items. Leaves to others: reading ([`rdb`]), writing (`sink`).
+//! One pass over an RDB file ([`rdb`]) into a sink: the target, or the check that precedes it.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -10,10 +8,9 @@ use crate::rdb::{self, Item, Key, Type};
 use crate::sink::Sink;
 use crate::{Databases, Error, Event, Observer, Progress, Unsupported};
 
-/// Items between two looks at how far it is.
 const ITEMS_PER_PROGRESS: u64 = 64;
 
-/// What was read.
+/// Statistics of a loaded RDB file.
 #[derive(Debug, Clone, Default)]
 pub struct Loaded {
     /// Keys of each database of the target.
@@ -22,11 +19,11 @@ pub struct Loaded {
     pub expiring: u64,
     /// Keys that came in parts.
     pub in_parts: u64,
-    /// Keys of databases that were left out.
+    /// Keys of excluded databases.
     pub left_out: u64,
     /// Libraries of functions.
     pub functions: u64,
-    /// Keys that have no counterpart here and were left out.
+    /// Skipped keys of unsupported types.
     pub unsupported: Unsupported,
     /// Whether the file had a checksum, which was right.
     pub checked: bool,
@@ -50,10 +47,10 @@ pub(crate) enum OnUnsupported {
     Skip,
 }
 
-/// Reads a file to its end, and writes what is in it.
+/// Reads a whole file into `target`.
 ///
 /// # Errors
-/// The file is damaged, or the target refuses.
+/// The file is corrupt, or the target rejects a request.
 pub(crate) fn load(
     reader: &mut rdb::Reader<impl Read>,
     target: &mut dyn Sink,
@@ -65,7 +62,7 @@ pub(crate) fn load(
     let mut loaded = Loaded::default();
     let before = progress.bytes;
     let mut items = 0u64;
-    // Whether the value that has begun belongs to a database that is moved.
+    // Whether the value that is arriving in parts belongs to a selected database.
     let mut is_wanted = false;
     loop {
         let item = reader.next_item()?;
@@ -99,7 +96,7 @@ pub(crate) fn load(
                 } else if on_unsupported == OnUnsupported::Skip {
                     loaded.unsupported.skip(&key, &what, observer);
                 } else {
-                    // What is on its way would arrive after the error, and after what is done about it.
+                    // Otherwise in-flight writes would arrive after the error and its cleanup.
                     target.finish()?;
                     loaded.unsupported.add(&key, &what);
                     return loaded.unsupported.ensure_none().map(|()| loaded);
@@ -152,7 +149,7 @@ fn begin(target: &mut dyn Sink, key: &Key, kind: Type) -> Result<(), Error> {
     })
 }
 
-/// Counts a key; gives it as the target is to have it, if its database is moved.
+/// Counts a key and maps its database. Returns `None` if the database is excluded.
 fn wanted(mut key: Key, databases: &Databases, loaded: &mut Loaded, progress: &mut Progress) -> Option<Key> {
     let Some(db) = databases.to(key.db) else {
         loaded.left_out += 1;

@@ -1,14 +1,13 @@
-//! Which of a dump and the append-only files beside it has what their Redis had at its end.
+//! Decides whether a dump or the append-only files next to it hold the most recent data.
 //!
-//! Which one a Redis loads is in its configuration, which is not here. Their times say what matters:
+//! The configuration that tells Redis which to load is not available, so the timestamps decide:
 //!
-//! - The log was written after the dump was begun: it was in use then, and has what came later as well.
-//! - The dump was begun after the last write to the log: it has all that the log has, whether the log was in use until the
-//!   end or had been given up. A Redis with both leaves them so, as it saves a dump when it is shut down.
+//! - The AOF was written after the dump began: it was in use then, and also has the later writes.
+//! - The dump began after the last write to the AOF: it has everything in the AOF, whether that was still in use or had
+//!   been disabled. Redis leaves both in this state when it saves a dump at shutdown.
 //!
-//! For: comparing their times. Leaves to others: finding the files, and what people are told.
-//! Invariant: a copy may make a file younger, never older. So a dump is as old as it says itself, and a log that seems young
-//! is believed only where the other files have kept their times.
+//! Invariant: copying can make a file appear newer, never older. So a dump's own `ctime` field is trusted, and a newer
+//! AOF only if the other files have kept their timestamps.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -16,20 +15,20 @@ use std::time::{Duration, SystemTime};
 
 use crate::rdb::{Item, Reader};
 
-/// A dump says when it was begun in whole seconds.
+/// The resolution of `ctime`.
 const SECOND: Duration = Duration::from_secs(1);
-/// No dump is written more slowly, but for its first seconds.
+/// A dump is assumed to be written at least this fast, after its first seconds.
 const BYTES_PER_SECOND_MIN: u64 = 10_000_000;
 const FIRST_SECONDS: u64 = 2;
 
-/// What the times of a dump and a log say.
+/// Which of a dump and an AOF is more recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Newest {
     /// The dump has all that the log has.
     Dump,
     /// The log has all that the dump has.
     Log,
-    /// Either may lack something.
+    /// Either may lack writes.
     Unclear,
 }
 
@@ -47,21 +46,21 @@ pub(crate) fn newest(dump: &Path, log: &[PathBuf]) -> Newest {
         return Newest::Log;
     }
     let have_kept_times = dump.has_kept_time() && parts.iter().all(FileTimes::has_kept_time);
-    // A log without a byte is what a Redis makes when it is told to keep one; what it had before is in the dump.
+    // An empty AOF is created when AOF is enabled; the earlier data is then in the dump.
     let has_bytes = parts.iter().any(|part| part.bytes > 0);
     if written > latest && have_kept_times && has_bytes { Newest::Log } else { Newest::Unclear }
 }
 
-/// What is known of a file's times.
+/// The timestamps of a file.
 struct FileTimes {
-    /// When the dump in it was begun, as it says itself.
+    /// When its dump began, from the `ctime` field.
     began: Option<SystemTime>,
-    /// When the file was made here, where the system knows that.
+    /// The file's birth time, if the file system records it.
     created: Option<SystemTime>,
     /// When it was last written.
     ended: SystemTime,
     bytes: u64,
-    /// Whether nothing is written to it after its dump.
+    /// Whether the file is a plain dump, to which nothing is appended.
     is_dump: bool,
 }
 
@@ -78,9 +77,9 @@ impl FileTimes {
         })
     }
 
-    /// The earliest and the latest moment whose data a dump may hold.
+    /// Returns the earliest and the latest possible time of the dump's snapshot.
     ///
-    /// A Redis makes the file within milliseconds of the moment, so the time of that stands for both where it is known.
+    /// Redis creates the file within milliseconds of the snapshot, so a plausible birth time serves as both.
     fn moment(&self) -> (SystemTime, SystemTime) {
         let Some(began) = self.began else { return (SystemTime::UNIX_EPOCH, self.ended) };
         let latest = self.ended.min(began + SECOND);
@@ -90,7 +89,7 @@ impl FileTimes {
         }
     }
 
-    /// Whether a dump was last written when it can have been completed. A copy without its times is younger.
+    /// Whether the modification time is plausible for this dump. A copy that did not preserve it is newer.
     fn has_kept_time(&self) -> bool {
         let longest = Duration::from_secs(FIRST_SECONDS + self.bytes / BYTES_PER_SECOND_MIN);
         match self.began {
@@ -100,7 +99,7 @@ impl FileTimes {
     }
 }
 
-/// When a dump was begun: one of the notes before its first key.
+/// Reads `ctime` from the AUX fields before the first key.
 fn began(file: File) -> Option<SystemTime> {
     let mut reader = Reader::new(file).ok()?;
     while let Ok(Item::Aux { name, value }) = reader.next_item() {
@@ -116,12 +115,12 @@ fn began(file: File) -> Option<SystemTime> {
 mod tests {
     use super::*;
 
-    /// A moment in seconds behind one that is long ago, so that no file of a test was made then.
+    /// A time relative to a base so far in the past that no test file was created then.
     fn at(seconds: f64) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000) + Duration::from_secs_f64(seconds)
     }
 
-    /// A file that was last written at a time, with a dump that says when it was begun.
+    /// Writes a dump with the given `ctime` and modification time.
     fn write(path: &Path, began: Option<u64>, ended: f64) {
         let note = began.map(|began| format!("\u{5}ctime\u{a}{}", 1_700_000_000 + began));
         let mut bytes = b"REDIS0010".to_vec();
@@ -141,7 +140,7 @@ mod tests {
         let [dump, base, log] = ["dump.rdb", "a.base.rdb", "a.aof"].map(|name| dir.path().join(name));
         // When the dump was begun and ended, the same of the base, and when the log was last written.
         for (dump_began, dump_ended, base_began, base_ended, written, expected) in [
-            // Given up, or shut down in peace.
+            // The AOF was disabled, or Redis shut down gracefully.
             (Some(900), 900.5, 0, 0.5, 500.0, Newest::Dump),
             // The log goes on after the dump, or while a large one is written.
             (Some(900), 900.5, 0, 0.5, 950.0, Newest::Log),
@@ -149,12 +148,12 @@ mod tests {
             (Some(900), 900.5, 0, 0.5, 900.6, Newest::Log),
             // Within the second in which the dump was begun.
             (Some(900), 900.5, 0, 0.5, 900.3, Newest::Unclear),
-            // A copy without its times has those of the copying, in any order.
+            // Copies that lost their timestamps have those of the copying, in any order.
             (Some(900), 5000.0, 0, 5000.1, 5000.2, Newest::Unclear),
             (Some(900), 5000.2, 0, 5000.1, 5000.0, Newest::Unclear),
             (Some(900), 901.0, 0, 901.1, 901.2, Newest::Unclear),
             (Some(900), 5000.0, 901, 5000.1, 5000.2, Newest::Log),
-            // Dumps of a Redis before 3.2 say nothing of themselves.
+            // Dumps before Redis 3.2 have no `ctime`.
             (None, 900.5, 0, 0.5, 901.0, Newest::Log),
             (None, 900.5, 0, 0.5, 500.0, Newest::Unclear),
         ] {

@@ -1,14 +1,12 @@
-//! What is told of the work while it goes on.
-//!
-//! For: numbers, and what happened. Leaves to others: how they look. Called by: the thread that works, often; an observer
-//! decides how often it shows something.
+//! Progress reporting. The working thread calls an [`Observer`] frequently, and the observer decides how often to show
+//! something.
 
 use crate::Error;
 
-/// What is going on.
+/// The current stage of an import or export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Stage {
-    /// Keys are looked at, before anything is written.
+    /// Keys are checked before anything is written.
     Check,
     /// Data is read and written to the target.
     #[default]
@@ -22,7 +20,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Its name for programs.
+    /// Returns its name in JSON output.
     pub fn name(self) -> &'static str {
         match self {
             Stage::Check => "look",
@@ -34,10 +32,10 @@ impl Stage {
     }
 }
 
-/// How far the work is.
+/// Progress counters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Progress {
-    /// What is going on.
+    /// The current stage.
     pub stage: Stage,
     /// Keys that were read, or compared.
     pub keys: u64,
@@ -47,29 +45,29 @@ pub struct Progress {
     pub bytes_total: Option<u64>,
     /// Commands of the source's stream that were applied.
     pub commands: u64,
-    /// Bytes of the source's stream that were not yet applied when it was last asked.
+    /// The replication lag at the last poll.
     pub lag_bytes: Option<u64>,
 }
 
-/// Something that happens once.
+/// A message for the user.
 #[derive(Debug, Clone)]
 pub enum Event {
-    /// A line for people.
+    /// Information.
     Note(String),
-    /// Something that they should look at.
+    /// A problem that needs the user's attention.
     Warning(String),
 }
 
-/// Takes what is told.
+/// Receives progress and events.
 pub trait Observer {
-    /// How far the work is; called often.
+    /// Reports progress; called frequently.
     ///
     /// # Errors
-    /// [`Error::Ended`]: the work is to end.
+    /// [`Error::Interrupted`] stops the work.
     fn progress(&mut self, progress: &Progress) -> Result<(), Error>;
-    /// Something has happened.
+    /// Reports an event.
     fn event(&mut self, event: Event);
-    /// Whether the source is to be cut over now; asked often.
+    /// Whether to cut over now; polled frequently.
     fn wants_cut_over(&mut self) -> bool {
         false
     }

@@ -1,16 +1,13 @@
-//! Keys of a target that its source does not have.
-//!
-//! For: knowing at the start of an import what is there already. Leaves to others: what follows from it.
+//! Finds the keys that only the target has, before an import starts.
 
 use crate::compare::{only_in_target, parse_scan_page};
 use crate::deferral::MARKER_KEY;
 use crate::error::quoted;
 use crate::{Connection, Databases, Error};
 
-/// Keys that are asked for at once.
 const KEYS_PER_PAGE: &[u8] = b"500";
 
-/// Databases in the source and in the target, one pair for each that is moved and has keys on either side.
+/// Returns the `(source, target)` pairs to visit: those of `--db`, or else one for each database in `found`.
 pub(crate) fn database_pairs(databases: &Databases, found: impl IntoIterator<Item = u32>) -> Vec<(u32, u32)> {
     if !databases.is_identity() {
         return databases.pairs().to_vec();
@@ -21,7 +18,8 @@ pub(crate) fn database_pairs(databases: &Databases, found: impl IntoIterator<Ite
     all
 }
 
-/// Keys of the target, each with its database there, that the source does not have; stops behind `max`.
+/// Returns the target's keys that the source lacks, each with its target database. Stops once there are more than
+/// `max`.
 pub(crate) fn target_only_keys(
     source: &mut Connection,
     target: &mut Connection,
@@ -54,7 +52,7 @@ pub(crate) fn target_only_keys(
     Ok(others)
 }
 
-/// A key with its database, for people.
+/// Formats a key and its database for a message.
 pub(crate) fn describe_key((db, key): &(u32, Vec<u8>)) -> String {
     format!("{} in database {db}", quoted(key))
 }

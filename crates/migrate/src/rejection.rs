@@ -1,10 +1,9 @@
-//! What a server's error reply is about, as far as an import goes by it.
+//! Classifies a server's error replies.
 //!
-//! For: the only place of an import where the words of a server decide anything. Redis gives most of its errors the same code, `ERR`,
-//! so that these are told apart by what all its versions and kin say in common.
-//! Leaves to others: what is done about it.
+//! This is where an import depends on their wording. Redis uses the code `ERR` for most errors, so those are matched by
+//! phrases that all its versions and forks share.
 
-/// The subject of an error reply.
+/// The cause of an error reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rejection {
     /// The server has no such command.
@@ -23,22 +22,22 @@ pub(crate) enum Rejection {
     WrongType,
     /// The stream has no such group.
     NoGroup,
-    /// The request that was asked about touches no key.
+    /// The argument of `COMMAND GETKEYS` has no keys.
     TouchesNoKey,
     /// There is no such library of functions.
     NoLibrary,
     /// The library of functions is there already.
     LibraryExists,
-    /// A Quorate takes no transaction of this size.
+    /// The transaction exceeds Quorate's size limit.
     TooLarge,
     /// The command does not fit the current value of its key, as `INCR` on text.
     WrongValue,
-    /// Whatever else.
+    /// Any other error.
     Other,
 }
 
 impl Rejection {
-    /// The subject of this error reply.
+    /// Classifies an error reply.
     pub(crate) fn of(text: &[u8]) -> Rejection {
         let text = String::from_utf8_lossy(text).to_ascii_lowercase();
         let (code, words) = text.split_once(' ').unwrap_or((&text, ""));

@@ -1,8 +1,7 @@
-//! The server that data is written to.
+//! Writes values and commands to the target through a pipeline, and checks every reply.
 //!
-//! For: values and commands, many under way at once, each reply looked at. Leaves to others: what is written.
-//! Invariants: replies are read before more than [`WINDOW_BYTES`] or [`WINDOW_REQUESTS`] are open; a large value is
-//! built under another name and gets its own at once, so nobody sees half of it, and nothing takes half of it for whole.
+//! Invariants: at most [`WINDOW_BYTES`] and [`WINDOW_REQUESTS`] are in flight; a large value is staged under a
+//! temporary key and renamed atomically, so a partial value is never visible or mistaken for a complete one.
 
 use std::collections::VecDeque;
 
@@ -16,26 +15,24 @@ use crate::rejection::Rejection;
 use crate::sink::Sink;
 use crate::{Address, Connection, Error};
 
-/// Bytes that may be under way.
 const WINDOW_BYTES: usize = 4 << 20;
-/// Requests that may be under way.
 const WINDOW_REQUESTS: usize = 2048;
 /// A larger transaction of an AOF is sent as single commands, because it could exceed the target's limit of 1 MiB or more.
 const TRANSACTION_BYTES_MAX: usize = 512 << 10;
 /// An upper bound on what the target counts for an argument besides its bytes.
 const ARG_OVERHEAD_BYTES: usize = 96;
-/// What stands before a key's name while its value is built.
+/// The prefix of the temporary key under which a large value is staged.
 const STAGING_PREFIX: &[u8] = b"quorate:import:";
 
-/// What is done about a key that is there already.
+/// What to do about a key that already exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OnConflict {
-    /// Stop.
+    /// Fail.
     #[default]
     Error,
-    /// The new value takes its place.
+    /// Overwrite it.
     Replace,
-    /// The old one stays.
+    /// Keep it.
     Skip,
 }
 
@@ -49,18 +46,18 @@ impl OnConflict {
     }
 }
 
-/// How to write.
+/// Options of a [`Target`].
 #[derive(Debug, Clone, Default)]
 pub struct TargetOptions {
-    /// What is done about keys that are there already.
+    /// What to do about keys that already exist.
     pub on_conflict: OnConflict,
 }
 
-/// What a reply is to be.
+/// The expected reply to a request in flight.
 enum Expected {
-    /// `OK`, or that the key is there.
+    /// The reply to `RESTORE`: `OK`, or `BUSYKEY`.
     Restored(Vec<u8>),
-    /// The new name of a built value, or that it has expired.
+    /// The reply to `RENAMENX` of a staged value, which may have expired.
     Renamed(Vec<u8>),
     /// Anything but an error.
     Done(String),
@@ -78,7 +75,7 @@ pub struct Target {
     in_flight: VecDeque<(Expected, usize)>,
     in_flight_bytes: usize,
     skipped: u64,
-    /// The key whose value is built, unless it is skipped.
+    /// The key whose value is being staged, unless it is skipped.
     staging: Option<(Key, Type)>,
     addresses: Vec<Address>,
     /// Present while expiries are deferred.
@@ -95,10 +92,10 @@ pub(crate) struct Failures {
 }
 
 impl Target {
-    /// Connects to the first of these that answers; all are to be nodes of one cluster.
+    /// Connects to the first reachable address. All must be nodes of one cluster.
     ///
     /// # Errors
-    /// None answers, or one refuses.
+    /// No node accepts the connection.
     pub fn open(addresses: &[Address], options: TargetOptions) -> Result<Target, Error> {
         Ok(Target {
             connection: Connection::open_any(addresses)?,
@@ -147,20 +144,20 @@ impl Target {
         self.failures.take().unwrap_or_default()
     }
 
-    /// Keys that were left as they were.
+    /// Returns the number of existing keys that were kept.
     pub fn skipped(&self) -> u64 {
         self.skipped
     }
 
-    /// What is done about keys that are there already.
+    /// Returns the policy for existing keys.
     pub fn on_conflict(&self) -> OnConflict {
         self.options.on_conflict
     }
 
-    /// The connection, with no reply open.
+    /// Waits for all outstanding replies and returns the connection.
     ///
     /// # Errors
-    /// The connection broke, or the server refused something before.
+    /// The connection broke, or the server rejected an earlier request.
     pub fn connection(&mut self) -> Result<&mut Connection, Error> {
         self.finish()?;
         // The caller may choose another database.
@@ -168,7 +165,7 @@ impl Target {
         Ok(&mut self.connection)
     }
 
-    /// The bare connection; replies that are open are lost.
+    /// Returns the connection, without waiting for outstanding replies.
     pub(crate) fn into_connection(self) -> Connection {
         self.connection
     }
@@ -217,7 +214,7 @@ impl Target {
         Ok(())
     }
 
-    /// Looks at the next reply.
+    /// Reads and checks the next reply.
     fn check_next_reply(&mut self) -> Result<(), Error> {
         let Some((expected, bytes)) = self.in_flight.pop_front() else { return Ok(()) };
         self.in_flight_bytes -= bytes;
@@ -302,7 +299,7 @@ impl Sink for Target {
             _ => {}
         }
         self.staging = Some((key.clone(), kind));
-        // What an earlier run may have left.
+        // Delete any leftover of an earlier run.
         self.command(&[b"DEL", &staging_key(&key.name)])
     }
 
@@ -363,7 +360,7 @@ impl Sink for Target {
             self.command(&[b"PEXPIREAT", &name, expires.as_bytes()])?;
         }
         if self.options.on_conflict == OnConflict::Replace {
-            // Should the new value have expired, the old one goes all the same.
+            // Delete the old value even if the new one has expired.
             self.command(&[b"UNLINK", &key.name])?;
         }
         self.send(&[b"RENAMENX", &name, &key.name], Expected::Renamed(key.name.clone()))
@@ -415,7 +412,7 @@ impl Sink for Target {
     }
 }
 
-/// The name under which a large value is built.
+/// Returns the temporary key under which a large value is staged.
 pub(crate) fn staging_key(key: &[u8]) -> Vec<u8> {
     [STAGING_PREFIX, key].concat()
 }

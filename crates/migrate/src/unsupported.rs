@@ -1,7 +1,4 @@
-//! Keys whose values have no counterpart here: of modules, and of types that only some servers have.
-//!
-//! For: counting and naming them. Leaves to others: telling what they are
-//! ([`crate::rdb`]).
+//! Counts and lists the keys of unsupported types: those of modules, and those that only some servers have.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +6,17 @@ use crate::error::quoted;
 use crate::rdb::Key;
 use crate::{Error, Event, Observer};
 
-/// Keys that are named one by one.
+/// Limit on the skipped keys that get a warning each.
 const WARNINGS_MAX: u64 = 1000;
-/// Keys that an error names.
+/// Limit on the keys that an error lists.
 const IN_ERROR_MAX: usize = 5;
 
-/// Keys that have no counterpart here.
+/// Keys of unsupported types.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Unsupported {
     /// How many there are of each kind.
     pub counts: BTreeMap<String, u64>,
-    /// The first of them, and what each is.
+    /// Descriptions of the first keys.
     examples: Vec<String>,
 }
 
@@ -36,7 +33,7 @@ impl Unsupported {
         *self.counts.entry(what.to_owned()).or_default() += 1;
     }
 
-    /// Adds one that is left out, and says so.
+    /// Records a skipped key and warns about it.
     pub(crate) fn skip(&mut self, key: &Key, what: &str, observer: &mut dyn Observer) {
         self.add(key, what);
         let text = match self.total() {
@@ -60,7 +57,7 @@ impl Unsupported {
         self.examples.truncate(IN_ERROR_MAX);
     }
 
-    /// An error, if there are any.
+    /// Fails if there are any.
     pub(crate) fn ensure_none(&self) -> Result<(), Error> {
         let more = self.total().saturating_sub(self.examples.len() as u64);
         let mut text = self.examples.join("; ");

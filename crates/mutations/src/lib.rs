@@ -1,41 +1,38 @@
-//! Faults that are put into the product on purpose, to see whether its tests find them.
+//! Deliberate bugs for mutation testing: each one checks that the tests would find such a bug.
 //!
 //! ```text
 //! if Mutation::StaleRead.is_on() { … }      one or two lines where a programmer could err
-//! QUORATE_MUTATION=stale-read …             switches that one on, for a whole process
+//! QUORATE_MUTATION=stale-read …             enables that bug for a whole process
 //! ```
 //!
-//! For: naming the faults, and switching one on. Leaves to others: doing wrong (the places themselves), finding them
-//! (`crates/testkit/tests/simulation/mutations.rs`).
-//!
-//! Invariants: without the feature `mutations` every question is answered with no as the program is compiled, and nothing
-//! of a fault is left in it, and so it is in an optimised build in any case. With the feature nothing is wrong until the
-//! variable names a fault.
+//! The test that hunts them is `crates/testkit/tests/simulation/mutations.rs`. Without the feature `mutations`, and in
+//! every optimised build, `is_on` is a constant `false` and the bugs are compiled out. With it, a bug is active only if
+//! the variable names it.
 
-/// The variable that names the fault of a process.
+/// The environment variable that selects the mutation of a process.
 pub const VARIABLE: &str = "QUORATE_MUTATION";
 
-/// Whether this build has any.
+/// Whether mutations are compiled into this build.
 pub const ARE_BUILT: bool = cfg!(all(feature = "mutations", debug_assertions));
 
 macro_rules! mutations {
     ($($mutation:ident $name:literal $what:literal)*) => {
-        /// A fault that can be switched on.
+        /// A bug that can be switched on.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Mutation {
             $(#[doc = $what] $mutation,)*
         }
 
         impl Mutation {
-            /// All of them.
+            /// All mutations.
             pub const ALL: &[Mutation] = &[$(Mutation::$mutation,)*];
 
-            /// Its name in [`VARIABLE`].
+            /// Returns the name that selects it in [`VARIABLE`].
             pub const fn name(self) -> &'static str {
                 match self { $(Mutation::$mutation => $name,)* }
             }
 
-            /// What the product does wrong.
+            /// Describes the bug.
             pub const fn what(self) -> &'static str {
                 match self { $(Mutation::$mutation => $what,)* }
             }
@@ -91,13 +88,13 @@ mutations! {
     TimeLost "time-lost" "the agreed time leaves out half of each pause between two stamps"
     TimeBackwards "time-backwards" "reads go by their nodes' clocks, so that a key which was gone is there again"
 
-    // Clients that wait, and messages.
+    // Blocked clients and Pub/Sub.
     ServedTwice "served-twice" "an element that a client has got goes back to its list"
     HandOverKept "hand-over-kept" "an element that nobody was there to get does not go back"
     MessageTwice "message-twice" "a message reaches its subscribers twice"
     MessagesReversed "messages-reversed" "messages of one entry arrive in the wrong order"
 
-    // Equal states.
+    // Divergence.
     GivenUpElsewhere "given-up-elsewhere" "a transaction that its own node has given up runs on the others"
 
     // Availability.
@@ -111,17 +108,17 @@ mutations! {
 }
 
 impl Mutation {
-    /// Whether this process does it.
+    /// Returns whether this mutation is enabled.
     #[cfg(not(all(feature = "mutations", debug_assertions)))]
     #[inline(always)]
     pub const fn is_on(self) -> bool {
         false
     }
 
-    /// Whether this process does it.
+    /// Returns whether this mutation is enabled.
     ///
     /// # Panics
-    /// [`VARIABLE`] names no mutation: a test would believe that nothing was found.
+    /// If [`VARIABLE`] names no mutation. Otherwise a typo would look like a bug that the tests missed.
     #[cfg(all(feature = "mutations", debug_assertions))]
     pub fn is_on(self) -> bool {
         static CHOSEN: std::sync::LazyLock<Option<Mutation>> = std::sync::LazyLock::new(|| {

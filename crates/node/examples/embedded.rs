@@ -1,4 +1,4 @@
-//! Three nodes in one program, without a socket for clients:
+//! Runs a three-node cluster in one process, without client sockets:
 //!
 //! ```text
 //! cargo run -p quorate-node --example embedded
@@ -14,7 +14,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("quorate-embedded-{}", std::process::id()));
     let peers = free_addresses(3)?;
 
-    // Every node is given the same peers; together they form the cluster, once.
+    // Every node gets the same peers. They form the cluster on their first start.
     let mut nodes = Vec::new();
     for (&number, address) in &peers {
         let membership = Membership::Static { number, peers: peers.clone() };
@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         node.serving().await?;
     }
 
-    // Any node takes writes, and any other sees them at once.
+    // Any node accepts writes, and every other node sees them at once.
     let (first, second, third) = (nodes[0].client(), nodes[1].client(), nodes[2].client());
     first.set("greeting", "hello").await?;
     let seen = second.get("greeting").await?.ok_or("the write is visible on every node")?;
@@ -38,14 +38,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let counter = third.execute(&["GET", "counter"]).await?;
     println!("300 increments on three nodes in {:?}: {counter:?}", started.elapsed());
 
-    // A transaction runs if nobody on any node has changed what it builds on.
+    // A transaction runs only if no client of any node has modified the watched keys.
     let mut watch = first.watch(&["greeting"]).await?;
     let seen = watch.execute(&["GET", "greeting"]).await?;
     second.set("greeting", "changed meanwhile").await?;
     let done = watch.commit([["SET", "greeting", "built on what was"]]).await?;
     println!("seen {seen:?}, then {}", if done.is_some() { "written" } else { "nothing was written" });
 
-    // The cluster goes on without one node, whichever it is.
+    // The cluster survives the loss of any one node.
     nodes[0].stop().await;
     second.set("greeting", "still here").await?;
     let seen = third.get("greeting").await?.ok_or("two of three are a majority")?;

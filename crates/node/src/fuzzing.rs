@@ -1,5 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! accepted input does not round-trip.
 
 use std::fmt::Debug;
 
@@ -12,9 +12,9 @@ use crate::replication::peers::{self, ClockReport, Discover, Discovered, Form, J
 use crate::replication::read_index::ReadIndex;
 use crate::state::machine;
 
-/// The data of an entry of the log: a batch that is read is the same after it was written again.
+/// Fuzzes the payload of a log entry.
 pub fn entry(bytes: &[u8]) -> bool {
-    // Lives longer than what is compared.
+    // Must outlive the compared items.
     let mut written;
     let Ok(data) = EntryData::decode(bytes) else { return false };
     let EntryData::Batch { origin, sequence, requests, .. } = &data else {
@@ -32,7 +32,7 @@ pub fn entry(bytes: &[u8]) -> bool {
     true
 }
 
-/// The first block of a snapshot.
+/// Fuzzes the first block of a snapshot.
 pub fn head(bytes: &[u8]) -> bool {
     let Some(replicated) = machine::decode_head(bytes) else { return false };
     let written = machine::encode_head(&replicated);
@@ -41,7 +41,7 @@ pub fn head(bytes: &[u8]) -> bool {
     true
 }
 
-/// What another node asks or answers beside consensus.
+/// Fuzzes the peer RPCs outside Raft.
 pub fn message(bytes: &[u8]) -> bool {
     let pong = Pong::decode(bytes);
     if let Some(pong) = &pong {
@@ -73,7 +73,7 @@ pub fn message(bytes: &[u8]) -> bool {
     pong.is_some() || word.is_some() || barrier.is_some() || lease.is_some() || is_cold
 }
 
-/// What is read is the same after it was written and read again.
+/// Checks that an accepted JSON message round-trips.
 fn round_trips<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> bool {
     let Ok(read) = peers::parse::<T>(bytes) else { return false };
     let again = peers::parse::<T>(&peers::json(&read)).expect("what was just written");

@@ -1,4 +1,4 @@
-//! Backups as files: what version 1 wrote is read, what is damaged is refused, and where a restore may write.
+//! Backup files: the released format is readable, corruption is detected, and a restore checks its target.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,10 @@ fn fixture() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/v1/backup")
 }
 
-/// An empty folder of this name.
+/// Returns an empty directory.
 fn empty_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    // What an earlier run has left, if there was one.
+    // Remove what an earlier run has left.
     let _nothing = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).expect("a folder of the test");
     dir
@@ -72,7 +72,7 @@ fn a_restore_writes_into_an_empty_directory_of_a_peer_only() {
     assert_eq!((restored.contents.index, restored.contents.state), (12, Some(Counts { keys: 7, users: 2 })));
     assert!(matches!(restore.from_file(&fixture()), Err(BackupError::NotEmpty(_))));
 
-    // The other node belongs to the same cluster, if it is made of the same.
+    // Another node joins the same cluster only if it is restored with the same options.
     let cluster = Some(restored.cluster);
     let other = Restore { data_dir: empty_dir("other"), number: 2, cluster, ..restore.clone() };
     for different in [

@@ -1,4 +1,4 @@
-//! A node inside a program, and its typed client.
+//! An embedded node and its in-process client.
 
 /// Every public item of each release, spelled out: it compiles as long as programs that use them do.
 #[rustfmt::skip]
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use quorate::{ClientError, Components, Membership, Node, NodeOptions, Phase};
 
-/// Options of a cluster's only node, whose data directory is not there yet.
+/// Returns the options of a single-node cluster with a new data directory.
 fn single_node(name: &str) -> NodeOptions {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    // What an earlier run has left, if there was one.
+    // Remove what an earlier run has left.
     let _nothing = std::fs::remove_dir_all(&dir);
     let address =
         TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");

@@ -1,15 +1,10 @@
-//! Tasks that a node cannot live without, and the news that one of them has ended.
+//! Supervision of the tasks that a node cannot run without.
 //!
-//! A task that panics ends alone: the process lives on, and what the task did is left undone in silence. A node without
-//! the task that stamps batches, or the one that takes connections, looks alive and is not. So every such task is spawned
-//! here, under a name, and with the token that tells it to stop. One that ends before that token is cancelled, by a panic,
-//! an early return or from outside, is told of by [`CriticalTasks::ended`]. openraft's own tasks are among them.
+//! A panic ends only its own task, and a node without its listener, for example, looks healthy but is not. So each
+//! critical task, including openraft's, is spawned here with a name and a stop token. If it ends before the token is
+//! cancelled, by a panic, a return or an abort, [`CriticalTasks::ended`] reports it. The owner decides how to react.
 //!
-//! What it leaves to others: what follows from an end, which is for the owner of the tasks to decide.
-//!
-//! Invariants: the first end is kept, because later ones follow from it; telling of an end neither waits nor panics.
-//!
-//! Called by: every part of a node that spawns such a task, from any task.
+//! Only the first exit is kept, because later ones follow from it. Reporting an exit neither blocks nor panics.
 
 use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
@@ -18,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, task::AbortHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Spawns the tasks that a node cannot live without. Clones tell of the same ends.
+/// Spawns critical tasks and reports their unexpected exit. Clones share that report.
 #[derive(Clone, Debug, Default)]
 pub struct CriticalTasks {
     shared: Arc<Shared>,
@@ -29,27 +24,27 @@ pub struct CriticalTasks {
 #[derive(Debug, Default)]
 struct Shared {
     ended: watch::Sender<Option<Ended>>,
-    /// The first running task of each name, so that a test can end it.
+    /// The first running task of each name, so that a test can abort it.
     running: Mutex<BTreeMap<&'static str, AbortHandle>>,
 }
 
-/// A task that ended before it was told to stop.
+/// A critical task that exited before it was asked to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// Its name.
+    /// The task's name.
     pub task: &'static str,
-    /// What became of it.
+    /// Why it exited.
     pub how: ExitReason,
 }
 
-/// How a task ended.
+/// Why a task exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// By a panic; the process reports it where it happens.
+    /// It panicked; the panic hook has the details.
     Panicked,
-    /// It returned, as if there were nothing left to do.
+    /// It returned.
     Returned,
-    /// It was ended from outside.
+    /// It was aborted.
     Cancelled,
 }
 
@@ -67,18 +62,18 @@ impl fmt::Display for Ended {
 impl std::error::Error for Ended {}
 
 tokio::task_local! {
-    /// Whose the tasks are that openraft spawns; it cannot say so itself.
+    /// The owner of the tasks that openraft spawns, since openraft's `spawn` has no parameter for it.
     static OWNER: CriticalTasks;
 }
 
 impl CriticalTasks {
-    /// The same, for tasks that end when `stop` is cancelled, and that `tasks` counts.
+    /// Returns a handle for tasks that may exit once `stop` is cancelled, and that `tasks` tracks.
     #[must_use]
     pub fn until(&self, stop: &CancellationToken, tasks: &TaskTracker) -> Self {
         Self { shared: Arc::clone(&self.shared), tasks: tasks.clone(), stop: stop.clone() }
     }
 
-    /// Spawns a task that goes on until it is told to stop.
+    /// Spawns a task that must run until it is asked to stop.
     pub fn spawn(&self, task: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(task, Box::pin(work));
     }
@@ -88,7 +83,7 @@ impl CriticalTasks {
         self.spawn_boxed_once(task, Box::pin(work));
     }
 
-    // With one type of future what a task consists of is compiled once.
+    // Boxing the future compiles the task machinery only once.
     fn spawn_boxed(&self, task: &'static str, work: BoxFuture<'static, ()>) {
         let watched = self.watch(task);
         let spawned = self.tasks.spawn(async move {
@@ -103,7 +98,7 @@ impl CriticalTasks {
         self.register(task, spawned.abort_handle());
     }
 
-    /// The first end of a task that was not told to stop; waits until there is one.
+    /// Waits for the first unexpected exit of a task.
     pub async fn ended(&self) -> Ended {
         let mut ended = self.shared.ended.subscribe();
         let first = ended.wait_for(Option::is_some).await.ok().and_then(|first| *first);
@@ -114,19 +109,19 @@ impl CriticalTasks {
         }
     }
 
-    /// The names of the tasks that have been spawned. For tests.
+    /// Returns the names of all spawned tasks. For tests.
     #[must_use]
     pub fn names(&self) -> Vec<&'static str> {
         self.shared.running.lock().keys().copied().collect()
     }
 
-    /// Ends a task from outside, as its own fault would; false if it does not run. One that does its last step at this
-    /// moment ends by itself, and nothing is told of it. For tests.
+    /// Aborts a task; returns false if it is not running. A task that is just finishing exits normally and is not
+    /// reported. For tests.
     pub fn end(&self, task: &str) -> bool {
         self.running(task).inspect(AbortHandle::abort).is_some()
     }
 
-    /// Whether a task runs. Once it does not, its end has been told. For tests.
+    /// Returns whether a task is running. If it is not, its exit has been reported. For tests.
     #[must_use]
     pub fn runs(&self, task: &str) -> bool {
         self.running(task).is_some()
@@ -136,17 +131,17 @@ impl CriticalTasks {
         self.shared.running.lock().get(task).filter(|task| !task.is_finished()).cloned()
     }
 
-    /// Runs `work`; what openraft spawns meanwhile, and what that spawns, belongs to this.
+    /// Runs `work`, and supervises the tasks that openraft spawns from it, directly or indirectly.
     pub(crate) async fn adopting<T>(&self, work: impl Future<Output = T>) -> T {
         OWNER.scope(self.clone(), work).await
     }
 
-    /// To whom the tasks belong that the present task spawns.
+    /// Returns the supervisor of the tasks that the current task spawns.
     pub(crate) fn owner() -> Option<Self> {
         OWNER.try_with(Self::clone).ok()
     }
 
-    /// `work` as a task of openraft, with its name. It may return: why consensus has ended is in its metrics.
+    /// Wraps an openraft task and names it. It may return: openraft's metrics say why consensus has stopped.
     pub(crate) fn adopted<T: 'static>(
         self,
         task: &'static str,
@@ -157,10 +152,10 @@ impl CriticalTasks {
         (task, OWNER.scope(self, watched))
     }
 
-    /// Remembers how to end a task.
+    /// Records a task's abort handle.
     pub(crate) fn register(&self, task: &'static str, running: AbortHandle) {
         let mut all = self.shared.running.lock();
-        // openraft's core and the short errands that it sends have one name: the core comes first.
+        // openraft's core shares its name with the short tasks that it spawns, and is registered first.
         if all.get(task).is_none_or(AbortHandle::is_finished) {
             all.insert(task, running);
         }
@@ -181,12 +176,12 @@ impl CriticalTasks {
     }
 }
 
-/// Is dropped when its task ends, whatever ends it.
+/// Reports the exit of its task when dropped.
 struct ExitGuard {
     shared: Arc<Shared>,
     stop: CancellationToken,
     task: &'static str,
-    /// What there is to tell, unless it is a panic.
+    /// The exit to report, unless the task panics.
     end: Option<ExitReason>,
 }
 
@@ -205,7 +200,7 @@ impl Drop for ExitGuard {
     }
 }
 
-/// `openraft::core::tick::Tick` of `tracing::Instrumented<openraft::core::tick::Tick<…>::tick_loop::{{closure}}>`.
+/// Shortens `tracing::Instrumented<openraft::core::tick::Tick<…>::…>` to `openraft::core::tick::Tick`.
 fn short_task_name(type_name: &'static str) -> &'static str {
     let named = type_name.find("openraft::").map_or(type_name, |start| &type_name[start..]);
     named.split(['<', '>', '{']).next().unwrap_or(named).trim_end_matches(':')

@@ -1,24 +1,24 @@
-//! What can go wrong, by the reaction that it asks for.
+//! The crate's errors, classified by how the caller should react.
 
 use quorate_storage::NodeId;
 
-/// Why an operation on the cluster did not happen, or is not known to have happened.
+/// Why a cluster operation failed, or has an unknown outcome.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Only the leader does this.
+    /// The operation requires the leader.
     #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
-        /// Whom to ask instead, if known; never the node that answers.
+        /// The leader, if known; never this node.
         leader: Option<NodeId>,
     },
-    /// A change of membership is under way; one at a time.
+    /// Only one membership change may run at a time.
     #[error("another membership change is in progress")]
     InProgress,
-    /// The change would endanger the cluster, or is impossible as asked.
+    /// The change would endanger the cluster, or is impossible.
     #[error("rejected: {0}")]
     Unsafe(String),
-    /// Not done in time; it may still happen.
+    /// The operation timed out; it may still complete.
     #[error("timed out after {0:?}; the operation may still complete")]
     Timeout(std::time::Duration),
     /// This node's Raft has stopped, with the reason.
@@ -27,29 +27,29 @@ pub enum Error {
     /// There is no leader or no quorum now.
     #[error("temporarily unavailable: {0}")]
     Unavailable(String),
-    /// The node belongs to a formed cluster already.
+    /// The node already belongs to a cluster.
     #[error("the cluster is already formed")]
     AlreadyFormed,
-    /// Options that cannot work.
+    /// An option is invalid.
     #[error("invalid option {name}: {reason}")]
     Option {
         /// Name of the option.
         name: &'static str,
-        /// What is wrong with it.
+        /// Why it is invalid.
         reason: String,
     },
-    /// Stored bytes that this version cannot understand.
+    /// Stored or received bytes cannot be decoded by this version.
     #[error("cannot read {what}: {reason}")]
     Format {
-        /// What was to be read.
+        /// The structure that was being decoded.
         what: &'static str,
-        /// What is wrong with it.
+        /// Why decoding failed.
         reason: String,
     },
     /// The state machine reported a fault.
     #[error("state machine: {0}")]
     Machine(#[from] crate::Fault),
-    /// The disk, or what is on it.
+    /// An I/O error or corrupt data.
     #[error(transparent)]
     Storage(#[from] quorate_storage::Error),
 }
@@ -62,11 +62,11 @@ fn hint(leader: &Option<NodeId>) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// Ask the leader.
+    /// Send the request to the leader.
     Redirect,
     /// Try again later.
     Retry,
-    /// The outcome is unknown: look before trying again.
+    /// The outcome is unknown: check before retrying.
     Unknown,
     /// Change the request or the options.
     Fix,
@@ -75,7 +75,7 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// What storage said, if that is the cause.
+    /// Returns the storage error that caused this one, if any.
     #[must_use]
     pub fn storage(&self) -> Option<&quorate_storage::Error> {
         match self {
@@ -85,7 +85,7 @@ impl Error {
         }
     }
 
-    /// The reaction that this error asks for.
+    /// Returns how the caller should react.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -98,25 +98,25 @@ impl Error {
     }
 }
 
-/// Why a proposal or a read barrier was not accepted.
+/// Why a proposal or a read index request was rejected.
 ///
-/// Except for [`Refused::Discarded`] and [`Refused::Stopped`] the proposal did not enter any log through this call.
-/// An earlier sending of the same bytes may still commit: the node tells repeats apart by its own sequence numbers.
+/// Except for [`LeaderRejection::Discarded`] and [`LeaderRejection::Stopped`], this call put nothing into any log. An
+/// earlier proposal of the same bytes may still commit: the node detects duplicates by its own sequence numbers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderRejection {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("this node is not the leader{}", hint(.leader))]
     NotLeader {
-        /// Whom to ask instead, if known; never the node that answers.
+        /// The leader, if known; never this node.
         leader: Option<NodeId>,
     },
-    /// This node leads, or did so just now, but cannot prove it to itself at the moment, or hands leadership over.
+    /// This node is or just was the leader, but no quorum confirms it, or it is transferring leadership.
     #[error("the leader cannot accept the request now: {0}")]
     Retry(&'static str),
-    /// The entry was in this node's log and lost its place to another leader's; it may commit all the same.
+    /// Another leader's entry replaced it in this node's log; it may still commit.
     #[error("the entry was discarded after a leader change; its outcome is unknown")]
     Discarded {
-        /// The leader since, if known.
+        /// The new leader, if known.
         leader: Option<NodeId>,
     },
     /// Raft has stopped on this node; the outcome is unknown.
@@ -125,7 +125,7 @@ pub enum LeaderRejection {
 }
 
 impl LeaderRejection {
-    /// Whether the call that was refused is certain to have put nothing into any log.
+    /// Returns whether the rejected call certainly put nothing into any log.
     #[must_use]
     pub fn is_certain(&self) -> bool {
         matches!(self, Self::NotLeader { .. } | Self::Retry(_))

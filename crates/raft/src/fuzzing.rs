@@ -1,5 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets, for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! accepted input does not survive a round trip.
 
 use std::fmt::Debug;
 
@@ -19,7 +19,7 @@ use crate::{
 
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// A stream of frames, whose checksums are made right: each is the same after it was sent on.
+/// Decodes a stream of frames, after fixing their checksums.
 pub fn frames(stream: &[u8]) -> bool {
     let mut stream = stream.to_vec();
     let mut at = 0;
@@ -54,7 +54,7 @@ pub fn frames(stream: &[u8]) -> bool {
     }
 }
 
-/// A byte that says which, and the body of a message of Raft.
+/// Decodes a Raft message; the first byte selects its type.
 pub fn messages(bytes: &[u8]) -> bool {
     let Some((kind, body)) = bytes.split_first() else { return false };
     let body = Bytes::copy_from_slice(body);
@@ -83,7 +83,7 @@ pub fn messages(bytes: &[u8]) -> bool {
     }
 }
 
-/// What is read is the same after it was written and read again.
+/// Checks that a decoded value survives being encoded and decoded again.
 fn round_trips<T: Debug, E: Debug>(
     body: Bytes,
     decode: impl Fn(Bytes) -> Result<T, E>,
@@ -96,7 +96,7 @@ fn round_trips<T: Debug, E: Debug>(
     true
 }
 
-/// A membership, as the log has it or as a snapshot does.
+/// Decodes a membership in the formats of the log and of snapshots.
 pub fn memberships(bytes: &[u8]) -> bool {
     let entry = membership::decode(bytes);
     if let Ok(members) = &entry {
@@ -113,7 +113,7 @@ pub fn memberships(bytes: &[u8]) -> bool {
     entry.is_ok() || stored.is_ok()
 }
 
-/// What comes first on a new connection, in either direction and with a right checksum. Whether it is welcome.
+/// Runs both sides of the handshake on the input, after fixing its checksum.
 pub fn handshakes(bytes: &[u8]) -> bool {
     let me = PeerIdentity { cluster: 5, node: NodeId(1), incarnation: 3 };
     let sealed = |at: usize| {
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn any_memberships() {
         let valid = fixture("membership").map(|(_, bytes)| bytes).collect();
-        // A length is believed up to the 16 MiB that a cold structure may take.
+        // The decoder trusts a length up to its limit of 16 MiB.
         Parser::new("raft-memberships", memberships, valid)
             .rejects_truncated()
             .allocates(48 << 20, 200)

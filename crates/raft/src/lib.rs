@@ -1,9 +1,8 @@
-//! Consensus among the nodes: the only door to openraft, and the protocol that peers speak with each other.
+//! Consensus and the transport between nodes. This is the only crate that uses openraft.
 //!
-//! A node gives [`Raft`] its log, its snapshot store, its [`StateMachine`] and a [`Transport`], proposes opaque bytes,
-//! and sees them come back, in the same order on every node, through [`StateMachine::apply`]. What the bytes mean, which
-//! client waits for them, and whether they are a repeat is left to the node above; what is durable, and when, to the
-//! storage crate below.
+//! A node gives [`Raft`] its log, snapshot store, [`StateMachine`] and [`Transport`]. It proposes opaque bytes, and
+//! every node receives them in the same order through [`StateMachine::apply`]. Interpreting and deduplicating them is
+//! the node's job; durability is the storage crate's.
 //!
 //! ```text
 //!   node ── propose, read_index, membership ──► Raft ──► openraft ──► log adapter ──► storage::Log
@@ -13,14 +12,14 @@
 //! ```
 //!
 //! Invariants:
-//! - no type of openraft appears in a public signature, on a wire or on a disk;
-//! - an append is reported as complete only after its fdatasync returned; vote and entries share one writer;
-//! - heartbeats, votes and barriers never wait behind bulk data: each [`Channel`] is a connection of its own;
-//! - every queue between two nodes has a bound; a slow peer slows its sender down;
-//! - bytes from a peer never make this crate panic.
+//! - No openraft type appears in a public signature, on the wire or on disk.
+//! - An append completes only after its fdatasync; votes and entries share one writer.
+//! - Heartbeats, votes and read index requests never wait behind bulk data: each [`Channel`] has its own connection.
+//! - Every queue between two nodes is bounded; a slow peer slows its sender down.
+//! - Bytes from a peer never cause a panic.
 //!
-//! All tasks run on the tokio runtime in which [`Transport::bind`] and [`Raft::start`] are called; give them one that
-//! client connections do not share, so that a busy client cannot delay a heartbeat.
+//! All tasks run on the tokio runtime that calls [`Transport::bind`] and [`Raft::start`]. Do not share it with client
+//! connections, or a busy client can delay heartbeats.
 
 mod adapters;
 mod critical_tasks;

@@ -1,4 +1,4 @@
-//! The seam to the replicated state: what the node implements, and what it is given.
+//! The state machine interface that the node implements.
 
 use std::sync::Arc;
 
@@ -9,25 +9,23 @@ use crate::{Error, Members, types};
 
 /// The replicated state machine, implemented by the node.
 ///
-/// Called by one task at a time, never concurrently with itself. Its state must be a pure function of what it was given.
-/// It is not durable by itself: after a restart it gets the latest snapshot by `install`, then the entries after it.
+/// Calls never overlap. The state must be a pure function of the input. It need not be durable: after a restart it
+/// receives the latest snapshot through `install`, then the entries after it.
 pub trait StateMachine: Send + 'static {
-    /// Applies committed entries in log order: a chunk of those that are ready. The indexes have no gaps. It runs where
-    /// heartbeats are sent from: before it computes for long, it has to give its thread to the other tasks
-    /// (`tokio::task::block_in_place`).
+    /// Applies committed entries in log order, without gaps. It runs on the thread that sends heartbeats, so long
+    /// computations must use `tokio::task::block_in_place`.
     ///
     /// # Errors
-    /// An `Err` is a fault: nothing is applied any more and Raft stops on this node.
+    /// A fault: nothing more is applied, and Raft stops on this node.
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), Fault>;
 
-    /// The state as it is now, to be written by another thread while `apply` goes on. Called on the apply path, so it
-    /// must be O(1).
+    /// Captures the current state, for another thread to write while `apply` continues. Must be O(1).
     fn capture(&mut self) -> Box<dyn Capture>;
 
-    /// Replaces all state by a verified snapshot. The blocks come in order, as the capture gave them.
+    /// Replaces the state with a verified snapshot. The blocks arrive in the order of the capture.
     ///
     /// # Errors
-    /// As for `apply`. The state may be anything afterwards.
+    /// As for `apply`. The state is undefined afterwards.
     fn install(
         &mut self,
         last: LogId,
@@ -36,12 +34,12 @@ pub trait StateMachine: Send + 'static {
     ) -> Result<(), Fault>;
 }
 
-/// A captured state on its way to the disk. Dropped when written, or when writing failed.
+/// A captured state that is being written as a snapshot. It is dropped when the write ends.
 pub trait Capture: Send {
-    /// The next block, of at most 16 MiB; `None` at the end. May compute for long: it does not run on the apply path.
+    /// Returns the next block, of at most 16 MiB. It runs off the apply path, so it may be slow.
     fn next_block(&mut self) -> Option<Bytes>;
 
-    /// The agreed time of the state, in milliseconds since the Unix epoch; goes into the manifest.
+    /// Returns the cluster time of the state for the manifest, in milliseconds since the Unix epoch.
     fn cluster_time_ms(&self) -> u64 {
         0
     }
@@ -50,13 +48,13 @@ pub trait Capture: Send {
 /// A committed entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its place in the log.
+    /// Its position in the log.
     pub id: LogId,
-    /// What it carries.
+    /// Its content.
     pub payload: Payload,
 }
 
-/// For those who read a log without consensus.
+/// For tools that read a log without running Raft.
 impl TryFrom<Entry> for Committed {
     type Error = Error;
 
@@ -65,33 +63,33 @@ impl TryFrom<Entry> for Committed {
     }
 }
 
-/// What an entry carries.
+/// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// Nothing: a new leader's first entry.
+    /// The no-op entry that starts a leader's term.
     Blank,
-    /// The membership that holds from here on.
+    /// A new membership.
     Members(Members),
     /// Proposed bytes, shared with the log and the network.
     Data(Bytes),
 }
 
-/// A broken invariant, damage, or an I/O error inside the state machine, or of the log. It stops the node.
+/// A fatal error of the state machine or the log: a broken invariant, corruption or an I/O error. It stops the node.
 #[derive(Clone, Debug)]
 pub struct Fault(Arc<dyn std::error::Error + Send + Sync>);
 
 impl Fault {
-    /// A fault with its cause, or a text.
+    /// Creates a fault from an error or a text.
     pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self(Arc::from(cause.into()))
     }
 
-    /// What storage said, if that is the cause.
+    /// Returns the storage error that caused it, if any.
     #[must_use]
     pub fn storage(&self) -> Option<&quorate_storage::Error> {
         let first = &*self.0 as &(dyn std::error::Error + 'static);
         std::iter::successors(Some(first), |cause| cause.source()).find_map(|cause| {
-            // The log shares its errors among those who wait.
+            // The log shares one error among all its callbacks.
             let shared = cause.downcast_ref::<Arc<quorate_storage::Error>>().map(|error| &**error);
             shared.or_else(|| cause.downcast_ref())
         })
@@ -110,7 +108,7 @@ impl std::error::Error for Fault {
     }
 }
 
-/// Whether they are one fault, told twice.
+/// Only clones of one fault are equal.
 impl PartialEq for Fault {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)

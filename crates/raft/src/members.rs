@@ -1,14 +1,14 @@
-//! Who belongs to the cluster, and where each is found.
+//! The cluster's membership, with each node's addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_storage::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// What the cluster knows of a node: replicated with the membership, so that every node announces the same.
+/// A node's addresses and properties. They are replicated with the membership, so all nodes advertise the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// A small number for people, unique in the cluster.
+    /// A small number for operators, unique in the cluster.
     pub number: u32,
     /// Where peers connect, `host:port`.
     pub peer: String,
@@ -27,22 +27,22 @@ pub struct NodeInfo {
 /// The membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The voters: one set, or two while a change is under way (joint consensus, §6), each of which must have a majority.
+    /// One set of voters, or two during a change (joint consensus, §6). A quorum needs a majority of each.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// Nodes that are replicated to and do not vote.
+    /// Nodes that receive the log but do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// All of them, with their addresses.
+    /// All voters and learners.
     pub nodes: BTreeMap<NodeId, NodeInfo>,
 }
 
 impl Members {
-    /// Whether the node votes, in any of the sets.
+    /// Returns whether the node is in any set of voters.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.iter().any(|set| set.contains(&node))
     }
 
-    /// All voters, of both sets while a change is under way.
+    /// Returns the voters of all sets.
     #[must_use]
     pub fn voter_ids(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect()

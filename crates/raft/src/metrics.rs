@@ -1,4 +1,4 @@
-//! What Raft says of itself, as plain values.
+//! Raft's observable state, as plain values.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,28 +9,28 @@ use quorate_storage::{LogId, NodeId, Vote};
 
 use crate::Fault;
 
-/// Who leads, as this node sees it.
+/// This node's view of the leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// Raft term.
     pub term: u64,
     /// The leader of the term, if one is known to have won.
     pub leader: Option<NodeId>,
-    /// Whether it is this node. Only a barrier proves that it still is.
+    /// Whether this node is the leader. Only a read index proves that it still is.
     pub leader_is_me: bool,
 }
 
-/// What a node does at the moment.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Is replicated to, does not vote.
+    /// Receives the log but does not vote.
     #[default]
     Learner,
     /// Votes, and follows a leader or waits for one.
     Follower,
-    /// Asks for votes.
+    /// Requests votes.
     Candidate,
-    /// Leads.
+    /// Accepts proposals.
     Leader,
     /// Raft has stopped.
     Stopped,
@@ -43,11 +43,11 @@ pub struct Metrics {
     pub node: NodeId,
     /// Current term.
     pub term: u64,
-    /// The current vote; it may still be on its way to the disk.
+    /// The current vote, which may not be durable yet.
     pub vote: Vote,
     /// The last vote that this process has made durable.
     pub durable_vote: Option<Vote>,
-    /// What the node does.
+    /// The node's role.
     pub role: Role,
     /// The leader, if known.
     pub leader: Option<NodeId>,
@@ -55,21 +55,21 @@ pub struct Metrics {
     pub last_log: Option<u64>,
     /// The last entry that this node knows to be committed and has itself.
     pub committed: Option<LogId>,
-    /// The last entry that this node has heard to be committed anywhere.
+    /// The last entry that this node knows to be committed, even if it lacks it.
     pub cluster_committed: Option<LogId>,
-    /// The last applied entry. It may have reached other disks and not yet this node's.
+    /// The last applied entry. It may be durable only on other nodes so far.
     pub applied: Option<LogId>,
-    /// The last entry that is on this node's disk with all before it, in the log or in a snapshot.
+    /// The end of the durable prefix, in the log or in a snapshot.
     pub durable: Option<LogId>,
     /// The last entry that the latest snapshot includes.
     pub snapshot: Option<LogId>,
-    /// The writing of snapshots on this node.
+    /// Snapshot statistics.
     pub snapshots: SnapshotStats,
     /// The last entry removed from the log.
     pub purged: Option<LogId>,
     /// On the leader: the last entry each node is known to have.
     pub replication: BTreeMap<NodeId, Option<LogId>>,
-    /// On the leader: the time since each other node last answered.
+    /// On the leader: the time since each other node last responded.
     pub since_response: BTreeMap<NodeId, Option<Duration>>,
     /// On the leader: the time since a quorum last confirmed it; `None` before the first time.
     pub since_quorum_ack: Option<Duration>,
@@ -79,13 +79,13 @@ pub struct Metrics {
     pub disk_full: bool,
     /// The largest entry that this node's volume can hold, once the volume has been measured.
     pub entry_bytes_max: Option<u64>,
-    /// On the leader: nodes that said the same of themselves when they last answered.
+    /// On the leader: the nodes whose last response reported a full disk.
     pub full_peers: BTreeSet<NodeId>,
     /// Why Raft has stopped on this node, if it has.
     pub error: Option<Fault>,
 }
 
-/// What became of the snapshots that this node wrote.
+/// Statistics of the snapshots that this node writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotStats {
     /// One is being written.
@@ -94,14 +94,13 @@ pub struct SnapshotStats {
     pub has_failed: bool,
     /// Finished since the start.
     pub written: u64,
-    /// Agreed time of the newest one, also of one from before the start or from a peer, in milliseconds since
-    /// the Unix epoch; 0 without one.
+    /// Cluster time of the newest stored snapshot, whoever wrote it, in milliseconds since the Unix epoch; 0 if there
+    /// is none.
     pub newest_ms: u64,
 }
 
 impl Metrics {
-    /// Whether new proposals should be refused for want of room: on this node, or on so many that no majority of voters
-    /// could write them.
+    /// Returns whether to reject proposals because this node's disk is full, or no majority of voters has free space.
     #[must_use]
     pub fn is_full(&self, members: &crate::Members) -> bool {
         let has_room = |node: &&NodeId| !self.full_peers.contains(node);

@@ -1,4 +1,4 @@
-//! Turns what openraft reports into our plain values, and keeps the transport's addresses as the membership has them.
+//! Converts openraft's metrics into [`Leadership`], [`Members`] and [`Metrics`], and updates the transport's addresses.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -16,13 +16,13 @@ use crate::{
     types::{self, TypeConfig},
 };
 
-/// Figures are reported this often, and changes of votes, leaders and members at once: openraft has new figures for each
-/// group of entries.
+/// Rate limit of metrics, which change with every append. Changes of the vote, leader or membership are published at
+/// once.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while the log stands still.
+/// The same while the log is idle.
 const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Follows leadership and membership without delay.
+/// Publishes leadership and membership without delay.
 pub(crate) async fn publish_leadership(
     raft: ORaft,
     transport: Transport,
@@ -60,7 +60,7 @@ pub(crate) async fn publish_leadership(
     }
 }
 
-/// Follows everything else, at a bounded rate.
+/// Publishes the metrics at a bounded rate.
 pub(crate) async fn publish_metrics(
     raft: ORaft,
     shared: Arc<Shared>,
@@ -98,7 +98,7 @@ pub(crate) async fn publish_metrics(
     }
 }
 
-/// Everything as it is now.
+/// Returns the current metrics.
 pub(crate) fn current_metrics(raft: &ORaft, shared: &Shared) -> Metrics {
     let report = raft.metrics();
     let report = report.borrow_watched();
@@ -141,7 +141,7 @@ pub(crate) fn current_metrics(raft: &ORaft, shared: &Shared) -> Metrics {
         log_bytes: log.bytes,
         disk_full: shared.space.is_full(),
         entry_bytes_max: shared.space.entry_bytes_max(),
-        // Only a leader is told, and what it was told before may be long past.
+        // Only a leader receives these reports, so a former leader's are stale.
         full_peers: if role == Role::Leader { shared.full_peers.lock().clone() } else { BTreeSet::new() },
         error,
     }

@@ -1,4 +1,4 @@
-//! Settings of consensus on one node, with units and defaults fit for production.
+//! Raft's options, with production defaults.
 
 use std::time::Duration;
 
@@ -6,49 +6,49 @@ use quorate_settings as settings;
 
 use crate::Error;
 
-/// Plain values; times of all members of a cluster should be the same.
+/// Options of one node. Timeouts should be equal on all members.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// Between two heartbeats of a leader that is not idle.
+    /// The heartbeat interval of a leader that is not idle.
     pub heartbeat: Duration,
-    /// Shortest wait of a follower before it stands for election, on top of the lease.
+    /// The shortest election timeout. It starts when openraft's leader lease expires.
     pub election_min: Duration,
-    /// Longest such wait, and the length of the lease that followers grant to a leader. One that a majority has not heard
-    /// of for so long is replaced; a node that finds no majority to agree stands after between their sum and twice this.
+    /// The longest election timeout, and the length of openraft's leader lease. A leader that a majority has not heard
+    /// for this long is replaced by a fast election. Otherwise a node campaigns after between `election_min +
+    /// election_max` and twice this.
     pub election_max: Duration,
     /// Entries in one replication message.
     pub append_entries_max: u64,
     /// Bytes in one replication message, unless a single entry is larger.
     pub append_bytes_max: usize,
-    /// Replication messages under way to one follower.
+    /// Replication messages in flight to one follower.
     pub append_inflight_max: usize,
-    /// Bytes under way to one follower, at which no further message is sent.
+    /// Bytes in flight to one follower at which sending pauses.
     pub append_inflight_bytes_max: usize,
     /// A snapshot is taken when the log since the last one exceeds this and [`Self::snapshot_log_percent`].
     pub snapshot_log_bytes: u64,
     /// A snapshot is taken only when the log since the last one exceeds this part of the last one's size, in percent.
     pub snapshot_log_percent: u64,
-    /// A snapshot is taken as well when applying the log since the last one has taken longer than this, and than twice
-    /// the time of writing that one: a start takes as long.
+    /// A snapshot is also taken when replaying the log since the last one would take longer than this, and than writing
+    /// two snapshots.
     pub snapshot_replay_max: Duration,
-    /// Entries that a snapshot has made superfluous are kept up to this many bytes, for followers that lag.
+    /// Bytes of log that are kept for lagging followers although a snapshot covers them.
     pub keep_log_bytes: u64,
-    /// How often the need for a snapshot or a purge is looked at.
+    /// How often to check whether a snapshot or purge is due.
     pub policy_interval: Duration,
     /// Snapshots kept on disk.
     pub snapshots_kept: usize,
-    /// Bytes in one snapshot chunk on its way to a peer.
+    /// Bytes in one chunk of a snapshot transfer.
     pub snapshot_chunk_bytes: usize,
-    /// How fast a snapshot is sent to one peer, in bytes a second; 0 is without limit.
+    /// Rate limit of a snapshot transfer; 0 is unlimited.
     pub snapshot_bytes_per_second: u64,
-    /// How long one chunk may take before the transfer is taken up again. Only a peer that is stuck takes so long: one that
-    /// is gone is noticed by its silence, and a slow line must get a chunk through.
+    /// Timeout of one chunk. It is long so that slow links work; the transport detects a dead peer sooner.
     pub snapshot_chunk_timeout: Duration,
     /// How long a peer may take to verify and install a snapshot that it has received.
     pub snapshot_install_timeout: Duration,
-    /// How long an operation on the membership may take.
+    /// Timeout of a membership change.
     pub operation_timeout: Duration,
-    /// Entries by which the target of a transfer of leadership may lag.
+    /// Entries by which the target of a leadership transfer may lag.
     pub transfer_lag_max: u64,
 }
 
@@ -79,7 +79,7 @@ impl Default for RaftOptions {
 }
 
 impl RaftOptions {
-    /// Refuses what cannot work, before anything is started.
+    /// Rejects invalid options before anything is started.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let bad = |name, reason: &str| Err(Error::Option { name, reason: reason.to_owned() });
         if self.heartbeat.as_millis() == 0 {

@@ -1,14 +1,13 @@
-//! The task that decides when to take a snapshot, how much log to keep, and when a leader should not lead.
+//! The task that triggers snapshots and log purges, and makes an unfit leader step down.
 //!
-//! A snapshot is due when the log since the last one is longer than a fixed part and longer than a share of that
-//! snapshot, so that writing snapshots never costs more than a bounded multiple of writing the log; or when applying it
-//! has taken so long that a start would be slow. Entries that a snapshot covers are kept up to a bound for followers that
-//! lag; one that lags further gets the snapshot.
+//! A snapshot is due when the log since the last one exceeds both a fixed size and a share of that snapshot, which
+//! bounds write amplification; or when replaying that log would make a restart slow. Some covered entries are kept for
+//! lagging followers; one that lags further gets the snapshot.
 //!
-//! Free space overrides both rules ([`reclaim`], [`followers`]). The task keeps a reserve for the next snapshot out of the
-//! log's reach. It runs on a timer, and whenever a share of the remaining space has been appended.
+//! Free space overrides both rules ([`reclaim`], [`followers`]). The task reserves space for the next snapshot, which
+//! the log cannot use. It runs on a timer, and whenever a share of the remaining space has been appended.
 //!
-//! A leader that no longer votes, or whose disk is full, transfers leadership to a node that can do better.
+//! A leader that is no longer a voter, or whose disk is full, transfers leadership.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -93,9 +92,9 @@ impl Policy {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let mut voters = metrics.committed_membership_config.voter_ids().peekable();
-            // Before the first membership is committed nobody is known to vote.
+            // No voter is known before the first membership is committed.
             let votes = voters.peek().is_none() || voters.any(|id| id == shared.node.0);
-            // openraft may hear later of what the machine has applied.
+            // openraft's applied index may lag.
             let applied =
                 metrics.last_applied.map(|id| id.index).max(shared.applied.lock().map(|id| id.index));
             (applied, metrics.snapshot.map(|id| id.index), votes)
@@ -117,8 +116,8 @@ impl Policy {
             self.purge(&usage, &log, covered, now).await?;
         }
         match self.full {
-            // Only to a node that has written what this one could not, and after peers have had time to report a full
-            // disk: a leader that has begun a transfer leads no more, not even for readers.
+            // Transfer only to a node that has written what this one could not, and only after peers have had time to
+            // report a full disk: once a transfer has begun, the leader stops serving reads too.
             Some((since, last))
                 if now - since >= shared.options.election_max && self.can_others_commit(last) =>
             {
@@ -182,7 +181,7 @@ impl Policy {
         unmeasured_max
     }
 
-    /// Purges the part of the entries up to `covered` that is not to be kept.
+    /// Purges the entries up to `covered`, except those kept for followers.
     async fn purge(
         &mut self,
         usage: &Usage,

@@ -1,11 +1,7 @@
-//! The handle to consensus on this node.
+//! [`Raft`], the handle to consensus on this node. Any task may call it.
 //!
-//! It translates: the node's calls into openraft's, and openraft's refusals into ours. It keeps no state of the protocol.
-//! Any task may call it. The operations on the membership are in `membership`,
-//! read indexes in `reading`, elections as soon as a majority finds the leader gone in `succession`.
-//!
-//! What it returns is boxed: openraft is compiled for our types where a future is made, so here and not again in each
-//! crate that waits for one.
+//! It translates the node's calls for openraft, and openraft's errors for the node. Its futures are boxed so that
+//! openraft's generics are compiled once, here, and not in each crate that awaits them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,26 +43,26 @@ mod missing;
 pub(crate) mod read_index;
 mod watchdog;
 
-/// What Raft works with on this node.
+/// The storage, state machine and transport that Raft runs on.
 pub struct Components<M> {
     /// The log; open it with [`quorate_storage::WhenFull::Wait`].
     pub log: Log,
-    /// Where snapshots are kept.
+    /// The snapshot store.
     pub snapshots: SnapshotStore,
     /// The replicated state.
     pub machine: M,
     /// The peer port, with its identity set.
     pub transport: Transport,
-    /// Who writes snapshots: a thread, or the calling task in a simulation.
+    /// Runs snapshot I/O: a thread, or the calling task in a simulation.
     pub executor: Executor,
-    /// The last entry that others know to be [committed](Raft::committed). This node may have lost it with a part of its disk:
-    /// it elects nobody without it.
+    /// The last entry that peers report as [committed](Raft::committed). This node's disk may have been rolled back, so
+    /// it votes for no candidate that lacks the entry.
     pub peer_committed: Option<LogId>,
     /// The last entry that a corrupt last group of the log may have held; see [`Raft::missing_entry`].
     pub missing: Option<LogId>,
 }
 
-/// Cheap handle to consensus on this node. It goes on until [`Raft::shutdown`].
+/// A cheap handle to consensus on this node, which runs until [`Raft::shutdown`].
 #[derive(Clone)]
 pub struct Raft {
     raft: ORaft,
@@ -82,11 +78,11 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Starts consensus: installs the latest snapshot into the machine, applies what the log knows to be committed, and
-    /// takes part in the cluster. A node that was never initialized waits to be initialized or added.
+    /// Installs the latest snapshot, replays the committed log, and starts Raft. A new node then waits to be
+    /// initialized or added.
     ///
     /// # Errors
-    /// Damage, a fault of the machine, or options that cannot work.
+    /// Corruption, a fault of the state machine, or invalid options.
     pub fn start<M: StateMachine>(
         node: NodeId,
         options: RaftOptions,
@@ -221,19 +217,19 @@ impl Raft {
         })
     }
 
-    /// Whether this node knows of a cluster: it has a log or a vote.
+    /// Returns whether this node has a log or a vote.
     pub fn is_initialized(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move { self.raft.is_initialized().await.unwrap_or(false) })
     }
 
-    /// Proposes bytes on the leader. They enter the log after those of all calls that have returned. Returns once the core
-    /// has taken the proposal, not when it is committed; success shows in [`StateMachine::apply`].
+    /// Proposes bytes on the leader, after those of all calls that have returned. Returns when openraft's core has the
+    /// proposal; success shows only in [`StateMachine::apply`].
     ///
-    /// `refused` is called at most once, from any task, if the leader did not take it, or lost it; see [`Refused`] for
-    /// what each case says about the outcome.
+    /// `rejected` is called at most once, from any task, if the leader rejects or loses the proposal.
+    /// [`LeaderRejection`] says what that implies for the outcome.
     ///
     /// # Errors
-    /// [`Error::Stopped`] if Raft has stopped; `refused` is called as well.
+    /// [`Error::Stopped`] if Raft has stopped; `rejected` is called too.
     pub async fn propose(
         &self,
         data: Bytes,
@@ -247,8 +243,8 @@ impl Raft {
         self.raft.client_write_ff(Data(data), Some(responder)).await.map_err(|fatal| self.stopped(&fatal))
     }
 
-    /// A new leader refuses everything until a quorum has answered it for the first time, some milliseconds after it won.
-    /// Waits for that, so that the first proposals after an election are not refused.
+    /// Waits until a quorum has confirmed a new leader, some milliseconds after it won. Until then openraft rejects
+    /// proposals.
     async fn wait_until_confirmed(&self) {
         let Leadership { term, leader_is_me, .. } = *self.leadership.borrow();
         if !leader_is_me || *self.confirmed.borrow() >= term {
@@ -257,7 +253,7 @@ impl Raft {
         let mut reports = self.raft.data_metrics();
         let deadline = Instant::now() + self.shared.options.election_max;
         loop {
-            // Alone, it needs nobody's answer.
+            // A single voter needs no confirmation.
             let is_alone = self.members.borrow().voters.iter().all(|set| set.iter().eq([&self.shared.node]));
             if is_alone || reports.borrow_and_update().last_quorum_acked.is_some() {
                 self.confirmed.send_if_modified(|known| {
@@ -275,44 +271,44 @@ impl Raft {
         }
     }
 
-    /// On the leader: somebody waits for what this follower has applied, so it is to hear of each commit at once and not
-    /// with the next entries. Holds for some time; cheap enough for every message that a follower sends.
+    /// On the leader: for a short time, sends this follower each commit index immediately, because its clients are
+    /// waiting. Cheap enough to call for every message of a follower.
     pub fn notify_commit_eagerly(&self, follower: NodeId) {
         self.shared.commit_notices.notify_eagerly(follower);
     }
 
-    /// Who leads, and changes of it.
+    /// Subscribes to leadership changes.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// The membership in effect on this node, committed or not.
+    /// Returns the membership in effect on this node, committed or not.
     #[must_use]
     pub fn members(&self) -> Members {
         Members::clone(&self.members.borrow())
     }
 
-    /// Changes of the membership.
+    /// Subscribes to membership changes.
     #[must_use]
     pub fn members_watch(&self) -> watch::Receiver<Arc<Members>> {
         self.members.clone()
     }
 
-    /// Where Raft stands on this node.
+    /// Returns the current metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         observe::current_metrics(&self.raft, &self.shared)
     }
 
-    /// Follows [`Self::metrics`] some milliseconds behind; for waiting on conditions.
+    /// Subscribes to [`Self::metrics`], which it follows with a short delay.
     #[must_use]
     pub fn metrics_watch(&self) -> watch::Receiver<Metrics> {
         self.metrics.clone()
     }
 
-    /// The last vote of another node that this one knows of: for this one, since it has started, or for itself, when it asked
-    /// this one for its vote and got it.
+    /// Returns the last known vote of a peer: one that it granted this node since startup, or its candidacy if this
+    /// node voted for it.
     #[must_use]
     pub fn last_vote_of(&self, node: NodeId) -> Option<LeaderId> {
         let granted = self.shared.granted.lock().get(&node).copied();
@@ -320,20 +316,20 @@ impl Raft {
         granted.max(own.filter(|own| own.node == node.0))
     }
 
-    /// The last entry that this node knows to be committed. Whoever leads from now on has it.
+    /// Returns the last entry known to be committed. Every future leader has it.
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         *self.shared.committed.lock()
     }
 
-    /// Index of the last entry that is on this node's disk with all before it. Those not applied yet may still be
+    /// Returns the index at which the durable prefix of the log ends. Entries that are not applied may still be
     /// replaced.
     #[must_use]
     pub fn durable(&self) -> u64 {
         self.shared.log.state().durable.map_or(0, |id| id.index)
     }
 
-    /// Waits until an entry that this node has applied is on its disk as well, or Raft has stopped.
+    /// Waits until an applied entry is durable on this node, or Raft has stopped.
     pub async fn wait_durable(&self, index: u64) {
         let waiting = async {
             loop {
@@ -347,7 +343,7 @@ impl Raft {
         self.stopped.run_until_cancelled(waiting).await;
     }
 
-    /// Stands for election now, if the others would vote for this node.
+    /// Starts an election now, with pre-vote.
     ///
     /// # Errors
     /// [`Error::Stopped`].
@@ -358,14 +354,13 @@ impl Raft {
         })
     }
 
-    /// Takes a snapshot and waits until it is durable; returns the last entry that it includes, which is none before
-    /// what was applied when it was called.
+    /// Takes a snapshot that covers everything applied so far, and waits until it is durable. Returns its last entry.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if nothing is applied yet or there is no room for it; [`Error::Timeout`].
+    /// [`Error::Unavailable`] if nothing is applied yet or the disk is full; [`Error::Timeout`].
     pub fn snapshot(&self) -> BoxFuture<'_, Result<LogId, Error>> {
         Box::pin(async move {
-            // The metrics may be behind what the machine has applied, and what it has told of.
+            // The metrics may lag behind replies that the state machine has already sent.
             let applied = self.metrics().applied.max(*self.shared.committed.lock());
             let Some(applied) = applied else {
                 return Err(Error::Unavailable("no entry has been applied yet".to_owned()));
@@ -375,15 +370,14 @@ impl Raft {
             failures.mark_unchanged();
             let mut reports = self.raft.data_metrics();
             let written = async {
-                // The newest snapshot when one was last asked for. Until there is another one, asking again would have a
-                // second one written, or do nothing.
+                // The newest snapshot at the last trigger. Triggering again before it changes could write a second one.
                 let mut asked_after = None;
                 loop {
                     let newest = reports.borrow_and_update().snapshot;
                     if let Some(covered) = newest.filter(|covered| covered.index >= applied.index) {
                         return Ok(types::log_id(&covered));
                     }
-                    // One that was being written already may not include everything that is applied: ask again after it.
+                    // A snapshot that was already running may be too old: trigger again after it.
                     if asked_after != Some(newest) {
                         self.raft.trigger().snapshot().await.map_err(|fatal| self.stopped(&fatal))?;
                         asked_after = Some(newest);
@@ -402,12 +396,12 @@ impl Raft {
         })
     }
 
-    /// Stops consensus on this node. The log stays open: closing it is its owner's.
+    /// Stops consensus on this node. The caller closes the log.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.transport.set_raft(None);
             self.stopped.cancel();
-            // Only a panic of the core is an error here, and the metrics tell of it.
+            // This fails only if the core panicked, which the metrics report.
             if let Err(error) = self.raft.shutdown().await {
                 tracing::error!(%error, "Raft did not stop cleanly");
             }
@@ -419,7 +413,7 @@ impl Raft {
     }
 }
 
-/// openraft names a leader only once the membership tells where it is; who leads is known earlier.
+/// Adds the leader to a rejection. openraft names it only once the membership has its address.
 fn with_leader_hint(
     why: LeaderRejection,
     leadership: &watch::Receiver<Leadership>,
@@ -437,8 +431,8 @@ fn stopped(shared: &Shared, fatal: &Fatal<TypeConfig>) -> Error {
     Error::Stopped(shared.fault.lock().clone().unwrap_or_else(|| Fault::new(fatal.to_string())))
 }
 
-/// Ends what a crash may have left between an installed snapshot and the log: entries from the snapshot's position on
-/// that another leader proposed. The snapshot holds only what was committed, so they never were.
+/// Finishes a snapshot install that a crash interrupted, by dropping log entries that conflict with the snapshot. The
+/// snapshot holds only committed entries, so the conflicting ones were never committed.
 async fn repair(log: &Log, snapshots: &SnapshotStore) -> Result<(), Error> {
     if let Some(committed) = log.state().committed.filter(|_| Mutation::LogCut.is_on()) {
         log.truncate_after(Some(committed), |_| {});
@@ -461,9 +455,9 @@ async fn repair(log: &Log, snapshots: &SnapshotStore) -> Result<(), Error> {
     Ok(())
 }
 
-/// Far more entries than a log ever holds: openraft's own policies never act, ours does.
+/// More entries than a log ever holds. It disables openraft's snapshot and purge policies in favour of ours.
 const NEVER: u64 = 1 << 48;
-/// Proposals and messages that wait for the core; beyond it callers wait.
+/// Capacity of the core's queue; callers wait when it is full.
 const CORE_QUEUE_MAX: u64 = 4096;
 /// Entries of one append to the log.
 const LOG_APPEND_ENTRIES_MAX: u64 = 4096;
@@ -486,12 +480,12 @@ fn config(options: &RaftOptions) -> Result<Config, Error> {
         max_in_snapshot_log_to_keep: NEVER,
         purge_batch_size: PURGE_ENTRIES_MIN,
         api_channel_size: Some(CORE_QUEUE_MAX),
-        // A leader that took its leadership up again in its old term would answer barriers with the commit index that
-        // its disk remembers, which may be older than what it has acknowledged: only an entry of a new term, once
-        // committed, tells how far the log is committed (section 6.4 of the Raft thesis).
+        // A leader that resumed its old term after a restart would serve reads from its stored commit index, which may
+        // be below what it has acknowledged. Only committing an entry of a new term reveals the true one (Raft thesis,
+        // section 6.4).
         enable_leader_restore: Some(false),
-        // A follower whose disk was put back while it could not ask this leader lacks what it has confirmed. It is sent
-        // that again. Without this the leader searches its log between bounds that have crossed.
+        // A follower whose disk was rolled back may lack entries that it has acknowledged. With this option they are
+        // resent; without it the bounds of the leader's log search cross.
         allow_log_reversion: Some(true),
         ..Config::default()
     };

@@ -1,9 +1,7 @@
-//! The asynchronous runtime as openraft sees it: tokio, with cheaper channels, and with randomness that a simulation can
-//! replay.
+//! openraft's async runtime: tokio, with cheaper channels and with randomness that a simulation can replay.
 //!
-//! openraft draws its election timeouts from the runtime. In production they come from the operating system's
-//! randomness; after [`seed_simulation`] all that the calling thread's tasks draw is a function of the seed, provided
-//! that the runtime is single-threaded, as a simulation's is.
+//! openraft draws its election timeouts from the runtime. In production the operating system seeds them. After
+//! [`seed_simulation`] they depend only on the seed, provided that the runtime is single-threaded.
 
 use std::{
     any::type_name,
@@ -32,12 +30,12 @@ thread_local! {
     static SIMULATION: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes everything random that consensus does on this thread a function of `seed`. For simulations.
+/// Makes all randomness of consensus on this thread a function of `seed`. For simulations.
 pub fn seed_simulation(seed: u64) {
     SIMULATION.set(Some(seed));
 }
 
-/// A seed for one generator: the next of the simulation's, or the operating system's.
+/// Returns a seed from the simulation's sequence, or else from the operating system.
 pub(crate) fn draw_seed() -> u64 {
     match SIMULATION.get() {
         Some(state) => {
@@ -59,8 +57,8 @@ pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Inner = openraft_rt_tokio::TokioRuntime;
 
-/// Tokio with replayable randomness and one order of waiting, where tasks that end by a panic are told of
-/// ([`CriticalTasks`]), with queues and watched values of our own, and with [`RPC_TIMEOUT`]. Everything else is passed on.
+/// tokio with replayable randomness, a fixed select order, supervised tasks ([`CriticalTasks`]), our own channels and
+/// [`RPC_TIMEOUT`].
 #[derive(Debug)]
 pub(crate) struct Runtime(Inner);
 
@@ -82,7 +80,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // With one type of future for each output, what a task consists of is compiled once.
+        // Boxing the future compiles the task machinery once per output type.
         let future: BoxFuture<'static, T::Output> = Box::pin(queue::task(future));
         let Some(owner) = CriticalTasks::owner() else { return Inner::spawn(future) };
         let (task, work) = owner.clone().adopted(type_name::<T>(), future);
@@ -146,8 +144,8 @@ impl AsyncRuntime for Runtime {
         C: Future + OptionalSend,
         D: Future + OptionalSend,
     {
-        // openraft waits for news of entries and of the commit index in the last two. Where both are there, the entries
-        // carry the index; taken the other way round it would go in a message of its own before them.
+        // In the last two arms openraft waits for new entries and for a new commit index. If both are ready, the
+        // entries must win: they carry the index, which would otherwise need a message of its own.
         let last_two = async {
             tokio::select! {
                 biased;

@@ -1,25 +1,22 @@
-//! Timers of one node that go off together.
+//! Aligned periodic timers.
 //!
-//! Most of what an idle node costs is waking up. So what it does now and then is done at multiples of its period, counted
-//! from one moment: whatever is due each second shares one wake-up, with what is due twice or eight times a second.
-//!
-//! Called by: every task that does something at a fixed rate.
+//! Wake-ups are most of an idle node's CPU time. So all periodic work runs at multiples of its period, counted from one
+//! epoch, and timers whose periods divide each other share their wake-ups.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// The moment from which a node counts its periods.
+/// The epoch of a node's periodic timers.
 #[derive(Clone, Copy, Debug)]
 pub struct AlignedTicker(Instant);
 
 impl AlignedTicker {
-    /// Counts from now on.
     pub(crate) fn start() -> Self {
         Self(Instant::now())
     }
 
-    /// Goes off at once, and then at each multiple of `period`. What it has missed is left out.
+    /// Returns an interval that ticks immediately, then at each multiple of `period`. Missed ticks are skipped.
     ///
     /// # Panics
     /// If the period is zero.

@@ -1,4 +1,4 @@
-//! The types that openraft works with, and their conversions to ours. Nothing of this leaves the crate.
+//! openraft's types (prefixed `O`) and their conversions to ours. None of them leaves the crate.
 
 use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 
@@ -13,11 +13,11 @@ use quorate_storage::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 
 use crate::{Error, LeaderRejection, Members, NodeInfo, runtime::Runtime, wire::membership};
 
-/// openraft's configuration by types.
+/// openraft's type configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
-/// Shared: each time that a follower's core wakes up, it copies what it knows of the leader.
+/// An `Arc`, because a follower's core clones the leader's info at each wake-up.
 pub(crate) type ONode = Arc<NodeInfo>;
 pub(crate) type OLeaderId = openraft::vote::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type OLogId = openraft::LogId<OLeaderId>;
@@ -66,7 +66,7 @@ impl fmt::Display for Data {
     }
 }
 
-/// Calls back when a proposal is refused or lost. Dropped without a word, it reports that Raft has stopped.
+/// Calls back when a proposal is rejected or lost. If it is dropped without a result, it reports that Raft has stopped.
 pub(crate) struct RejectionResponder(Option<Box<dyn FnOnce(LeaderRejection) + Send>>);
 
 impl RejectionResponder {
@@ -83,7 +83,7 @@ impl Drop for RejectionResponder {
     }
 }
 
-// openraft's responders are generic over what they are told; it only ever tells this one the outcome of a write.
+// openraft's responders are generic over the result, but this one only ever receives that of a write.
 impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RejectionResponder {
     fn on_complete(mut self, result: T) {
         let Some(refused) = self.0.take() else { return };
@@ -99,7 +99,7 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for RejectionResponder 
     }
 }
 
-/// What openraft's refusal means for the caller. A leader that cannot act names nobody, so that nobody loops to it.
+/// Converts openraft's rejection. A leader that cannot act names no leader, so that callers do not loop back to it.
 pub(crate) fn rejection(forward: &ForwardToLeader<TypeConfig>) -> LeaderRejection {
     match forward.reason {
         ForwardReason::NotLeader => LeaderRejection::NotLeader { leader: forward.leader_id.map(NodeId) },
@@ -149,7 +149,7 @@ pub(crate) fn o_membership(members: &Members) -> Result<OMembership, Error> {
         .map_err(|error| Error::Format { what: "the membership", reason: error.to_string() })
 }
 
-/// An entry as the log keeps it. The payload is shared, not copied.
+/// Converts an entry for the log, without copying its payload.
 pub(crate) fn stored_entry(entry: OEntry) -> Entry {
     let (kind, payload) = match entry.payload {
         EntryPayload::Blank => (EntryKind::Blank, Bytes::new()),
@@ -165,7 +165,7 @@ pub(crate) fn is_membership(entry: &Entry) -> bool {
     matches!(EntryKind::from_byte(entry.kind), Some(EntryKind::Membership))
 }
 
-/// An entry as openraft knows it.
+/// Converts an entry for openraft.
 pub(crate) fn o_entry(entry: Entry) -> Result<OEntry, Error> {
     let payload = match EntryKind::from_byte(entry.kind) {
         Some(EntryKind::Blank) => EntryPayload::Blank,
@@ -174,7 +174,7 @@ pub(crate) fn o_entry(entry: Entry) -> Result<OEntry, Error> {
             EntryPayload::Membership(o_membership(&membership::decode(&entry.payload)?)?)
         }
         None => {
-            // Skipping it would make this node's state another than its peers'.
+            // Skipping it would make this node diverge.
             let reason = format!("unknown kind {} of entry {}; upgrade this node", entry.kind, entry.id);
             return Err(Error::Format { what: "a log entry", reason });
         }

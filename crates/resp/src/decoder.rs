@@ -1,22 +1,21 @@
-//! Requests out of a client's byte stream.
+//! Incremental decoder for client requests.
 //!
 //! ```text
 //! *2 CR LF  $3 CR LF  GET CR LF  $3 CR LF  key CR LF        an array of bulk strings
 //! GET key CR LF                                             or an inline line, see `inline`
 //! ```
 //!
-//! Left to others: reading bytes into the buffer, closing the connection after an error, and the total over all
-//! connections (`server`).
+//! `server` fills the buffer, closes the connection after an error, and limits the total over all connections.
 //!
 //! Invariants:
-//! - Between two calls the owner of the buffer only appends to it.
-//! - `position` bytes of the buffer belong to the request under way and are never looked at again; nothing is
-//!   taken out of the buffer before the request is whole, so its arguments lie in one piece.
-//! - A request is refused by where its bytes are, never by how they happened to arrive.
-//! - What is reserved ahead of arrival is at most [`RESERVE_BYTES_MIN`] or what has already arrived.
+//! - Between two calls, the caller only appends to the buffer.
+//! - The first `position` bytes belong to the current request and are never parsed again. Nothing is removed from the
+//!   buffer until the request is complete, so its arguments are contiguous.
+//! - Whether a request is rejected depends only on its bytes, never on how they were split across reads.
+//! - Memory reserved ahead of the data is at most [`RESERVE_BYTES_MIN`] or the size already received.
 //!
-//! As in Redis: the byte behind CR and the two behind an argument are skipped unread; a NUL hides the line end
-//! behind it; empty lines, `*0` and negative counts are no request and are skipped.
+//! As in Redis, the byte after CR and the two after an argument are skipped unchecked, and a NUL hides any later line
+//! end. Empty lines, `*0` and negative counts are skipped.
 
 use bytes::{Buf, BytesMut};
 use memchr::memchr2;
@@ -32,23 +31,24 @@ pub const UNAUTHENTICATED_ARGS_MAX: usize = 10;
 /// The longest argument in bytes that a client may send before it has authenticated.
 pub const UNAUTHENTICATED_BULK_BYTES_MAX: usize = 16 * 1024;
 
-/// Room made for an announced argument ahead of its arrival; beyond it the buffer grows with what has arrived.
+/// The memory reserved for a declared argument before it arrives. Beyond that, the buffer grows with the data received.
 const RESERVE_BYTES_MIN: usize = 1024 * 1024;
 
-/// What a request may be at most.
+/// Size limits for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of an inline request, and of each line that counts arguments or bytes.
+    /// Bytes of an inline request, and of each header line.
     pub inline_bytes_max: usize,
     /// Bytes of one argument; Redis' `proto-max-bulk-len`.
     pub bulk_bytes_max: usize,
-    /// Arguments of one request. Redis takes 2^31 - 1; where each has its place in memory beside its bytes, a bound
-    /// keeps short ones from taking many times what they were sent in.
+    /// Arguments of one request. Redis accepts 2^31 - 1. Each argument has an overhead in memory, so this limit keeps a
+    /// request of short arguments from taking many times its size.
     pub args_max: usize,
     /// Bytes of one request, below 4 GiB; Redis' `client-query-buffer-limit`.
     pub request_bytes_max: usize,
-    /// The client still has to authenticate: [`UNAUTHENTICATED_ARGS_MAX`] and [`UNAUTHENTICATED_BULK_BYTES_MAX`]
-    /// hold as well. Decode and execute one request at a time meanwhile, as the next may follow an `AUTH`.
+    /// Whether the client has yet to authenticate, so that [`UNAUTHENTICATED_ARGS_MAX`] and
+    /// [`UNAUTHENTICATED_BULK_BYTES_MAX`] also apply. Decode and execute one request at a time meanwhile, because
+    /// `AUTH` lifts them for the next.
     pub unauthenticated: bool,
 }
 
@@ -64,16 +64,16 @@ impl Default for Limits {
     }
 }
 
-/// How TLS begins: a handshake record of version 3. No word begins like that.
+/// The start of a TLS handshake record of version 3. No command name starts like that.
 const TLS_HELLO: [u8; 2] = [0x16, 3];
 
-/// Takes requests out of a buffer that bytes are appended to; remembers where it stopped.
+/// Decodes requests from a growing buffer, resuming where it stopped.
 ///
-/// One decoder belongs to one stream. After an error every further call gives the same error.
+/// Use one decoder per stream. After an error, every further call returns the same error.
 #[derive(Debug)]
 pub struct Decoder {
     limits: Limits,
-    /// Bytes of the buffer that the request under way has taken.
+    /// The bytes of the current request that are already parsed.
     position: usize,
     /// Bytes from `position` on that are known to hold no line end.
     scanned: usize,
@@ -94,21 +94,21 @@ impl Decoder {
         &self.limits
     }
 
-    /// Changes the limits, for instance after authentication. They hold from the next header on.
+    /// Changes the limits, for instance after authentication. They apply from the next header on.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
-    /// Bytes of an announced argument that have not arrived, a hint for how much to read at once.
+    /// Returns how many bytes of the current argument have yet to arrive, as a hint for the next read's size.
     pub fn bytes_missing(&self, buf: &BytesMut) -> usize {
         let end = self.bulk.map_or(0, |length| self.position.saturating_add(length).saturating_add(2));
         end.saturating_sub(buf.len())
     }
 
-    /// The next whole request, taken out of `buf`; none until more bytes have been appended.
+    /// Removes the next complete request from `buf`. Returns `None` if more bytes are needed.
     ///
     /// # Errors
-    /// The stream is broken or over a limit: answer with the error and close.
+    /// The stream is malformed or exceeds a limit. Reply with the error and close the connection.
     #[inline]
     pub fn decode(&mut self, buf: &mut BytesMut) -> Result<Option<Request>, ProtocolError> {
         while self.args_left == 0 {
@@ -129,7 +129,7 @@ impl Decoder {
         self.arguments(buf)
     }
 
-    /// Reads the count of arguments; false while its line is not whole. Counts of zero and less are skipped.
+    /// Reads the argument count. Returns false if its line is incomplete. Counts of zero or less are skipped.
     fn array_header(&mut self, buf: &mut BytesMut) -> Result<bool, ProtocolError> {
         let (count, end) = match fast_header(buf.get(1..)) {
             Some((count, bytes)) => (Ok(count), bytes + 1),
@@ -190,7 +190,7 @@ impl Decoder {
         Ok(Some(Request::new(frame, std::mem::take(&mut self.args))))
     }
 
-    /// Reads the length of the next argument; none while its line is not whole.
+    /// Reads the length of the next argument. Returns `None` if its line is incomplete.
     #[inline]
     fn bulk_header(&mut self, buf: &BytesMut) -> Result<Option<usize>, ProtocolError> {
         let rest = buf.get(self.position..).unwrap_or_default();
@@ -219,7 +219,7 @@ impl Decoder {
         Ok(Some(length))
     }
 
-    /// The header of an argument that is not of the plain form, not whole, or wrong.
+    /// Handles an argument header that is unusual, incomplete or malformed.
     #[cold]
     fn bulk_header_slow(&mut self, rest: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
         let Some(end) = self.line_end(rest, b'\r', ProtocolError::BulkLengthTooBig)? else { return Ok(None) };
@@ -247,7 +247,8 @@ impl Decoder {
         Ok(if args.is_empty() { Line::Blank } else { Line::Request(Request::new(frame, args)) })
     }
 
-    /// Where in `rest` the line under way ends; none while it has not arrived, `too_big` beyond the limit.
+    /// Finds the end of the current line in `rest`. Returns `None` if it has not arrived, or `too_big` beyond the
+    /// limit.
     fn line_end(
         &mut self,
         rest: &[u8],
@@ -257,7 +258,7 @@ impl Decoder {
         let limit = self.limits.inline_bytes_max;
         let unseen = rest.get(self.scanned..).unwrap_or_default();
         let found = memchr2(mark, 0, unseen).map(|at| self.scanned + at);
-        // A NUL ends the text for Redis, so that no line end is ever found behind it: stay in front of it.
+        // Redis stops searching at a NUL and never finds a later line end, so do not scan past it.
         let nul = found.is_some_and(|at| rest.get(at) == Some(&0));
         self.scanned = found.unwrap_or(rest.len());
         match found {
@@ -268,7 +269,7 @@ impl Decoder {
         }
     }
 
-    /// Makes room for an argument that ends at `end`, without trusting the announcement.
+    /// Reserves memory for an argument that ends at `end`, without trusting its declared length.
     fn reserve(&self, buf: &mut BytesMut, end: usize) {
         let missing = end.saturating_sub(buf.len());
         let ahead = missing.min(buf.len().max(RESERVE_BYTES_MIN));
@@ -289,8 +290,8 @@ enum Line {
     Request(Request),
 }
 
-/// The common header: up to nine digits, CR and one more byte, all there. Gives the number and the bytes behind it.
-/// Everything else, right or wrong, is for the slow path, which knows the rules.
+/// Parses a common header: up to nine digits, CR and one more byte. Returns the number and the bytes consumed. Anything
+/// else, valid or not, is left to the slow path.
 #[inline]
 fn fast_header(rest: Option<&[u8]>) -> Option<(usize, usize)> {
     let rest = rest?;

@@ -1,7 +1,7 @@
-//! What can be wrong with bytes from the other side of a connection.
+//! Protocol errors.
 //!
-//! The texts of the request side are Redis' own, since clients and its test suite compare them.
-//! After any of these errors the stream has no known boundary left: send the text, then close.
+//! The texts for requests are Redis' own, because clients and its test suite compare them. After any of these errors
+//! the stream cannot be resynchronised: send the text, then close the connection.
 
 use std::fmt;
 
@@ -14,13 +14,13 @@ use std::fmt;
 pub enum ProtocolError {
     /// An inline request without a line end within the limit.
     InlineTooBig,
-    /// The client begins with TLS, where it is not spoken. Redis would wait for the end of a line.
+    /// The client started a TLS handshake on a plaintext port. Redis would wait for a line end.
     Tls,
     /// A quote in an inline request that is not closed, or closed in the middle of a word.
     UnbalancedQuotes,
     /// The line that counts the arguments has no end within the limit.
     ArgsCountTooBig,
-    /// The number of arguments is no number, or above the limit.
+    /// The argument count is not a number, or exceeds the limit.
     ArgsCountInvalid,
     /// More arguments than a client may send before it has authenticated.
     ArgsUnauthenticated,
@@ -31,18 +31,18 @@ pub enum ProtocolError {
     },
     /// The line with an argument's length has no end within the limit.
     BulkLengthTooBig,
-    /// An argument's length is no number, negative, or above the limit.
+    /// An argument's length is not a number, is negative, or exceeds the limit.
     BulkLengthInvalid,
     /// A longer argument than a client may send before it has authenticated.
     BulkUnauthenticated,
     /// A request above `Limits::request_bytes_max`. Redis closes such a connection without a text.
     RequestTooBig,
-    /// A reply starts with a byte that is no RESP type.
+    /// A reply starts with a byte that is not a RESP type.
     ReplyTypeUnknown {
         /// The byte that was there instead.
         got: u8,
     },
-    /// A reply's line or payload is not what its type asks for.
+    /// A reply's line or payload is invalid for its type.
     ReplyMalformed,
     /// A reply nests deeper, is longer, or has more elements than `ValueLimits` allow.
     ReplyTooBig,

@@ -1,5 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets, for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! invariant fails.
 
 use bytes::BytesMut;
 
@@ -19,7 +19,7 @@ const LIMITS: Limits = Limits {
 
 type Args = Vec<Vec<u8>>;
 
-/// A client's stream: its split changes neither its requests nor its error, and requests survive being sent on.
+/// Checks that a client's stream decodes alike however it is split, and that its requests survive re-encoding.
 pub fn requests(stream: &[u8]) -> bool {
     let step = stream.len() % 16 + 1;
     for limits in [LIMITS, Limits { unauthenticated: true, ..LIMITS }] {
@@ -52,8 +52,7 @@ fn decode<'a>(limits: Limits, pieces: impl Iterator<Item = &'a [u8]>) -> (Vec<Ar
     (all, None)
 }
 
-/// A server's stream: its split changes nothing, the two ways of decoding agree, and what was read can be written and
-/// read again.
+/// Checks that a server's stream decodes alike however it is split and by both decoders, and survives re-encoding.
 pub fn values(stream: &[u8]) -> bool {
     let step = stream.len() % 16 + 1;
     let whole = decode_values(std::iter::once(stream));
@@ -96,14 +95,14 @@ fn text(value: &impl std::fmt::Debug) -> String {
     format!("{value:?}")
 }
 
-/// Numbers that people and programs type: one that is read can be written, and is the same again.
+/// Checks that every number that parses survives formatting and parsing again.
 pub fn numbers(text: &[u8]) -> bool {
     let integer = parse_i64(text);
     if let Some(number) = integer {
         assert_eq!(&format_integer(number)[..], text, "an integer has one form");
     }
     if let Some(number) = integer.and_then(|number| u64::try_from(number).ok()) {
-        assert_eq!(parse_u64(text), Some(number), "what is no less than 0 is read alike");
+        assert_eq!(parse_u64(text), Some(number), "both parsers agree on non-negative numbers");
     }
     let double = parse_f64(text);
     if let Some(number) = double.filter(|number| !number.is_nan()) {

@@ -1,10 +1,10 @@
-//! Inline requests: a line of words, as a person types it into telnet.
+//! Inline requests: a line of words, as typed into telnet.
 //!
-//! The rules of quoting are Redis': double quotes with `\n \r \t \b \a`, `\xHH` and `\` before any other byte;
-//! single quotes with `\'` only; a closing quote is followed by white space or the end of the line. A quote may
-//! open in the middle of a word, whose first part it then continues.
+//! The quoting rules are Redis'. Double quotes support `\n \r \t \b \a`, `\xHH` and `\` before any other byte; single
+//! quotes support only `\'`. A closing quote must be followed by white space or the end of the line. A quote may open
+//! in the middle of a word, and then continues that word.
 //!
-//! Left to the decoder: finding the line and its limits. Invariant: the arguments are never longer than the line.
+//! The decoder finds the line and limits its length. The arguments are never longer than the line.
 
 use bytes::{Bytes, BytesMut};
 
@@ -31,7 +31,7 @@ pub(crate) fn split(line: &[u8]) -> Result<(Bytes, ArgRanges), ProtocolError> {
 fn word<'a>(mut rest: &'a [u8], out: &mut BytesMut) -> Result<&'a [u8], ProtocolError> {
     loop {
         match *rest {
-            // Vertical tab and form feed separate words but do not end one: so does Redis.
+            // As in Redis, vertical tab and form feed are skipped between words but do not end a word.
             [] | [b' ' | b'\n' | b'\r' | b'\t', ..] => return Ok(rest),
             [b'"', ref tail @ ..] => return double_quoted(tail, out),
             [b'\'', ref tail @ ..] => return single_quoted(tail, out),
@@ -74,7 +74,7 @@ fn single_quoted<'a>(mut rest: &'a [u8], out: &mut BytesMut) -> Result<&'a [u8],
     }
 }
 
-/// What follows a closing quote, which must be nothing or white space.
+/// Checks that a closing quote is followed by white space or the end of the line.
 fn after_closing_quote(rest: &[u8]) -> Result<&[u8], ProtocolError> {
     match rest.first() {
         Some(&byte) if !is_space(byte) => Err(ProtocolError::UnbalancedQuotes),
@@ -111,7 +111,7 @@ fn skip_space(mut line: &[u8]) -> &[u8] {
     line
 }
 
-/// White space as C's `isspace` has it.
+/// Matches C's `isspace`.
 fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }

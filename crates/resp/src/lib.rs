@@ -5,16 +5,16 @@
 //!  reply bytes ──► ValueDecoder ──► Value          arguments ──► encode_request ──►     client side
 //! ```
 //!
-//! Left to others: sockets and timeouts (`server`), what a request means (`commands`), typed clients (`node`).
+//! Sockets and timeouts are in `server`, the meaning of requests in `commands`, and typed clients in `node`.
 //!
 //! Invariants:
-//! - No I/O, no clock, no randomness: the same bytes give the same requests, however the stream is split.
-//! - No bytes from outside make this crate panic, and none make it hold more memory than a small multiple of
-//!   what has arrived, bounded by [`Limits`] or [`ValueLimits`].
-//! - A byte is looked at once: a decoder remembers where it stopped.
-//! - Arguments are slices of the receive buffer; no copy is made of them.
+//! - There is no I/O, clock or randomness: the same bytes give the same requests, however the stream is split.
+//! - No input causes a panic. Memory use is a small multiple of the bytes received, bounded by [`Limits`] or
+//!   [`ValueLimits`].
+//! - Each byte is parsed once: a decoder resumes where it stopped.
+//! - Arguments are slices of the receive buffer, not copies.
 //!
-//! Connection tasks call the decoder, the apply task and connection tasks call [`Reply`].
+//! Connection tasks call the decoder. Both they and the apply task write a [`Reply`].
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::as_conversions)]
 
 mod decoder;

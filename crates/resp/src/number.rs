@@ -1,7 +1,7 @@
-//! Numbers as Redis reads and writes them in arguments and replies.
+//! Parsing and formatting of numbers, as in Redis' arguments and replies.
 //!
-//! Left to others: the long double arithmetic of `INCRBYFLOAT` (`commands`).
-//! Invariant: every function is a pure function of its bytes, the same on every platform; no locale, no C library.
+//! The results are the same on every platform: nothing here uses the locale or the C library. The long double
+//! arithmetic of `INCRBYFLOAT` is in `commands`.
 
 use std::fmt::Write as _;
 use std::iter::repeat_n;
@@ -37,7 +37,7 @@ pub fn format_double(value: f64) -> NumberText {
     }
 }
 
-/// A signed integer as Redis' strictest reader takes it: decimal, no plus sign, no leading zeros, no spaces, no `-0`.
+/// Parses a signed integer as strictly as Redis does: decimal, no plus sign, no leading zeros, no spaces, no `-0`.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         b"0" => return Some(0),
@@ -59,8 +59,8 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     if negative { 0_i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
 
-/// An unsigned integer as Redis reads cursors and stream ids, which is C's `strtoull`: a sign and leading zeros are
-/// taken, and `-1` wraps to `u64::MAX`. Spaces, an empty text and numbers beyond 64 bits are refused.
+/// Parses a cursor or stream id as Redis does, like C's `strtoull`: a sign and leading zeros are accepted, and `-1`
+/// wraps to `u64::MAX`. Spaces, empty input and overflow are rejected.
 pub fn parse_u64(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
@@ -81,15 +81,15 @@ pub fn parse_u64(text: &[u8]) -> Option<u64> {
     Some(if negative { value.wrapping_neg() } else { value })
 }
 
-/// A double as Redis reads scores and increments, which is C's `strtod` over the whole text: `inf`, `+inf`,
-/// `infinity` in any case and hexadecimal are taken; spaces, `nan`, overflow, and underflow to zero are refused.
+/// Parses a score or increment as Redis does, like C's `strtod` over the whole text: `inf`, `+inf`, `infinity` in any
+/// case and hexadecimal are accepted. Spaces, `nan`, overflow and underflow to zero are rejected.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     let (negative, magnitude) = match text {
         [b'-', tail @ ..] => (true, tail),
         [b'+', tail @ ..] => (false, tail),
         tail => (false, tail),
     };
-    // A second sign would be taken by the library's parser.
+    // The standard library's parser would accept a second sign.
     if matches!(magnitude.first(), Some(b'-' | b'+')) {
         return None;
     }
@@ -128,7 +128,7 @@ fn parse_hexadecimal(text: &[u8]) -> Option<f64> {
             mantissa = mantissa << 4 | u64::from(digit);
             scale -= if point { 4 } else { 0 };
         } else {
-            // No room: only whether something was cut off matters, for rounding.
+            // The mantissa is full. For rounding, it only matters whether a dropped digit is nonzero.
             lost |= digit != 0;
             scale += if point { 0 } else { 4 };
         }
@@ -158,8 +158,8 @@ fn parse_exponent(text: &[u8]) -> Option<i64> {
     Some(if negative { -value } else { value })
 }
 
-/// `mantissa * 2^scale`, rounded half to even; none where it leaves the range of a double. `lost` says that nonzero
-/// digits beyond the mantissa were cut off.
+/// Returns `mantissa * 2^scale`, rounded half to even, or `None` if it is out of range. `lost` means that nonzero
+/// digits beyond the mantissa were dropped.
 fn assemble(mantissa: u64, scale: i64, lost: bool) -> Option<f64> {
     if mantissa == 0 {
         return Some(0.0);
@@ -252,7 +252,7 @@ fn lay_out(digits: &[u8], exponent: i64, out: &mut NumberText) {
     }
 }
 
-/// Lets the formatting machinery write onto the stack.
+/// A `fmt::Write` adapter for a buffer on the stack.
 struct Ascii(NumberText);
 
 impl std::fmt::Write for Ascii {

@@ -1,4 +1,4 @@
-//! Replies, written in the protocol version that the client has asked for.
+//! The reply encoder, for the protocol version that the client has chosen.
 //!
 //! ```text
 //!            RESP2                          RESP3
@@ -11,10 +11,10 @@
 //! verbatim   bulk string                    =15 CR LF txt:...
 //! ```
 //!
-//! Left to others: what is replied (`commands`), when it is sent, and the limit on what waits unsent (`server`).
+//! `server` decides when replies are sent, and limits the unsent bytes.
 //!
-//! Invariants: nothing but whole elements is ever in the buffer; a line never contains a line end of its own.
-//! A discarding reply holds no memory and does no work: apply uses it for batches of other nodes.
+//! Invariants: the buffer holds only complete elements, and a line never contains an embedded line end. A discarding
+//! reply holds no memory and does no work; apply uses it for the batches of other nodes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -25,7 +25,7 @@ use crate::request::{put_header, put_number};
 /// The version of the protocol that a client speaks; `HELLO` changes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub enum Protocol {
-    /// What a connection starts with.
+    /// The default of a new connection.
     #[default]
     Resp2,
     /// With maps, sets, doubles, nulls and push messages.
@@ -48,7 +48,7 @@ pub struct Reply {
 /// An upper bound of the type byte, the number and the line ends of one element.
 const FRAMING_BYTES: usize = 24;
 
-/// Where a header goes whose count is known later.
+/// The position of an aggregate header whose count is not yet known.
 #[derive(Debug)]
 #[must_use = "the reply has no header yet: pass this value to one of Reply's finish functions"]
 pub struct Deferred {
@@ -62,13 +62,13 @@ impl Reply {
         Self { out, protocol, discarding: false, len_max: usize::MAX, has_overflowed: false, elements: 0 }
     }
 
-    /// A reply that nobody reads: every call is a no-op and its length stays 0.
+    /// Creates a reply that discards everything: every call is a no-op and its length stays 0.
     pub fn discarding() -> Self {
         Self { discarding: true, ..Self::new(Protocol::Resp2) }
     }
 
-    /// Lets `write` add at most `bytes_max` bytes. If it tries to add more, the memory is never allocated, everything that
-    /// it wrote is removed, and the result is `None`. Calls may be nested: the tighter bound holds.
+    /// Lets `write` add at most `bytes_max` bytes. If it tries to add more, the memory is never allocated, everything
+    /// that it wrote is removed, and the result is `None`. In nested calls, the tighter bound applies.
     #[inline]
     pub fn bounded<R>(&mut self, bytes_max: usize, write: impl FnOnce(&mut Self) -> R) -> Option<R> {
         let (start, len_max, had_overflowed) = (self.out.len(), self.len_max, self.has_overflowed);
@@ -82,7 +82,8 @@ impl Reply {
         None
     }
 
-    /// An empty reply for elements that [`Reply::append`] adds later. It may hold half of what this one still may.
+    /// Creates an empty reply for elements that [`Reply::append`] adds later. Its limit is half of this one's
+    /// remainder.
     pub fn nested(&self) -> Self {
         let len_max = self.len_max.saturating_sub(self.out.len()) / 2;
         Self { discarding: self.discarding, len_max, ..Self::new(self.protocol) }
@@ -100,7 +101,7 @@ impl Reply {
         self.elements
     }
 
-    /// True if nothing is written, so that costly work for a reply alone can be left out.
+    /// Whether the output is discarded, so that the caller can skip work that only serves the reply.
     #[inline]
     pub fn is_discarding(&self) -> bool {
         self.discarding
@@ -133,8 +134,8 @@ impl Reply {
         self.line(b'+', text);
     }
 
-    /// An error: its code, a space and the text, as in `ERR syntax error`, without `-`. Line ends become spaces,
-    /// those around the text vanish.
+    /// An error: its code, a space and the text, as in `ERR syntax error`, without `-`. Leading and trailing line ends
+    /// are trimmed, and others become spaces.
     pub fn error(&mut self, text: &str) {
         self.error_bytes(text.as_bytes());
     }
@@ -148,7 +149,7 @@ impl Reply {
         self.line(b'-', text);
     }
 
-    /// The error that precedes the closing of a broken stream.
+    /// A protocol error, sent before the connection is closed.
     pub fn protocol_error(&mut self, error: &ProtocolError) {
         let (head, got, tail) = error.parts();
         let got = got.as_slice();
@@ -228,13 +229,13 @@ impl Reply {
         self.header(self.kind(b'~'), count);
     }
 
-    /// The header of a message that answers no request; `count` elements must follow.
+    /// The header of a push message; `count` elements must follow.
     pub fn push(&mut self, count: usize) {
         self.header(self.kind(b'>'), count);
     }
 
-    /// The header of attributes to the reply that follows. True if `count` pairs and then that reply must be
-    /// written; false in RESP2, which has none, and then only the reply.
+    /// The header of attributes for the next reply. If it returns true, write `count` pairs and then the reply. RESP2
+    /// has no attributes, so there it returns false: write only the reply.
     #[must_use = "the pairs must be written only if this is true"]
     pub fn attribute(&mut self, count: usize) -> bool {
         let written = self.protocol == Protocol::Resp3;
@@ -273,10 +274,10 @@ impl Reply {
         }
     }
 
-    /// A text for people, with a format of three characters such as `txt`.
+    /// A verbatim string, with a three-character format such as `txt`.
     ///
     /// # Panics
-    /// If the format has not three bytes, as clients would misread the text.
+    /// If the format is not three bytes long, because clients would misread the text.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         let format: Result<[u8; 3], _> = format.as_bytes().try_into();
         match format {
@@ -299,7 +300,7 @@ impl Reply {
         }
     }
 
-    /// Bytes that are already whole elements.
+    /// Bytes that are already encoded as complete elements.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         if self.accepts(bytes.len()) {
@@ -307,10 +308,10 @@ impl Reply {
         }
     }
 
-    /// Marks the place of a header whose count is not yet known; write the elements, then call a finish function.
+    /// Marks the position of a header whose count is not yet known. Write the elements, then call a finish function.
     ///
-    /// Finishing moves what was written in between, so where the count is known, write the header first.
-    /// Places inside each other are finished from the inside out.
+    /// Finishing moves the bytes written in between, so write the header first if the count is known. Finish nested
+    /// headers from the inside out.
     pub fn deferred(&self) -> Deferred {
         Deferred { at: self.out.len() }
     }
@@ -336,7 +337,7 @@ impl Reply {
         self.out.len()
     }
 
-    /// Bytes that fit without asking for more memory, those that are written included.
+    /// Returns the buffer's capacity, including the bytes written.
     pub fn capacity(&self) -> usize {
         self.out.capacity()
     }
@@ -347,7 +348,7 @@ impl Reply {
         self.out.is_empty()
     }
 
-    /// What is written and not yet taken.
+    /// Returns the bytes written and not yet taken.
     pub fn as_bytes(&self) -> &[u8] {
         &self.out
     }
@@ -373,7 +374,7 @@ impl Reply {
         !self.has_overflowed
     }
 
-    /// As [`Reply::truncate`], and frees the memory of what is dropped if that is the larger part.
+    /// Like [`Reply::truncate`], but also frees the memory if most of the buffer is dropped.
     #[cold]
     fn shrink(&mut self, len: usize) {
         let is_mostly_dropped = self.out.len() / 2 > len;

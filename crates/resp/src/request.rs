@@ -1,10 +1,7 @@
-//! One request: a client's arguments, and the bytes they lie in.
+//! A parsed request: its arguments, as ranges of the receive buffer.
 //!
-//! Left to others: finding the request in a stream (`decoder`), its meaning (`commands`).
-//!
-//! Invariant: every range lies inside the frame, so that an argument can always be taken.
-//! A request holds one reference count on its receive buffer and frees it when dropped. A caller that keeps a request
-//! for long keeps the whole buffer.
+//! Every range lies inside the frame. A request holds a reference to its receive buffer, so keeping the request keeps
+//! the whole buffer allocated.
 
 use std::ops::Range;
 
@@ -28,7 +25,7 @@ impl Request {
         Self { frame, args }
     }
 
-    /// A request made in this process, its arguments copied into one frame.
+    /// Builds a request by copying the arguments into one frame.
     ///
     /// # Panics
     /// If the arguments together exceed 4 GiB; see [`Request::try_from_args`].
@@ -67,25 +64,25 @@ impl Request {
         self.args.len()
     }
 
-    /// True of a request without arguments, which a [`Decoder`](crate::Decoder) never gives.
+    /// Whether there are no arguments. A [`Decoder`](crate::Decoder) never returns such a request.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.args.is_empty()
     }
 
-    /// Argument `i`; empty when there are fewer. Ask [`Request::get`] where that matters.
+    /// Returns argument `i`, or an empty slice if it is missing. Use [`Request::get`] to tell the two apart.
     #[inline]
     pub fn arg(&self, i: usize) -> &[u8] {
         self.get(i).unwrap_or_default()
     }
 
-    /// Argument `i`, if there are so many.
+    /// Returns argument `i`, if present.
     #[inline]
     pub fn get(&self, i: usize) -> Option<&[u8]> {
         slice(&self.frame, self.args.get(i)?)
     }
 
-    /// Argument `i` as a share of the frame, for those who outlive the request; empty when there are fewer.
+    /// Returns argument `i` as a reference-counted slice that can outlive the request; empty if it is missing.
     pub fn arg_bytes(&self, i: usize) -> Bytes {
         self.get(i).map(|arg| self.frame.slice_ref(arg)).unwrap_or_default()
     }
@@ -96,7 +93,7 @@ impl Request {
         self.args.iter().map(|range| slice(&self.frame, range).unwrap_or_default())
     }
 
-    /// The bytes that this request was sent in and keeps alive, for the accounting of buffers.
+    /// Returns the size of the frame that this request keeps allocated, for buffer accounting.
     #[inline]
     pub fn frame_bytes(&self) -> usize {
         self.frame.len()
@@ -131,11 +128,10 @@ pub(crate) fn put_header(out: &mut BytesMut, kind: u8, count: usize) {
     put_number(out, kind, false, u64::try_from(count).unwrap_or(u64::MAX));
 }
 
-/// Appends a type byte, a sign, a number and the line end, in one piece: growing the buffer piece by piece is what
-/// costs time here.
+/// Appends a type byte, a sign, a number and the line end in one write, because separate appends dominate the cost.
 #[inline]
 pub(crate) fn put_number(out: &mut BytesMut, kind: u8, negative: bool, mut magnitude: u64) {
-    // Type, sign, 20 digits and the line end; written from the back, so that no length is needed before.
+    // Type, sign, 20 digits and the line end. Filled from the back, so the length need not be known first.
     let mut text = [0_u8; 24];
     let mut bytes = 0;
     let mut cells = text.iter_mut().rev();

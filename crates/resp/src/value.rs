@@ -1,8 +1,7 @@
 //! A decoded reply, for clients, tests and the embedded API.
 //!
-//! Left to others: the incremental parser (`value_decoder`).
-//! Invariant: nesting is bounded by [`ValueLimits`](crate::ValueLimits), so that dropping or writing a decoded value
-//! cannot exhaust the stack.
+//! [`ValueLimits`](crate::ValueLimits) bounds the nesting, so that dropping or writing a value cannot overflow the
+//! stack.
 
 use bytes::{Bytes, BytesMut};
 
@@ -32,7 +31,7 @@ pub enum Value {
     Map(Vec<(Value, Value)>),
     /// Elements in the order they were sent.
     Set(Vec<Value>),
-    /// A message that answers no request.
+    /// A push message.
     Push(Vec<Value>),
     /// A double.
     Double(f64),
@@ -40,14 +39,14 @@ pub enum Value {
     Boolean(bool),
     /// An integer of any size, in decimal.
     BigNumber(Bytes),
-    /// A text for people.
+    /// A verbatim string: text to show as it is.
     Verbatim {
         /// Its format, such as `txt`.
         format: [u8; 3],
         /// The text without the format.
         text: Bytes,
     },
-    /// A reply and what was said about it.
+    /// A reply with attributes.
     Attributed {
         /// The pairs in the order they were sent.
         attributes: Vec<(Value, Value)>,
@@ -57,12 +56,12 @@ pub enum Value {
 }
 
 impl Value {
-    /// The next whole reply, taken out of `buf`; none, and nothing taken, while it is not whole.
+    /// Removes the next complete reply from `buf`. If it is incomplete, returns `None` and removes nothing.
     ///
-    /// Starts at the front each time. For large replies over a socket use a [`ValueDecoder`], which does not.
+    /// Each call parses from the start. For large replies over a socket, use a [`ValueDecoder`], which resumes.
     ///
     /// # Errors
-    /// The bytes are no reply, or exceed the default limits.
+    /// The bytes are malformed, or exceed the default limits.
     pub fn decode(buf: &mut BytesMut) -> Result<Option<Self>, ProtocolError> {
         let limits = ValueLimits::default();
         if has_complete_reply(buf, &limits)? { ValueDecoder::new(limits).decode(buf) } else { Ok(None) }
@@ -144,12 +143,12 @@ impl Value {
         if let Self::Error(text) = self { Some(text) } else { None }
     }
 
-    /// True of null.
+    /// Whether this is null.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// True of a message that answers no request.
+    /// Whether this is a push message.
     pub fn is_push(&self) -> bool {
         matches!(self, Self::Push(_))
     }

@@ -1,14 +1,14 @@
-//! Replies out of a server's byte stream.
+//! Incremental decoder for a server's replies.
 //!
-//! Left to others: which request a reply answers, and what to do with push messages (clients).
+//! The caller matches replies to requests, and handles push messages.
 //!
 //! Invariants:
-//! - Every element is taken out of the buffer as it completes and kept on an explicit stack: no byte is looked at
-//!   twice and no recursion follows the other side's nesting.
-//! - Between two calls the owner of the buffer only appends to it.
-//! - Memory grows with what has arrived, never with what is announced.
+//! - Each element is removed from the buffer once complete, and kept on an explicit stack. No byte is parsed twice, and
+//!   the peer's nesting causes no recursion.
+//! - Between two calls, the caller only appends to the buffer.
+//! - Memory grows with the bytes received, never with a declared length.
 //!
-//! RESP3's streamed strings and aggregates (`$?`, `*?`), which Redis never sends, are refused.
+//! RESP3's streamed strings and aggregates (`$?`, `*?`), which Redis never sends, are rejected.
 
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
@@ -17,17 +17,17 @@ use crate::error::ProtocolError;
 use crate::number::{parse_f64, parse_i64};
 use crate::value::Value;
 
-/// Elements that an aggregate makes room for ahead of their arrival.
+/// The most elements that an aggregate preallocates.
 const RESERVE_ELEMENTS_MAX: usize = 64;
 
-/// What a reply may be at most.
+/// Size limits for a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValueLimits {
     /// Bytes of a line: simple strings, errors, numbers, headers.
     pub line_bytes_max: usize,
     /// Bytes of one bulk or verbatim string.
     pub bulk_bytes_max: usize,
-    /// Levels of aggregates inside each other.
+    /// The nesting depth of aggregates.
     pub depth_max: usize,
     /// Elements in one reply, on all levels together.
     pub elements_max: usize,
@@ -44,15 +44,15 @@ impl Default for ValueLimits {
     }
 }
 
-/// Takes replies out of a buffer that bytes are appended to; remembers where it stopped.
+/// Decodes replies from a growing buffer, resuming where it stopped.
 ///
-/// One decoder belongs to one stream, which is at its end after an error.
+/// Use one decoder per stream. After an error, the stream is unusable.
 #[derive(Debug)]
 pub struct ValueDecoder {
     limits: ValueLimits,
-    /// Aggregates under way, the outermost first.
+    /// The incomplete aggregates, outermost first.
     open: Vec<Aggregate>,
-    /// Elements of the reply under way.
+    /// The number of elements in the current reply.
     elements: usize,
     /// Bytes of the buffer that are known to hold no line end.
     scanned: usize,
@@ -85,13 +85,13 @@ enum Text {
     Verbatim,
 }
 
-/// What a line says; the first byte of a reply gives the type, the rest of the line the number.
+/// The parsed first line of an element.
 enum Header {
     /// The line is the value.
     Line,
     Null,
     Text(Text, usize),
-    /// An aggregate with so many elements.
+    /// An aggregate with this many elements.
     Open(Kind, usize),
 }
 
@@ -101,10 +101,11 @@ impl ValueDecoder {
         Self { limits, open: Vec::new(), elements: 0, scanned: 0, bulk: None }
     }
 
-    /// The next whole reply; none until more bytes have been appended. Parts of it are taken out of `buf` before.
+    /// Returns the next complete reply, or `None` if more bytes are needed. Complete elements are removed from `buf`
+    /// early.
     ///
     /// # Errors
-    /// The bytes are no reply, or exceed a limit.
+    /// The bytes are malformed, or exceed a limit.
     pub fn decode(&mut self, buf: &mut BytesMut) -> Result<Option<Value>, ProtocolError> {
         loop {
             let Some(value) = self.element(buf)? else { return Ok(None) };
@@ -115,7 +116,7 @@ impl ValueDecoder {
         }
     }
 
-    /// The next element: none while it is not whole, an inner none if it opened an aggregate.
+    /// Decodes the next element. Returns `None` if it is incomplete, and `Some(None)` if it opened an aggregate.
     fn element(&mut self, buf: &mut BytesMut) -> Result<Option<Option<Value>>, ProtocolError> {
         if let Some((text, length)) = self.bulk {
             return Ok(self.text(buf, text, length)?.map(Some));
@@ -130,7 +131,7 @@ impl ValueDecoder {
         }
         self.scanned = 0;
         let header = header(buf.get(..end).unwrap_or_default(), &self.limits)?;
-        // Only a line that is a value costs a share of the buffer; the others are skipped.
+        // Only a line that is itself a value keeps a reference to the buffer.
         let line = if matches!(header, Header::Line) {
             buf.split_to(end).freeze()
         } else {
@@ -173,7 +174,7 @@ impl ValueDecoder {
         }))
     }
 
-    /// Opens an aggregate, or gives it whole where it is empty.
+    /// Opens an aggregate, or returns it at once if it is empty.
     fn push(&mut self, kind: Kind, count: usize) -> Result<Option<Value>, ProtocolError> {
         if count == 0 {
             // Empty attributes say nothing about the reply that follows.

@@ -12,11 +12,11 @@ pub struct Call<'a> {
     pub sha: &'a str,
     /// The code, first line included.
     pub code: &'a [u8],
-    /// What the script sees as `KEYS`.
+    /// The script's `KEYS`.
     pub keys: &'a [&'a [u8]],
-    /// What the script sees as `ARGV`.
+    /// The script's `ARGV`.
     pub args: &'a [&'a [u8]],
-    /// How much it may do, the same on every node.
+    /// The limits, which must be the same on every node.
     pub limits: Limits,
 }
 

@@ -1,7 +1,5 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
-//!
-//! Functions with arguments that do not fit are called by `tests/behaviour/abuse.rs`.
+//! Fuzz targets, for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! invariant fails. `tests/behaviour/abuse.rs` calls library functions with invalid arguments.
 
 use bytes::BytesMut;
 use quorate_resp::{Protocol, Reply, Value};
@@ -55,7 +53,8 @@ fn run(runtime: Runtime, code: &[u8], args: &[&[u8]]) -> Value {
     value
 }
 
-/// Whether a script of ours took its argument. It says what is wrong in an error.
+/// Runs a checking script on both runtimes, and returns whether both accepted the argument. An error reply is a
+/// failure.
 fn script_accepts(code: &str, argument: &[u8]) -> bool {
     let takes = |runtime| match run(runtime, code.as_bytes(), &[argument]) {
         Value::Integer(taken) => taken == 1,
@@ -66,7 +65,7 @@ fn script_accepts(code: &str, argument: &[u8]) -> bool {
     RUNTIMES.map(takes) == [true; 2]
 }
 
-/// JSON: what is read is the same after it was written and read again.
+/// Checks that decoded JSON survives encoding and decoding again.
 pub fn json(text: &[u8]) -> bool {
     script_accepts(
         "local read, value = pcall(cjson.decode, ARGV[1])
@@ -80,7 +79,7 @@ pub fn json(text: &[u8]) -> bool {
     )
 }
 
-/// `MessagePack`: what is read is the same after it was written and read again.
+/// Checks that decoded `MessagePack` survives encoding and decoding again.
 pub fn msgpack(bytes: &[u8]) -> bool {
     script_accepts(
         "-- Tables as keys have no order that survives decoding.
@@ -144,7 +143,7 @@ mod tests {
         all.iter().map(|bytes| bytes.to_vec()).collect()
     }
 
-    /// A machine of Lua is made now and then, and takes some memory.
+    /// The allocation allowance covers the occasional creation of a Lua state.
     fn parser(name: &'static str, accepts: quorate_fuzzing::Accepts, valid: &[&[u8]]) -> Parser {
         Parser::new(name, accepts, owned(valid)).allocates(64 << 20, 5000)
     }

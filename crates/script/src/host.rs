@@ -1,17 +1,16 @@
-//! What a script needs from outside.
+//! The interface through which a script reaches commands, the server log and its random seed.
 //!
-//! For: keeping commands, logs and seeds out of this crate. Leaves to others: all of it.
-//! Invariant: a host's answers are a function of the log where the script is replicated.
+//! For a replicated script, the host's results must depend only on the Raft log.
 
 use quorate_resp::Value;
 
 /// Runs a script's commands.
 pub trait Host {
-    /// How many steps a command takes beyond those that its arguments and its reply count for: it may pass over whole
-    /// values, whatever it answers. Asked before it runs.
+    /// Returns a command's steps beyond those of its arguments and its reply: it may traverse whole values, whatever it
+    /// replies. Queried before the command runs.
     fn steps(&mut self, args: &[Vec<u8>]) -> usize;
 
-    /// Runs a command; its reply as RESP3 or RESP2 has it, an error as [`Value::Error`].
+    /// Runs a command, and returns its RESP2 or RESP3 reply. An error is a [`Value::Error`].
     fn call(&mut self, args: &[Vec<u8>], resp3: bool) -> Value;
 
     /// The steps of work that the last command has done. Queried once after each [`Host::call`].
@@ -24,10 +23,11 @@ pub trait Host {
         false
     }
 
-    /// How many bytes the data takes. What a command adds without having been sent it has to be written all the same.
+    /// Returns the size of the data. Growth is charged as steps, because a command can write far more than its
+    /// arguments.
     fn stored_bytes(&self) -> usize;
 
-    /// Reports, before a command, what the Lua heap and the command's arguments count as. The same on every node.
+    /// Reports the accounted size of the Lua heap and the arguments, before a command. It is the same on every node.
     fn set_heap_bytes(&mut self, _bytes: usize) {}
 
     /// The memory that the commands so far keep allocated: replies, messages, and the growth of the data.
@@ -35,16 +35,16 @@ pub trait Host {
         0
     }
 
-    /// Whether the script's user may run a command; nothing if there is no such command.
+    /// Whether the script's user may run a command; `None` for an unknown command.
     fn may_call(&mut self, args: &[Vec<u8>]) -> Option<bool>;
 
-    /// Takes a line that a script wants in the log of the node.
+    /// Writes a line to the server log.
     fn log(&mut self, level: LogLevel, line: &[u8]);
 
-    /// Hears, at the end, that the script's result is an error that one of its commands has answered.
+    /// Called at the end if the script's result is the error reply of one of its commands.
     fn error_propagated(&mut self);
 
-    /// Seeds the random numbers of the script.
+    /// Returns the seed for `math.random`.
     fn seed(&mut self) -> u64;
 }
 

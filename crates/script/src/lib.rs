@@ -1,8 +1,7 @@
-//! Lua 5.1 as Redis has it: what a script may do, and how much of it.
+//! Sandboxed, deterministic Lua 5.1 scripting, compatible with Redis.
 //!
-//! For: compiling and running scripts and libraries of functions, and turning their results into replies.
-//! Leaves to others: the commands a script calls, which scripts exist and who may run them (`quorate-commands`, through
-//! the [`Host`]).
+//! This crate compiles and runs scripts and function libraries, and converts their results to replies.
+//! `quorate-commands` stores the scripts, checks permissions and, as the [`Host`], runs their commands.
 //!
 //! ```text
 //!  EVAL ──► commands ──► eval() ──► runtime (one Lua state per thread) ──► script ──► redis.call ──► Host ──► commands
@@ -11,12 +10,12 @@
 //! There are two [`Runtime`]s: `v2` from feature level 5, and the frozen `v1` for older log entries.
 //!
 //! Invariants:
-//! - The same script with the same arguments and the same replies of its host does the same on every node. No clock,
-//!   randomness or address reaches it, and its [`Limits`] are counted, not timed.
+//! - Given the same arguments and host replies, a script behaves alike on every node. It sees no clock, randomness or
+//!   address, and its [`Limits`] are counted, not timed.
 //! - A Lua state that has run other scripts gives the same results as a fresh one.
-//! - No script makes the process panic, read a file or load code other than text.
+//! - No script can make the process panic, read a file or load bytecode.
 //!
-//! Called by: the apply task, and connection tasks for scripts that only read.
+//! The apply task calls this crate, and so do connection tasks for read-only scripts.
 
 mod abort;
 mod codec;

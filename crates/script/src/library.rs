@@ -1,7 +1,6 @@
-//! Libraries of functions: the metadata that `FUNCTION LIST` shows.
+//! Function libraries: the metadata that `FUNCTION LIST` shows.
 //!
-//! Leaves to others: which libraries exist, and that names are unique among them (`quorate-commands`); running the code
-//! (`v1`, `v2`).
+//! `quorate-commands` stores the libraries and keeps their names unique; `v1` and `v2` run the code.
 
 use crate::Runtime;
 use crate::shebang::{self, Flags};
@@ -24,9 +23,9 @@ pub struct Library {
 pub struct Function {
     /// Its name.
     pub name: String,
-    /// What it is for, in its author's words.
+    /// Its description.
     pub description: Option<Vec<u8>>,
-    /// What it declares about itself.
+    /// Its declared flags.
     pub flags: Flags,
 }
 

@@ -21,16 +21,17 @@ pub struct Limits {
     pub steps_max: u64,
     /// The largest Lua heap. V1 frees nothing during a run, so there it limits the sum of all allocations.
     pub memory_bytes_max: usize,
-    /// What a command costs by itself, in steps. `os.clock` shows it.
+    /// The base cost of a command, in steps. `os.clock` shows it.
     pub command_steps: usize,
-    /// The memory that the cluster's memory ceiling leaves for the run. What its commands retain is deducted. Half of the
-    /// rest is for the Lua heap, and a quarter for the copies of one library call, whose buffers double when they grow.
+    /// The memory left for the run under the cluster's memory ceiling. Memory that its commands retain is deducted.
+    /// Half of the rest is for the Lua heap, and a quarter for the copies of one library call, whose buffers double as
+    /// they grow.
     pub free_bytes: usize,
 }
 
 impl Limits {
-    /// The default for scripts and functions. A command takes longer than its steps say: ordinary scripts run one or two
-    /// for each of very many keys, and a script that does nothing else still ends after seconds.
+    /// The default for scripts and functions. Commands are undercharged, because ordinary scripts run one or two for
+    /// each of very many keys. A script that only runs commands still ends within seconds.
     pub const RUN: Limits = Limits {
         runtime: Runtime::V1,
         steps_max: 100_000_000,

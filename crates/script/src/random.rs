@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 
-/// The 48-bit linear congruence of `lrand48`, which Redis uses as well.
+/// The 48-bit linear congruential generator of `lrand48`, as in Redis. Its sequence must never change.
 #[derive(Debug, Default)]
 pub(crate) struct Rand48(Cell<u64>);
 
 const MASK: u64 = (1 << 48) - 1;
 
 impl Rand48 {
-    /// Begins the sequence that belongs to a seed, as `srand48` does.
+    /// Seeds the generator, as `srand48` does.
     pub(crate) fn seed(&self, seed: u32) {
         self.0.set(u64::from(seed) << 16 | 0x330e);
     }

@@ -1,6 +1,6 @@
 //! The first line of a script or library: `#!lua name=… flags=…`.
 
-/// What a script or function declares about itself.
+/// A flag that a script or function declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant is Redis' flag of that name")]
 pub enum Flag {
@@ -53,10 +53,10 @@ impl Flags {
     }
 }
 
-/// The flags of a script; nothing if it has no first line of that kind, as scripts before Redis 7.
+/// Parses a script's flags. Returns `None` if it has no shebang, like scripts before Redis 7.
 ///
 /// # Errors
-/// The line makes no sense; the text says why.
+/// The shebang is invalid.
 pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, String> {
     let Some((line, _)) = split(body) else {
         return if body.starts_with(b"#!") { Err("Invalid script shebang".into()) } else { Ok(None) };
@@ -84,13 +84,13 @@ pub fn script_flags(body: &[u8]) -> Result<Option<Flags>, String> {
     Ok(Some(flags))
 }
 
-/// A first line that begins with `#!`, and the rest from its line end on.
+/// Splits off the shebang line. The rest starts with its line end.
 pub(crate) fn split(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = body.iter().position(|byte| *byte == b'\n').filter(|_| body.starts_with(b"#!"))?;
     Some(body.split_at(end))
 }
 
-/// Words as a command line has them: parts in quotes are taken with their spaces. `None` if a quote stays open.
+/// Splits a line into words like a shell: quoted parts keep their spaces. Returns `None` for an unclosed quote.
 pub(crate) fn quoted_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut bytes = line.iter().copied().peekable();

@@ -1,10 +1,7 @@
-//! File descriptors: how many the process may have open, and how many of them its clients may take.
+//! The file descriptor limit, and the connection limit that all client ports share. `maxclients` is enforced elsewhere.
 //!
-//! For: one count for all ports that take clients. Leaves to others: how many the settings allow (`maxclients`).
-//! Invariant: whatever clients do, there are descriptors left for the log, snapshots, other nodes and administrators. A
-//! log that cannot open its next file stops the node.
-//!
-//! Called by: `serve`, once; then by each port for each client.
+//! Invariant: clients cannot use up the descriptors needed for the log, snapshots, peers and the admin API. A log that
+//! cannot open its next file stops the node.
 
 use std::sync::Arc;
 
@@ -15,23 +12,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::ServeOptions;
 
-/// Descriptors that the node keeps for itself beside those of the log: the admin API has up to 256 connections.
+/// Descriptors reserved in addition to those of the log. The admin API alone has up to 256 connections.
 const RESERVED_DESCRIPTORS: u64 = 384;
-/// More descriptors than this are not asked for.
+/// The limit is never raised above this.
 const OPEN_FILES_MAX: u64 = 1 << 20;
 
-/// The connections that clients may have, on all ports together.
+/// The limit on client connections across all ports.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimit {
     free: Arc<Semaphore>,
     max: usize,
 }
 
-/// One of them; free again when dropped.
+/// A permit for one connection, released when dropped.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit(#[expect(dead_code, reason = "held for its end")] OwnedSemaphorePermit);
+pub(crate) struct ConnectionPermit(#[expect(dead_code, reason = "released on drop")] OwnedSemaphorePermit);
 
-/// As many as anybody wants.
+/// Unlimited.
 impl Default for ConnectionLimit {
     fn default() -> ConnectionLimit {
         ConnectionLimit::new(Semaphore::MAX_PERMITS)
@@ -39,12 +36,12 @@ impl Default for ConnectionLimit {
 }
 
 impl ConnectionLimit {
-    /// So many.
+    /// Allows `max` connections.
     pub fn new(max: usize) -> ConnectionLimit {
         ConnectionLimit { free: Arc::new(Semaphore::new(max)), max }
     }
 
-    /// As many as this process has descriptors for, once it has as many of those as it may have.
+    /// Raises the process' open file limit, and derives the connection limit from it.
     pub(crate) fn of_process(options: &ServeOptions) -> ConnectionLimit {
         let open_files_max = raise_limit();
         let limit = ConnectionLimit::new(left_to_clients(open_files_max, options));
@@ -59,25 +56,25 @@ impl ConnectionLimit {
         limit
     }
 
-    /// How many there are.
     pub(crate) fn max(&self) -> usize {
         self.max
     }
 
-    /// A place for one more connection, if there is any.
+    /// Returns a permit unless the limit is reached.
     pub(crate) fn try_acquire(&self) -> Option<ConnectionPermit> {
         Arc::clone(&self.free).try_acquire_owned().ok().map(ConnectionPermit)
     }
 }
 
 fn left_to_clients(open_files_max: u64, options: &ServeOptions) -> usize {
-    // Its segments stay open, and it grows while a snapshot is written.
+    // Log segments stay open, and the log grows while a snapshot is written.
     let log_bytes = options.log_kept_bytes_max.saturating_add(options.snapshot_log_bytes.saturating_mul(2));
     let own = RESERVED_DESCRIPTORS.saturating_add(log_bytes / options.segment_bytes.max(1));
     usize::try_from(open_files_max - own.min(open_files_max / 2)).unwrap_or(usize::MAX)
 }
 
-/// Shells and containers begin with few descriptors and let a process take more, as Redis does. Gives how many it has.
+/// Raises the soft limit to the hard limit, as Redis does: shells and containers start with a low one. Returns the new
+/// limit.
 fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.unwrap_or(OPEN_FILES_MAX).min(OPEN_FILES_MAX);

@@ -1,10 +1,9 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts. The admin API has tests of its own, which its
-//! document makes.
+//! Fuzz targets for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! accepted input violates an invariant. The admin API is fuzzed from its OpenAPI document instead.
 
 use crate::{Binds, HostPort};
 
-/// An address, as people type it in settings: it is the same when it is shown and read again.
+/// Checks that an address round-trips through formatting and parsing.
 pub fn address(text: &[u8]) -> bool {
     let Some(address) = std::str::from_utf8(text).ok().and_then(|text| HostPort::parse(text).ok()) else {
         return false;

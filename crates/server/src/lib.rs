@@ -1,4 +1,4 @@
-//! Quorate's sockets: the RESP listener, the Sentinel façade, the admin HTTP API, and the composition of a serving node.
+//! Quorate's network frontends (RESP, Sentinel, the admin HTTP API), and [`serve`], which runs them around a node.
 
 pub mod admin;
 mod cluster;

@@ -1,9 +1,6 @@
-//! This node's figures in the Prometheus (OpenMetrics) text format.
+//! The `/metrics` endpoint, in the Prometheus (OpenMetrics) text format.
 //!
-//! Everything is read at the time of the scrape from where it is counted anyway: nothing is counted twice,
-//! and a scrape costs nothing in between.
-//!
-//! Called by: `/metrics`.
+//! Each scrape reads the node's existing counters, so metrics cost nothing between scrapes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,8 +19,7 @@ use quorate_tls::Reload;
 
 use crate::Hooks;
 
-/// Log lines that the process could not write. The program that installs the process's log counts
-/// here. There is one count, as there is one subscriber of `tracing`.
+/// Log lines that the process could not write, counted by its `tracing` subscriber. Global, like the subscriber.
 pub static LOG_LINES_DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// The text of one scrape.
@@ -35,7 +31,7 @@ pub(crate) fn text(node: &Node, hooks: &Hooks, tls: &[Arc<dyn Reload>]) -> Strin
         tls: tls.to_vec(),
     }));
     let mut out = String::new();
-    // Writing to a string fails only if one of our names is malformed, which the test would show.
+    // Encoding fails only for a malformed metric name, which the tests would catch.
     if text::encode(&mut out, &registry).is_err() {
         out.clear();
     }
@@ -189,8 +185,11 @@ impl Scrape {
         Ok(())
     }
 
-    /// Nothing where nothing speaks TLS.
-    #[expect(clippy::disallowed_methods, reason = "certificates end by the wall clock; no data follows it")]
+    /// Encodes nothing if no port uses TLS.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "certificates expire by the wall clock; no data depends on it"
+    )]
     fn encode_tls(&self, w: &mut Writer<'_>) -> fmt::Result {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);

@@ -1,9 +1,7 @@
-//! What listens for one port: a socket for each of its addresses, accepted from as if they were one.
+//! A listener for one port on several addresses.
 //!
-//! Leaves to others: who may connect, and what is served.
-//!
-//! Invariants: none of the sockets keeps the others from being accepted from; who listens at 127.0.0.1, or at all
-//! addresses of IPv4, is there for `localhost` too, which is `::1` first for many programs.
+//! Invariants: accepting is fair across the sockets. A port bound to 127.0.0.1 or 0.0.0.0 also listens on `::1`, which
+//! many clients try first for `localhost`.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,23 +13,23 @@ use quorate::{Unbound, listen_at};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Connections that may wait to be accepted at one address.
+/// The listen backlog of each socket.
 const BACKLOG: i32 = 511;
 
-/// The sockets of a port; none where nothing is served.
+/// The sockets of a port; empty if the port is disabled.
 #[derive(Debug, Default)]
 pub(crate) struct MultiListener {
     sockets: Vec<TcpListener>,
-    /// Whose turn it is to be looked at first.
+    /// The socket to poll first, for round robin.
     turn: AtomicUsize,
 }
 
 impl MultiListener {
-    /// Listens at the addresses of a list, and at `::1` for `localhost`. A socket at `[::]` takes those of IPv4 as well,
-    /// unless there are several addresses or `only_v6` says otherwise.
+    /// Binds a list of addresses, plus `::1` for `localhost`. A socket on `[::]` also accepts IPv4, unless there are
+    /// several addresses or `only_v6` is set.
     ///
     /// # Errors
-    /// An address that must be there cannot be listened on.
+    /// A required address cannot be bound.
     pub(crate) async fn bind_all(list: &str, only_v6: bool) -> Result<MultiListener, Unbound> {
         let bind = |address, several| -> BoxFuture<'static, _> {
             Box::pin(std::future::ready(bind(address, several || only_v6, BACKLOG)))
@@ -46,20 +44,16 @@ impl MultiListener {
         self.sockets.first()?.local_addr().ok()
     }
 
-    /// Whether nothing is served.
+    /// Returns whether the port is disabled.
     pub(crate) fn is_empty(&self) -> bool {
         self.sockets.is_empty()
     }
 
-    /// The sockets alone.
     pub(crate) fn into_sockets(self) -> Vec<TcpListener> {
         self.sockets
     }
 
-    /// The next connection at any of the addresses; never one where there is none. Cancelling loses nothing.
-    ///
-    /// # Errors
-    /// What the system says.
+    /// Accepts a connection on any socket. Never resolves if there are no sockets. Cancel-safe.
     pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         std::future::poll_fn(|context| {
             let first = self.turn.fetch_add(1, Relaxed);
@@ -87,8 +81,7 @@ impl From<TcpListener> for MultiListener {
     }
 }
 
-/// Listens on `::1` as well where that is missing for `localhost`. Where there is no IPv6, or another program has that port,
-/// it does without.
+/// Also binds `::1` where `localhost` needs it. Failure (no IPv6, or the port is taken) is only logged.
 fn add_localhost(sockets: &mut Vec<TcpListener>) {
     let bound: Vec<SocketAddr> = sockets.iter().filter_map(|socket| socket.local_addr().ok()).collect();
     for at in &bound {
@@ -106,7 +99,7 @@ fn add_localhost(sockets: &mut Vec<TcpListener>) {
     }
 }
 
-/// Listens at one address; at one of IPv6 for that alone, if it is to be so.
+/// Binds one address. `only_v6` sets `IPV6_V6ONLY`.
 pub(crate) fn bind(address: SocketAddr, only_v6: bool, backlog: i32) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;

@@ -1,6 +1,4 @@
-//! A node behind the admin HTTP API.
-//!
-//! Called by: the API's handlers.
+//! The [`AdminBackend`] of a real node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,12 +22,12 @@ use crate::metrics;
 /// Settings whose values are secrets.
 const SECRETS: [&str; 3] = ["requirepass", "masterauth", "tls-key-file-pass"];
 const MASK: &str = "(hidden)";
-/// What is read of a backup's file at once.
+/// Chunk size for reading a backup file.
 const BACKUP_READ_BYTES: usize = 1 << 20;
 /// How long a login waits for user changes made on other nodes. After that, the last known users apply.
 const USERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether `CONFIG SET` changes a setting of this name, for all nodes at once.
+/// Returns whether `name` is a cluster setting, which `CONFIG SET` changes on all nodes.
 #[must_use]
 pub fn is_cluster_setting(name: &str) -> bool {
     let is_named =
@@ -37,7 +35,6 @@ pub fn is_cluster_setting(name: &str) -> bool {
     settings().iter().any(is_named)
 }
 
-/// A node as its administrators see it.
 pub(crate) struct NodeAdmin {
     node: Node,
     client: Client,
@@ -58,7 +55,7 @@ impl AdminBackend for NodeAdmin {
 
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         let node = self.node.clone();
-        // A caller that hangs up does not stop a change half-way.
+        // A client that disconnects must not abort a change half-way.
         async move { node.admin_detached(call).await }.boxed()
     }
 
@@ -173,7 +170,7 @@ mod tests {
     use quorate_commands::settings::SettingId;
     use quorate_settings::{Choice, ENABLE_DEBUG_COMMAND, PROTECTED_MODE, TLS_AUTH_CLIENTS};
 
-    /// `CONFIG GET` shows them from a table of its own.
+    /// `CONFIG GET` has its own table of defaults.
     #[test]
     fn config_get_defaults_match_the_node_defaults() {
         for (setting, default) in [

@@ -1,14 +1,11 @@
-//! What a serving node is told from outside: plain values, already parsed and checked for shape.
+//! The options of a server, as parsed plain values.
 //!
-//! The command line fills these from file, environment and flags; a program that embeds the server
-//! fills them itself. Secrets are named by file and read in [`crate::serve`], so that a printed or
-//! logged [`ServeOptions`] never holds one. Cluster settings (passwords, memory limit, notifications)
-//! are not here: they are replicated and changed with `CONFIG SET` or the admin API.
+//! The CLI fills them from the configuration file, environment and flags. Secrets are given as file paths and read in
+//! [`crate::serve`], so a logged [`ServeOptions`] never contains one. Cluster settings (passwords, memory limit,
+//! notifications) are not here: they are replicated, and changed with `CONFIG SET` or the admin API.
 //!
-//! Invariants: [`ServeOptions::default`] is fit for production except for what only the operator knows
-//! (peers, secret); [`ServeOptions::check`] finds every contradiction before a socket or file is touched.
-//!
-//! Called once at the start, by the task that calls [`crate::serve`].
+//! Invariants: the defaults suit production, except for the peers and the secret. [`ServeOptions::check`] finds every
+//! contradiction before a socket or file is touched.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -24,10 +21,10 @@ mod tls;
 
 pub use self::binds::Binds;
 
-/// Everything that one node needs to start.
+/// Everything that a node needs to start.
 ///
-/// Addresses are `host:port`; IPv6 hosts stand in brackets. A bind address may be a list of them, see [`Binds`]; an empty
-/// one means that the port is not served.
+/// Addresses are `host:port`, with IPv6 hosts in brackets. A bind address may be a list (see [`Binds`]); an empty one
+/// disables the port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct ServeOptions {
@@ -46,7 +43,7 @@ pub struct ServeOptions {
     pub unixsocketperm: u32,
     /// Where the admin HTTP API listens.
     pub admin_bind: String,
-    /// Where clients that look for their Redis through Sentinels connect; empty, the default: nowhere.
+    /// Where Sentinel clients connect; disabled by default.
     pub sentinel_bind: String,
     /// Where other nodes connect.
     pub peer_bind: String,
@@ -55,13 +52,13 @@ pub struct ServeOptions {
 
     /// The host under which clients and nodes reach this node; `None` derives it, see [`Self::announced`].
     pub announce_host: Option<String>,
-    /// `host:port` told to clients in place of `announce_host` and the RESP port.
+    /// The advertised client address; overrides `announce_host` and the RESP port.
     pub announce_resp: Option<String>,
-    /// `host:port` told to administrators in place of `announce_host` and the admin port.
+    /// The advertised admin address; overrides `announce_host` and the admin port.
     pub announce_admin: Option<String>,
-    /// `host:port` told to clients in place of `announce_host` and the Sentinel port.
+    /// The advertised Sentinel address; overrides `announce_host` and the Sentinel port.
     pub announce_sentinel: Option<String>,
-    /// `host:port` told to other nodes in place of `announce_host` and the peer port.
+    /// The advertised peer address; overrides `announce_host` and the peer port.
     pub announce_peer: Option<String>,
 
     /// Peer address by node number, the same on every node that forms the cluster, this node included.
@@ -83,25 +80,25 @@ pub struct ServeOptions {
     pub metrics_open: bool,
     /// Whether clients from other hosts are refused while no password is set, as in Redis.
     pub protected_mode: bool,
-    /// Where clients connect that use TLS: a port at the host of `resp_bind`, or `host:port`; empty: nowhere.
+    /// Where TLS clients connect: a port on the hosts of `resp_bind`, or `host:port`. Empty disables it.
     pub tls_port: String,
-    /// As `tls_port`, for clients that look for their Redis through Sentinels; at the host of `sentinel_bind`.
+    /// Like `tls_port`, for Sentinel clients, on the hosts of `sentinel_bind`.
     pub sentinel_tls_port: String,
-    /// Whether the admin API speaks TLS, and nothing else.
+    /// Whether the admin API is served over HTTPS only.
     pub admin_tls: bool,
-    /// The certificate of the ports that speak TLS, in PEM, with those between it and its CA.
+    /// The PEM certificate of the TLS ports, followed by any intermediate certificates.
     pub tls_cert_file: Option<PathBuf>,
     /// The key of that certificate.
     pub tls_key_file: Option<PathBuf>,
     /// The CAs that sign the certificates of clients.
     pub tls_ca_cert_file: Option<PathBuf>,
-    /// Whether clients that use TLS show a certificate.
+    /// Whether TLS clients must present a certificate.
     pub tls_auth_clients: TlsAuthClients,
-    /// The versions of TLS that clients may speak, in Redis' names; empty: all that are safe.
+    /// The TLS versions that clients may use, in Redis' syntax. Empty allows all safe ones.
     pub tls_protocols: String,
-    /// How nodes speak to each other.
+    /// The transport between nodes.
     pub peer_tls: PeerTls,
-    /// The certificate that this node shows to others; `None` is `tls_cert_file`.
+    /// The certificate that this node presents to peers; defaults to `tls_cert_file`.
     pub peer_tls_cert_file: Option<PathBuf>,
     /// The key of that certificate; `None` is `tls_key_file`.
     pub peer_tls_key_file: Option<PathBuf>,
@@ -109,9 +106,9 @@ pub struct ServeOptions {
     pub peer_tls_ca_cert_file: Option<PathBuf>,
     /// The names under which the cluster is found on the Sentinel port.
     pub sentinel_names: Vec<String>,
-    /// Whether the Sentinel port asks for the cluster's password, where there is one.
+    /// Whether the Sentinel port requires the cluster's password, if one is set.
     pub sentinel_auth: bool,
-    /// Which nodes call themselves master; see [`ServeOptions::default_roles`].
+    /// Which nodes report themselves as master; see [`ServeOptions::default_roles`].
     pub roles: Roles,
     /// Whether the node emulates a Redis Cluster with one shard.
     pub cluster_enabled: bool,
@@ -120,32 +117,32 @@ pub struct ServeOptions {
     /// Who may use `DEBUG`, as in Redis.
     pub enable_debug_command: DebugAccess,
 
-    /// How the log is kept.
+    /// The storage engine of the log.
     pub log_engine: LogEngine,
-    /// How a connection reads before it asks for another mode.
+    /// The default read mode of a connection.
     pub read_mode: ReadMode,
-    /// How old the state may be that a `local` read shows, in milliseconds.
+    /// Maximum staleness of a `local` read, in milliseconds.
     pub staleness_ms_max: u64,
 
     /// The leader's heartbeat interval in milliseconds.
     pub heartbeat_ms: u64,
-    /// A leader that a majority has not heard of for so long is replaced, in milliseconds.
+    /// The election timeout in milliseconds.
     pub election_ms: u64,
     /// How long requests are held while there is no leader, in milliseconds.
     pub hold_ms_max: u64,
     /// How many bytes of requests are held while there is no leader.
     pub hold_bytes_max: u64,
-    /// How long a planned stop waits for open requests, in milliseconds.
+    /// How long a graceful shutdown waits for in-flight requests, in milliseconds.
     pub drain_ms_max: u64,
 
     /// Requests in one batch, at most.
     pub batch_requests_max: u64,
     /// Bytes of requests in one batch, at most; a single larger request is a batch of its own.
     pub batch_bytes_max: u64,
-    /// Batches of this node on their way at a time.
+    /// Maximum number of this node's batches in flight.
     pub batches_in_flight_max: u64,
 
-    /// Memory that the process may take, in bytes; 0 leaves it to the limits of its control group and its machine.
+    /// Memory limit of the process in bytes; 0 derives it from the cgroup limit and the host's memory.
     pub process_memory_max: u64,
 
     /// Size of one log segment in bytes.
@@ -157,11 +154,11 @@ pub struct ServeOptions {
     /// Bytes per second of a snapshot sent to one node; 0 is no limit.
     pub snapshot_send_bytes_per_second: u64,
 
-    /// Worker threads for connections; 0 is one per core, less the one that consensus has, and at least one.
+    /// Worker threads for connections. 0 means one per core, minus one for consensus, and at least one.
     pub threads: u64,
 }
 
-/// The addresses that a node really listens on, once its ports are bound.
+/// The addresses that a node has bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BoundAddresses {
     /// Redis clients.
@@ -170,7 +167,7 @@ pub struct BoundAddresses {
     pub admin: Option<SocketAddr>,
     /// Redis clients that use TLS.
     pub tls: Option<SocketAddr>,
-    /// Clients that look for their Redis through Sentinels.
+    /// Sentinel clients.
     pub sentinel: Option<SocketAddr>,
     /// The same, with TLS.
     pub sentinel_tls: Option<SocketAddr>,
@@ -244,7 +241,7 @@ impl Default for ServeOptions {
     }
 }
 
-/// Options that contradict each other or cannot work; the text names the settings and the way out.
+/// Invalid or contradictory options. The message names the settings and the fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct OptionsError(pub String);
@@ -256,18 +253,17 @@ impl From<settings::AddressError> for OptionsError {
 }
 
 impl ServeOptions {
-    /// The roles that go with these ports, for who has not chosen. Who asks Sentinels compares what they say, and asks
-    /// the nodes what they are: they are to tell of one master. Who knows the address of a node alone needs a master there.
-    /// Redis Cluster clients compare the replies of several nodes too.
+    /// Returns the default for `roles`. Sentinel and Redis Cluster clients compare the replies of several nodes, so all
+    /// must report the same master. A client that knows only one node's address needs that node to be a master.
     #[must_use]
     pub fn default_roles(&self) -> Roles {
         if self.has_sentinel() || self.cluster_enabled { Roles::Leader } else { Roles::Any }
     }
 
-    /// Finds what cannot work, before a socket or a file is touched.
+    /// Validates the options, without touching a socket or a file.
     ///
     /// # Errors
-    /// The first contradiction, with the settings' names and the way out.
+    /// The first problem found.
     pub fn check(&self) -> Result<(), OptionsError> {
         self.check_addresses()?;
         self.check_membership()?;
@@ -277,13 +273,12 @@ impl ServeOptions {
         self.announced().map(drop)
     }
 
-    /// Finds out whether this node can have a cluster: `peers`, `join` or its data directory name one. Only the data
-    /// directory is looked at.
+    /// Checks that `peers`, `join` or the data directory identifies a cluster. Reads only the data directory.
     ///
     /// # Errors
-    /// There is none, and the node would wait for ever.
+    /// There is no cluster, so the node would wait forever.
     pub fn check_cluster(&self) -> Result<(), OptionsError> {
-        // What cannot be read is the start's to report.
+        // Startup reports an unreadable directory.
         let is_known = || quorate::belongs_to_cluster(&self.data_dir).unwrap_or(true);
         if !self.peers.is_empty() || !self.join.is_empty() || is_known() {
             return Ok(());
@@ -296,11 +291,11 @@ impl ServeOptions {
         )))
     }
 
-    /// The addresses that this node tells others, from `announce-*`, else `announce-host`, else this
-    /// node's entry in `peers`, else the bind address where it names one host.
+    /// Returns the addresses that this node advertises: from `announce-*`, else `announce-host`, else this node's entry
+    /// in `peers`, else a bind address that is not a wildcard.
     ///
     /// # Errors
-    /// If nothing of these says under which host the node is reached.
+    /// None of these gives a host.
     pub fn announced(&self) -> Result<Addresses, OptionsError> {
         let own_peer = self.node.and_then(|number| self.peers.get(&number));
         let peer = match (&self.announce_peer, own_peer) {
@@ -314,7 +309,7 @@ impl ServeOptions {
             None if bind.is_empty() => Ok(String::new()),
             None => self.announced_at(name, bind, peer_host.as_deref()),
         };
-        // Clients are told one port: the plain one, where there is one, as there may be two kinds of them.
+        // Only one port can be advertised. Prefer the plaintext one.
         let advertised = |plain: &str, tls: Option<String>| {
             if plain.is_empty() { tls.unwrap_or_default() } else { plain.to_owned() }
         };
@@ -334,7 +329,7 @@ impl ServeOptions {
         let binds = Binds::parse(bind)?;
         let Some(bound) = binds.preferred() else { return Ok(String::new()) };
         let host = match (&self.announce_host, fallback) {
-            // A port that is bound to loopback is reached there only, whatever the host is called.
+            // A port bound to loopback is reachable only there, whatever the host's name.
             (Some(host), _) if !bound.is_loopback() => host.trim_matches(['[', ']']),
             (None, Some(host)) if bound.is_unspecified() => host,
             _ if !bound.is_unspecified() => bound.host,
@@ -403,7 +398,7 @@ impl ServeOptions {
                 check_reachable(name, address)?;
             }
         }
-        // A name stands in messages whose parts are set apart by spaces.
+        // Sentinel's messages separate the name from other fields by spaces.
         let is_invalid =
             |name: &&String| name.is_empty() || name.chars().any(|c| c.is_whitespace() || c.is_control());
         if let Some(name) = self.sentinel_names.iter().find(is_invalid) {
@@ -510,7 +505,7 @@ impl ServeOptions {
     }
 }
 
-/// An address that others are told: a host that can be connected to, and a port.
+/// Checks that an advertised address has a specific host and port.
 fn check_reachable(name: &str, address: &str) -> Result<(), OptionsError> {
     let parsed = HostPort::parse(address).map_err(|e| OptionsError(format!("{name}: {e}")))?;
     if parsed.is_unspecified() || parsed.port == 0 {

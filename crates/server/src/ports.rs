@@ -1,8 +1,4 @@
-//! The sockets of clients and administrators, bound before anything else is touched.
-//!
-//! For: addresses from the options, and those that others are told. Leaves to others: what is served there.
-//!
-//! Called by: `serve`, once.
+//! Binds the client, Sentinel and admin ports, before the node starts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +15,7 @@ use crate::resp::{Listener, ListenerOptions};
 use crate::sentinel::Sockets;
 use crate::{BoundAddresses, ServeError, ServeOptions};
 
-/// The bound sockets; none where nothing is to be served.
+/// The bound sockets; `None` for a disabled port.
 pub(crate) struct Ports {
     pub(crate) resp: Option<Listener>,
     pub(crate) admin: Option<MultiListener>,
@@ -27,7 +23,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Binds what the options ask for.
+    /// Binds all enabled ports.
     pub(crate) async fn bind(
         options: &ServeOptions,
         tls: Option<&Arc<Server>>,
@@ -47,17 +43,17 @@ impl Ports {
         })
     }
 
-    /// The port of clients that speak plainly; 0 without one.
+    /// Returns the plaintext client port, or 0.
     pub(crate) fn resp_port(&self) -> u16 {
         first(self.resp.as_ref().map(Listener::addresses)).map_or(0, |address| address.port())
     }
 
-    /// The port of clients that use TLS; 0 without one.
+    /// Returns the TLS client port, or 0.
     pub(crate) fn tls_port(&self) -> u16 {
         first(self.resp.as_ref().map(Listener::tls_addresses)).map_or(0, |address| address.port())
     }
 
-    /// What others are told, with the ports that the system chose where 0 was asked for.
+    /// Returns the advertised addresses, with port 0 replaced by the port that the system chose.
     pub(crate) fn announce(&self, options: &ServeOptions) -> Result<Addresses, ServeError> {
         let mut announce = options.announced()?;
         let real_port = |address: &mut String, bound: Option<SocketAddr>| {
@@ -72,7 +68,7 @@ impl Ports {
         Ok(announce)
     }
 
-    /// Where everything listens; peers at `peer`.
+    /// Returns all bound addresses, given that of the peer port.
     pub(crate) fn bound(&self, peer: SocketAddr) -> BoundAddresses {
         let sentinel = self.sentinel.as_ref();
         BoundAddresses {
@@ -95,7 +91,7 @@ async fn bind_clients(
     tls: Option<&Arc<Server>>,
     listener_options: ListenerOptions,
 ) -> Result<Option<Listener>, ServeError> {
-    // As in Redis, a socket for clients at an address of IPv6 is for that alone.
+    // As in Redis, an IPv6 client socket accepts only IPv6.
     let plain = bind("resp-bind", &options.resp_bind, true).await?;
     let secure = match (options.tls_bind(), tls) {
         (Some(address), Some(server)) => Some((bind("tls-port", &address, true).await?, server.clone())),
@@ -127,7 +123,7 @@ async fn bind_sentinel(
     Ok((!plain.is_empty() || tls.is_some()).then_some(Sockets { plain, tls }))
 }
 
-/// Listens at the addresses of a setting.
+/// Binds the addresses of the setting `name`.
 async fn bind(name: &'static str, addresses: &str, only_v6: bool) -> Result<MultiListener, ServeError> {
     let failed = |Unbound { address, source }| ServeError::Bind { name, address, source };
     MultiListener::bind_all(addresses, only_v6).await.map_err(failed)

@@ -1,4 +1,4 @@
-//! Secrets from files: read once, compared in constant time, never printed.
+//! Secrets read from files, compared in constant time and never printed.
 //!
 //! Invariant: neither `Debug` nor any error of this module shows a byte of a secret.
 
@@ -19,7 +19,7 @@ pub const SECRET_BYTES_MAX: usize = 4096;
 pub struct Secret(String);
 
 impl Secret {
-    /// Takes a secret as it is.
+    /// Wraps a secret without validating it.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
@@ -80,7 +80,7 @@ impl Secret {
         Ok((secrets.map_err(|detail| invalid(&detail))?, warning))
     }
 
-    /// The secret itself, for those who prove that they know it.
+    /// Returns the secret's text.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -92,7 +92,7 @@ impl Secret {
         let own = self.0.as_bytes();
         let mut difference = u8::from(own.len() != offered.len());
         for (i, byte) in offered.iter().enumerate() {
-            // Beyond the end it compares with zero, which no accepted secret holds; the length has decided.
+            // Beyond the end, compare with zero. The length check has already failed.
             difference |= black_box(byte ^ own.get(i).copied().unwrap_or(0));
         }
         black_box(difference) == 0
@@ -142,7 +142,7 @@ pub fn password(name: &'static str, path: &Path) -> Result<String, ServeError> {
     Ok(password.or_else(|| lines().find(|line| !is_decoration(line.as_bytes()))).unwrap_or(first).to_owned())
 }
 
-/// Where containers are given their secrets, readable for all in them: nobody there can or need change that.
+/// Container runtimes mount secrets here as world-readable, which the user cannot and need not change.
 const CONTAINER_SECRETS: &str = "/run/secrets";
 
 /// Whether every user of this machine may read a file that holds a secret.
@@ -151,7 +151,7 @@ pub(crate) fn is_world_readable(path: &Path) -> bool {
         && std::fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o004 != 0)
 }
 
-/// What a file with a secret holds, as an editor shows it.
+/// Reads a secret file as text.
 fn contents(name: &'static str, path: &Path) -> Result<Vec<u8>, ServeError> {
     quorate_tls::read_text(path, SECRET_BYTES_MAX as u64).map_err(|e| file_error(name, path, &e.to_string()))
 }

@@ -1,9 +1,7 @@
-//! Files with secrets that can be replaced while the node runs.
+//! Reloading of secret files, for credential rotation without a restart.
 //!
-//! A file holds a secret on each line, and all of them are accepted. So a new one goes in beside the old one on every host,
-//! then its users change over, then the old one goes out. Nothing has to be restarted.
-//!
-//! For: noticing that a file has changed. Leaves to others: what a secret is (`secret`), and using it.
+//! Every line of a file is an accepted secret. To rotate: add the new secret on every host, switch its users over, then
+//! remove the old one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,15 +11,15 @@ use parking_lot::RwLock;
 
 use crate::{Secret, ServeError};
 
-/// How often the files are read. It is also how long a new secret may take to be known.
+/// How often the files are reread.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Secrets of which each is accepted. Copies share them.
+/// A set of accepted secrets, shared between clones.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets(Arc<RwLock<Vec<Secret>>>);
 
 impl Secrets {
-    /// Whether it is one of them, in a time that does not depend on which.
+    /// Returns whether `offered` is one of them, in a time that does not depend on which.
     pub(crate) fn matches(&self, offered: &[u8]) -> bool {
         self.0.read().iter().fold(false, |found, secret| found | secret.matches(offered))
     }
@@ -35,21 +33,18 @@ impl From<Secret> for Secrets {
 
 type OnChange = Box<dyn Fn(&[Secret]) + Send>;
 
-/// A file, and who is told what it holds.
+/// A watched secret file.
 pub(crate) struct SecretFile {
     name: &'static str,
     path: PathBuf,
     known: Vec<Secret>,
-    /// What was wrong with it when it was last read, so that it is told once.
+    /// The last read error, so that it is logged only once.
     last_error: String,
     on_change: OnChange,
 }
 
 impl SecretFile {
-    /// Reads the file of this setting for the first time.
-    ///
-    /// # Errors
-    /// It cannot be used.
+    /// Reads the file of the setting `name`, and passes its secrets to `on_change`.
     pub(crate) fn open(
         name: &'static str,
         path: PathBuf,
@@ -61,10 +56,7 @@ impl SecretFile {
         Ok(SecretFile { name, path, known, last_error: String::new(), on_change })
     }
 
-    /// As [`SecretFile::open`], for a list.
-    ///
-    /// # Errors
-    /// It cannot be used.
+    /// Like [`SecretFile::open`], and returns a set that follows the file.
     pub(crate) fn open_shared(
         name: &'static str,
         path: PathBuf,
@@ -102,18 +94,18 @@ fn warn(name: &str, warning: Option<&str>) {
     }
 }
 
-/// Has new secrets used as they come. Ends only by being dropped.
+/// Reloads the files periodically, until it is dropped.
 pub(crate) async fn watch(mut files: Vec<SecretFile>) {
     while !files.is_empty() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        // They may be on a disk that takes its time.
+        // File reads may block.
         let reloaded = tokio::task::spawn_blocking(move || {
             files.iter_mut().for_each(SecretFile::reload);
             files
         });
         match reloaded.await {
             Ok(same) => files = same,
-            // A panic has been reported where it happened; else the runtime ends.
+            // A panic was already reported, or the runtime is shutting down.
             Err(_) => return,
         }
     }

@@ -1,9 +1,7 @@
-//! One serving node from options to a planned stop: the composition of node, RESP listener and admin API.
+//! Runs a node with its RESP, Sentinel and admin ports, from startup to graceful shutdown.
 //!
-//! Invariant: whatever ends [`serve`], its ports are closed and its data directory is unlocked when it
-//! returns; but for a node that has failed or is still starting, and does not end in time, which the end of the process has to end.
-//!
-//! Called once by the process's main task.
+//! Invariant: when [`serve`] returns, its ports are closed and its data directory is unlocked. The exception is a
+//! failed or starting node that does not stop in time: the process must then exit.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -34,21 +32,21 @@ use crate::sentinel::{Sentinel, SentinelOptions};
 use crate::targets::Connections;
 use crate::{Binds, BoundAddresses, HostPort, OptionsError, PeerTls, Roles, Secret, ServeOptions};
 
-/// How long a node that has failed may take to end. What it waits for may never come.
+/// How long a failed node may take to stop. It may be waiting for something that never happens.
 const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a node that is still starting may take to end. It has no clients to wait for, and reading a large log or
-/// snapshot cannot be interrupted. Ending the process instead is as safe as any crash.
+/// How long a starting node may take to stop. It has no clients to wait for, and reading a large log or snapshot cannot
+/// be interrupted. Exiting instead is as safe as any crash.
 const STARTING_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a node did not start, or stopped unasked. One variant for each reaction of the operator; the cause
-/// is the source, so that who prints the whole chain says nothing twice.
+/// Why a node failed to start, or stopped unexpectedly. Each variant needs a different action from the operator.
+/// Messages do not repeat their source, so the whole chain can be printed.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The options contradict each other or lack something: change them.
     #[error(transparent)]
     Options(#[from] OptionsError),
-    /// A file with a secret or token cannot be used: mend the file.
+    /// A secret or token file is unusable: fix the file.
     #[error("{name}: {detail}")]
     SecretFile {
         /// The setting.
@@ -56,7 +54,7 @@ pub enum ServeError {
         /// What is wrong, without the file's contents.
         detail: String,
     },
-    /// Certificates, keys or CAs cannot be used: mend the files.
+    /// Certificates, keys or CAs are unusable: fix the files.
     #[error("invalid TLS configuration for the {0}")]
     Tls(&'static str, #[source] quorate_tls::Error),
     /// A port cannot be bound: free it or choose another.
@@ -66,13 +64,13 @@ pub enum ServeError {
         name: &'static str,
         /// The address as given.
         address: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// The data directory is locked, unreadable, or of another cluster or format: look at it.
+    /// The data directory is locked, unreadable, or of another cluster or format: inspect it.
     #[error("data-dir: cannot use the data directory")]
     DataDirectory(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A file of the node is damaged, and none of its data is used: let the others have it copied.
+    /// A data file is corrupt: restart with an empty directory, to copy the data from the other nodes.
     #[error(
         "data-dir: {what}; move {} away and restart the node with an empty directory: it then copies the \
          data from the other nodes",
@@ -84,15 +82,15 @@ pub enum ServeError {
         /// Which file, and where.
         what: String,
     },
-    /// The node stopped because going on could break a promise, or because a part of it ended by itself: start it again.
+    /// The node stopped to protect a guarantee, or because a critical task ended: restart it.
     #[error("the node stopped")]
     Fault(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// What the surrounding program gives a node besides values.
+/// Callbacks and signals from the surrounding process.
 #[derive(Clone)]
 pub struct Hooks {
-    /// The allocator's figures, for `INFO memory` and metrics; `None` if the allocator has none.
+    /// Returns the allocator's statistics for `INFO memory` and metrics, if it has any.
     pub memory: Arc<dyn Fn() -> Option<ProcessMemory> + Send + Sync>,
     /// Makes the allocator return freed memory to the system at once.
     pub release_memory: fn(),
@@ -100,7 +98,7 @@ pub struct Hooks {
     pub bound: Arc<dyn Fn(BoundAddresses) + Send + Sync>,
     /// The log of the process, for `CONFIG SET loglevel`; `None` if clients cannot change it.
     pub log: Option<Arc<dyn session::Log>>,
-    /// Notified to have certificates, keys and CAs read again.
+    /// Notify it to reload certificates, keys and CAs.
     pub reload: Arc<Notify>,
 }
 
@@ -116,7 +114,7 @@ impl Default for Hooks {
     }
 }
 
-/// What the allocator says of the whole process, in bytes.
+/// The allocator's statistics for the whole process, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProcessMemory {
     /// In live allocations.
@@ -127,10 +125,10 @@ pub struct ProcessMemory {
     pub resident_bytes: u64,
 }
 
-/// Runs a node until `shutdown` is cancelled, it is told to stop over the network, or it fails.
+/// Runs a node until `shutdown` is cancelled, a client shuts it down, or it fails.
 ///
 /// # Errors
-/// See [`ServeError`]; a planned stop is no error.
+/// See [`ServeError`]. A graceful shutdown is not an error.
 pub async fn serve(
     options: ServeOptions,
     hooks: Hooks,
@@ -139,7 +137,7 @@ pub async fn serve(
     boxed(options, hooks, shutdown).await
 }
 
-/// So that it is compiled here. The body of an `async fn` is compiled by every crate that awaits it.
+/// Boxes the future so that it is compiled once, here, instead of in every crate that awaits it.
 fn boxed(
     options: ServeOptions,
     hooks: Hooks,
@@ -215,13 +213,13 @@ async fn run(options: ServeOptions, hooks: Hooks, shutdown: CancellationToken) -
     let has_failed = outcome.is_err();
     let is_starting = matches!(*node.phase().borrow(), Phase::Starting(_));
     let stop_all = async {
-        // Leadership moves while this node still answers; then its clients' open requests are finished.
+        // Transfer leadership while this node still serves, then finish its clients' in-flight requests.
         if !has_failed {
             node.drain().await;
         }
         clients.shutdown().await;
         others.shutdown().await;
-        // Until here it has sent clients to other nodes.
+        // Stopped late, so that it keeps redirecting clients to other nodes.
         sentinel.shutdown().await;
         node.stop().await;
         admin.shutdown().await;
@@ -255,7 +253,7 @@ fn admin_options(options: &ServeOptions, watched: &mut Vec<SecretFile>) -> Resul
     })
 }
 
-/// Tasks of a node's ports that end together.
+/// Tasks that are stopped together.
 struct TaskGroup {
     tasks: CriticalTasks,
     stop: CancellationToken,
@@ -268,7 +266,7 @@ impl TaskGroup {
         TaskGroup { tasks: node.essential().until(&stop, &running), stop, running }
     }
 
-    /// Spawns what knows of no stop.
+    /// Spawns a future that does not watch for shutdown itself; it is dropped when the group stops.
     fn run(&self, task: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
         self.tasks.spawn(task, async move { stop.run_until_cancelled(work).await.unwrap_or_default() });
@@ -293,7 +291,6 @@ fn cluster_tls_port(options: &ServeOptions, ports: &Ports, announce: &Addresses)
     (bound != 0).then_some(TlsPort { bound, advertised })
 }
 
-/// The Sentinel port of a node.
 fn sentinel_emulation(
     node: &Node,
     options: &ServeOptions,
@@ -316,7 +313,7 @@ fn sentinel_emulation(
     })
 }
 
-/// Waits until the node is to stop, or has failed.
+/// Waits until the node must stop or has failed.
 async fn wait_for_stop(node: &Node, shutdown: &CancellationToken) -> Result<(), quorate::Error> {
     let mut phase = node.phase();
     let over = phase.wait_for(|phase| matches!(phase, Phase::Stopped | Phase::Failed(_)));
@@ -329,7 +326,7 @@ async fn wait_for_stop(node: &Node, shutdown: &CancellationToken) -> Result<(), 
     }
 }
 
-/// What TLS is spoken with, for each kind of port that speaks it.
+/// The TLS configuration of each kind of port.
 struct Tls {
     clients: Option<Arc<Server>>,
     admin: Option<Arc<Server>>,
@@ -360,7 +357,7 @@ impl Tls {
     }
 }
 
-/// Says which files with secrets are readable for every user of the machine. They are used all the same.
+/// Warns about world-readable secret files. They are still used.
 fn warn_of_readable_secrets(options: &ServeOptions) {
     let secrets = [
         ("secret-file", &options.secret_file),
@@ -464,7 +461,7 @@ fn own_settings(options: &ServeOptions, ports: &Ports) -> Settings {
     settings
 }
 
-/// What is wrong with a data directory, and which one it is: the errors of its files name them from there on.
+/// Prefixes a storage error, whose paths are relative, with the data directory.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
 struct InDirectory {

@@ -1,11 +1,7 @@
-//! Connections to the servers that clients move keys to.
+//! Pooled connections to the targets of `MIGRATE`. Each step is bounded by the command's timeout.
 //!
-//! For: connecting, logging in, sending requests and reading their replies, each step in the time that the client gives.
-//! Leaves to others: what is sent, and what follows from the replies (`quorate::session`).
-//! Invariants: a connection is kept for the next time only if all its requests were answered, and used again only by who has
-//! the same credentials; a reply that is none, or too long, ends it.
-//!
-//! Called by: the tasks of clients that move keys.
+//! Invariants: a connection is pooled only if all of its requests got replies, and reused only with the same
+//! credentials. An invalid or oversized reply closes it.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -20,12 +16,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// Most connections that are kept, and for how long, as in Redis.
+/// Size and idle timeout of the pool, as in Redis.
 const IDLE_CONNECTIONS_MAX: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often those that have been idle for too long are looked for.
+/// How often idle connections are checked.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Bytes that have to be taken in the time of one step.
+/// Each chunk of this size must be written within the timeout.
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Longest reply, which is a line.
 const LINE_BYTES_MAX: usize = 4096;
@@ -37,7 +33,7 @@ pub(crate) struct Connections(Arc<Mutex<Pool>>);
 #[derive(Debug, Default)]
 struct Pool {
     idle: Vec<Connection>,
-    /// A task looks for those that have been idle for too long.
+    /// A task is running that closes idle connections.
     is_watched: bool,
 }
 
@@ -48,10 +44,10 @@ struct Connection {
     idle_since: Instant,
 }
 
-/// Why a connection is not to be had.
+/// Why no connection could be opened.
 enum OpenError {
     Lost(Lost),
-    /// By the server, in its words.
+    /// The server's error reply.
     Rejected(String),
 }
 
@@ -94,8 +90,8 @@ impl Connections {
     /// A connection that is logged in and has chosen its database.
     async fn open(&self, target: &Target) -> Result<Connection, OpenError> {
         while let Some(mut connection) = self.take(target) {
-            // One that the server has closed meanwhile is found out here, before anything is sent that counts.
-            // One that does not answer in time is no closed one: another connection would only wait anew.
+            // Logging in again detects a connection that the server has closed, before any request is sent. A timeout
+            // is final: a new connection would only wait again.
             let begun = Instant::now();
             match connection.log_in(target).await {
                 Err(OpenError::Lost(_)) if begun.elapsed() < target.timeout => {}
@@ -111,7 +107,7 @@ impl Connections {
             }
             _ => OpenError::Lost(Lost::Connecting),
         })?;
-        // Without it small requests only wait longer.
+        // A failure only adds latency.
         let _as_it_is = stream.set_nodelay(true);
         let stream = BufReader::new(stream);
         let mut connection = Connection { target: target.clone(), stream, idle_since: Instant::now() };
@@ -141,7 +137,7 @@ impl Connections {
     }
 }
 
-/// Closes connections that nobody has used for a while, until there are none.
+/// Closes idle connections until the pool is empty.
 async fn close_idle(kept: Weak<Mutex<Pool>>) {
     loop {
         tokio::time::sleep(IDLE_CHECK_INTERVAL).await;

@@ -1,15 +1,15 @@
-//! Settings with a few values that have names.
+//! Enumerated settings.
 
 use serde::{Deserialize, Serialize};
 
-/// A type whose values have names.
+/// An enumeration whose values have names.
 pub trait Choice: Copy + PartialEq + 'static {
-    /// The names with a `|` between, as help shows them.
+    /// The names separated by `|`, as help shows them.
     const NAMES: &'static str;
     /// All values by name.
     const ALL: &'static [(&'static str, Self)];
 
-    /// The value of this name.
+    /// Returns the value with this name.
     #[must_use]
     fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
@@ -22,7 +22,7 @@ pub trait Choice: Copy + PartialEq + 'static {
     }
 }
 
-/// `yes` and `no`, and the other words that people write for them.
+/// `yes` and `no`, and their synonyms.
 impl Choice for bool {
     const NAMES: &'static str = "yes|no";
     const ALL: &'static [(&'static str, bool)] = &[
@@ -41,7 +41,7 @@ impl Choice for bool {
     }
 }
 
-/// The default of such a type is that of its setting.
+/// Defines an enumerated setting. Its `Default` is the default in the settings table.
 macro_rules! choice {
     ($(#[$doc:meta])* $type:ident of $setting:ident {
         $($(#[$about:meta])* $value:ident = $name:literal,)+
@@ -76,11 +76,11 @@ choice! {
     }
 }
 choice! {
-    /// Which nodes call themselves master, in `ROLE`, `INFO`, `HELLO` and on the Sentinel port.
+    /// Which nodes report themselves as master in `ROLE`, `INFO`, `HELLO` and on the Sentinel port.
     Roles of ROLES {
-        /// Every node, for each serves every command.
+        /// Every node.
         Any = "any",
-        /// The leader; the others are its replicas, which serve every command all the same.
+        /// The leader. The others report themselves as its replicas, but still serve every command.
         Leader = "leader",
     }
 }
@@ -96,42 +96,42 @@ choice! {
     }
 }
 choice! {
-    /// What a read promises; see `docs/consistency.md`.
+    /// The consistency of reads; see `docs/consistency.md`.
     ReadMode of READ_MODE {
-        /// Linearizable: a quorum has confirmed the leader during the read.
+        /// Linearizable, by ReadIndex: a quorum confirms the leader during the read.
         Index = "index",
-        /// Linearizable as long as clock rates are bounded: a node answers alone while it has a lease.
+        /// Linearizable as long as clock drift is bounded: a node reads locally while it holds a lease.
         Lease = "lease",
-        /// Whatever this node has applied, within its bound on staleness.
+        /// The state that this node has applied, within the staleness bound.
         Local = "local",
     }
 }
 choice! {
-    /// Whether clients that use TLS show a certificate, as in Redis.
+    /// Client certificate authentication, as in Redis.
     TlsAuthClients of TLS_AUTH_CLIENTS {
-        /// Each must.
+        /// Required.
         Yes = "yes",
-        /// None is asked for.
+        /// Not requested.
         No = "no",
-        /// Those do that have one.
+        /// Verified if the client sends one.
         Optional = "optional",
     }
 }
 choice! {
-    /// How nodes speak to each other.
+    /// The transport between nodes.
     PeerTls of PEER_TLS {
-        /// Plainly.
+        /// Plaintext.
         No = "no",
-        /// With TLS where both ends can, else plainly: while a cluster moves from one to the other.
+        /// TLS if both ends support it, otherwise plaintext. For switching a running cluster.
         Both = "both",
-        /// With TLS, or not at all.
+        /// TLS only.
         Yes = "yes",
     }
 }
 choice! {
-    /// How log lines look.
+    /// The format of log lines.
     LogFormat of LOG_FORMAT {
-        /// For people.
+        /// Human-readable text.
         Text = "text",
         /// One JSON object a line.
         Json = "json",

@@ -1,12 +1,12 @@
-//! The settings of a node: name, type, unit, default, bounds and what it does, each written once.
+//! The table of node settings: name, type, unit, default, bounds and description.
 //!
-//! For: everybody who needs a default or a bound. Flags, environment, file, help and `docs/configuration.md` are made from
-//! this table, and the options of programs that embed a node begin with its defaults.
-//! It also has the `HOST:PORT` parser, and the escaping of input for terminals.
-//! Leaves to others: how lists are written (`quorate-server`, `quorate-cli`), what contradicts each other
-//! (`quorate-server`), and the settings of the cluster, which `CONFIG SET` changes (`quorate-commands`).
+//! Flags, environment variables, the configuration file, help, `docs/configuration.md` and the defaults of the
+//! embedding API all derive from this table. The crate also has the `HOST:PORT` parser and terminal escaping.
 //!
-//! Invariant: a default or a bound of a setting stands here and nowhere else. Constants alone; nothing is read or kept.
+//! List syntax and checks across settings are in `quorate-server` and `quorate-cli`. Cluster settings (`CONFIG SET`)
+//! are in `quorate-commands`.
+//!
+//! Invariant: a setting's default and bounds are defined only here. The crate does no I/O and has no state.
 
 mod address;
 mod choices;
@@ -22,16 +22,16 @@ pub use self::number::{Bounds, Number, OutOfBounds, Unit};
 pub use self::printable::printable;
 pub use self::table::*;
 
-/// One setting. `D` is the type of its default, and `A` what is allowed beyond what the type says.
+/// One setting. `D` is the type of its default, and `A` its constraints.
 #[derive(Debug, Clone, Copy)]
 pub struct Setting<D: 'static, A = ()> {
-    /// Its name in the file; flag and variable follow from it.
+    /// Its name in the configuration file. The flag and the environment variable derive from it.
     pub name: &'static str,
     /// The heading under which help and documentation show it.
     pub group: &'static str,
     /// What it does, in a few sentences.
     pub doc: &'static str,
-    /// What holds where nobody says anything.
+    /// The default value.
     pub default: D,
     /// Its unit and bounds.
     pub allowed: A,
@@ -41,5 +41,5 @@ pub struct Setting<D: 'static, A = ()> {
 pub type Text = Setting<&'static str>;
 /// `yes` or `no`.
 pub type Switch = Setting<bool>;
-/// A setting that has no value unless it is given one.
+/// A setting without a default.
 pub type Unset = Setting<()>;

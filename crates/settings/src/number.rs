@@ -1,19 +1,19 @@
-//! Settings that are numbers: their units, their bounds, and how they are written.
+//! Numeric settings: units, bounds, parsing and formatting.
 //!
-//! Invariant: what [`Unit::show`] writes, [`Unit::parse`] reads back as the same number.
+//! Invariant: [`Unit::parse`] is the inverse of [`Unit::format`].
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::Setting;
 
-/// A setting that is a number.
+/// A numeric setting.
 pub type Number = Setting<u64, Bounds>;
 
-/// What is counted.
+/// The unit of a numeric setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
-    /// Things: `4096`.
+    /// A plain count: `4096`.
     Count,
     /// Milliseconds: `250ms`, `10s`, `5m`, `1h`.
     Millis,
@@ -25,7 +25,7 @@ const TIMES: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), 
 const SIZES: [(&str, u64); 3] = [("gb", 1 << 30), ("mb", 1 << 20), ("kb", 1 << 10)];
 
 impl Unit {
-    /// What stands for such a number in help.
+    /// Returns the value's placeholder in help.
     #[must_use]
     pub const fn placeholder(self) -> &'static str {
         match self {
@@ -35,10 +35,10 @@ impl Unit {
         }
     }
 
-    /// Reads a number with its unit.
+    /// Parses a number with its unit suffix.
     ///
     /// # Errors
-    /// A sentence that says what such a number looks like.
+    /// The text is malformed, or the number overflows.
     pub fn parse(self, text: &str) -> Result<u64, String> {
         let number = match self {
             Self::Count => text.trim().parse().ok(),
@@ -59,7 +59,7 @@ impl Unit {
         })
     }
 
-    /// A number with the largest unit of which it is a multiple.
+    /// Formats a number with the largest suffix that divides it.
     #[must_use]
     pub fn format(self, number: u64) -> String {
         let (units, smallest) = match self {
@@ -74,7 +74,7 @@ impl Unit {
         )
     }
 
-    /// Numbers of this unit from `least` on.
+    /// Returns bounds with this unit and minimum.
     #[must_use]
     pub const fn from(self, min: u64) -> Bounds {
         Bounds { unit: self, min, max: u64::MAX }
@@ -92,19 +92,19 @@ fn scaled(text: &str, scale: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(scale(unit.trim_start())?)
 }
 
-/// The numbers that a setting may be.
+/// The unit and bounds of a numeric setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// What it counts.
+    /// The unit.
     pub unit: Unit,
-    /// The least.
+    /// The minimum.
     pub min: u64,
-    /// The most; `u64::MAX` where there is no such bound.
+    /// The maximum; `u64::MAX` if there is none.
     pub max: u64,
 }
 
 impl Bounds {
-    /// No more than this.
+    /// Sets the maximum.
     #[must_use]
     pub const fn to(self, max: u64) -> Bounds {
         Bounds { max, ..self }
@@ -122,7 +122,7 @@ impl fmt::Display for Bounds {
     }
 }
 
-/// A number that a setting cannot be.
+/// A value outside a setting's bounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutOfBounds {
     name: &'static str,
@@ -140,10 +140,10 @@ impl fmt::Display for OutOfBounds {
 impl std::error::Error for OutOfBounds {}
 
 impl Number {
-    /// Looks whether it may be this number.
+    /// Checks a value against the bounds.
     ///
     /// # Errors
-    /// It may not. The text names the setting, the number and what is allowed.
+    /// The value is out of range.
     pub fn check(&self, number: u64) -> Result<(), OutOfBounds> {
         if (self.allowed.min..=self.allowed.max).contains(&number) {
             return Ok(());
@@ -151,17 +151,17 @@ impl Number {
         Err(OutOfBounds { name: self.name, number, allowed: self.allowed })
     }
 
-    /// The default of a setting in milliseconds.
+    /// Returns the default of a duration setting.
     #[must_use]
     pub const fn default_duration(&self) -> Duration {
         assert!(matches!(self.allowed.unit, Unit::Millis), "the setting is a time");
         Duration::from_millis(self.default)
     }
 
-    /// The default as a length or a count in memory.
+    /// Returns the default of a size or count setting as `usize`.
     #[must_use]
     pub const fn default_len(&self) -> usize {
-        assert!(!matches!(self.allowed.unit, Unit::Millis), "the setting is no time");
+        assert!(!matches!(self.allowed.unit, Unit::Millis), "the setting is not a duration");
         let len = self.default as usize;
         assert!(len as u64 == self.default, "the default fits into memory");
         len

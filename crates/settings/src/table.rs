@@ -1,5 +1,5 @@
-//! Every setting of a node, in the order of help and documentation. To add one: a row here, a field in the options of who
-//! reads it, and a line in `crates/cli/src/settings/table.rs` that joins the two.
+//! Every node setting, in the order of help and documentation. A new setting needs a row here, a field in the options
+//! struct that uses it, and a line in `crates/cli/src/settings/table.rs` that connects the two.
 
 use crate::Unit::{Bytes, Count, Millis};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     TlsAuthClients, Unset,
 };
 
-/// A row is what the setting does, its type, its name and its default; of a number also its unit and bounds.
+/// Each row has a description, type, name and default. Numeric settings also have a unit and bounds.
 macro_rules! settings {
     ($($group:literal {
         $($(#[doc = $doc:literal])+ $id:ident: $type:ty = $name:literal, $default:expr $(, $allowed:expr)?;)+
@@ -180,7 +180,7 @@ settings! {
         /// Maximum number of requests in a batch. Commands that a connection pipelines together count as one
         /// request.
         BATCH_REQUESTS_MAX: Number = "batch-requests-max", 4096, Count.from(1);
-        // A batch travels between nodes as one message, and none is larger.
+        // A batch is sent between nodes as one message, so the message size limit bounds it.
         /// Maximum total size of the requests in a batch. A larger request gets a batch of its own.
         BATCH_BYTES_MAX: Number = "batch-bytes-max", 1 << 20, Bytes.from(1 << 10).to(1 << 30);
         /// Maximum number of batches that this node has in flight.

@@ -1,8 +1,8 @@
-//! What the state machine was working on when the process died: the file `applying`.
+//! The file `applying`, which records the step that the state machine was running when the process died.
 //!
-//! The file exists while a node runs, and a graceful shutdown removes it. A start that finds it follows a crash, and may
-//! record each step before taking it. Nothing is fsynced: the file has to outlive the process, not the kernel.
-//! A frame of [`codec`](crate::codec) with magic `QRAPPLYI`, always of the same length, overwritten in place.
+//! The file exists while a node runs, and a graceful shutdown removes it. A node that finds it at startup has crashed,
+//! and may record each step before taking it. Nothing is fsynced: the file must outlive the process, not the kernel. It
+//! holds one fixed-length [`codec`](crate::codec) frame with magic `QRAPPLYI`, overwritten in place.
 //!
 //! Invariant: the file is only a diagnostic. No failure to read or write it stops a node.
 

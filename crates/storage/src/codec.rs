@@ -1,16 +1,15 @@
-//! The one door to bincode, for the cold structures: identity, manifests, values of the ledger.
+//! Versioned, checksummed bincode frames for cold structures: the identity, manifests and ledger values.
 //!
-//! A frame is what reaches the disk: whole, checksummed, of a known version, or refused.
+//! ```text
+//! offset  bytes  field
+//!      0      8  magic, one for each kind of structure
+//!      8      4  version of the structure
+//!     12      4  length of the body
+//!     16      4  CRC-32C of the bytes 0..16 and the body
+//!     20         body: bincode, legacy configuration (fixed little-endian integers)
+//! ```
 //!
-//! | offset | bytes | field |
-//! |---:|---:|---|
-//! | 0 | 8 | magic, one for each kind of structure |
-//! | 8 | 4 | version of the structure |
-//! | 12 | 4 | length of the body |
-//! | 16 | 4 | CRC-32C of the bytes 0..16 and the body |
-//! | 20 | | body: bincode, legacy configuration (fixed little-endian integers) |
-//!
-//! A structure never changes once released: a new field is a new struct and a new version, and the old decoder stays.
+//! A released structure never changes: a new field needs a new struct and a new version, and the old decoder stays.
 
 use bincode::{Decode, Encode, config};
 
@@ -21,14 +20,14 @@ use crate::{
 };
 
 const HEADER_BYTES: usize = 20;
-/// Bodies above this are refused, in either direction.
+/// Larger bodies are rejected when encoding and decoding.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
 fn config() -> impl config::Config {
     config::legacy().with_limit::<BODY_BYTES_MAX>()
 }
 
-/// A kind of structure: its magic, and the newest version that this program reads.
+/// A kind of structure: its magic, and the newest version that this binary reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kind {
     pub(crate) magic: &'static [u8; 8],
@@ -58,7 +57,7 @@ pub(crate) fn encode<T: Encode>(kind: Kind, value: &T) -> Result<Vec<u8>, Error>
     Ok(frame)
 }
 
-/// Decodes a frame that fills `bytes`; `file` names its place for the error.
+/// Decodes a frame that fills `bytes`. `file` is for error messages.
 pub(crate) fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8], file: &str) -> Result<T, Error> {
     let corrupt = |reason: &str| Error::corrupt(file, 0, reason);
     let field = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
@@ -139,7 +138,7 @@ mod tests {
         ));
         let frame = encode(KIND, &1_u64).unwrap();
         assert!(decode::<u32>(KIND, &frame, "f").is_err(), "bytes are left over");
-        // A length that promises more than there is must not allocate it.
+        // A length prefix larger than the input must not be allocated.
         let frame = encode(KIND, &u64::MAX).unwrap();
         assert!(decode::<Vec<u8>>(KIND, &frame, "f").is_err());
         assert!(encode(KIND, &vec![0_u8; BODY_BYTES_MAX + 1]).is_err());

@@ -1,7 +1,7 @@
-//! What a corrupt last group of the log may have held: the file `log/corrupt-tail`.
+//! The file `log/corrupt-tail`: an upper bound on the contents of a corrupt last commit group.
 //!
-//! Recovery drops such a group, and later groups overwrite it. The node must still know of it after another restart, until
-//! it has received those entries again. A frame of [`codec`](crate::codec) with magic `QRTAILCO`.
+//! Recovery drops such a group, and later groups overwrite it. The node must remember the loss across restarts until it
+//! has received those entries again. The file is a [`codec`](crate::codec) frame with magic `QRTAILCO`.
 //!
 //! Invariant: the file is durable before the corrupt group is overwritten.
 
@@ -19,7 +19,7 @@ const KIND: Kind = Kind { magic: b"QRTAILCO", version: 1 };
 
 type StoredV1 = (String, u64, Option<LogIdV1>, Option<VoteV1>);
 
-/// A last group of the log that was written completely and is corrupt now. The node may have acknowledged it.
+/// A last commit group that was written completely but is now corrupt. The node may have acknowledged it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CorruptTail {
@@ -27,9 +27,9 @@ pub struct CorruptTail {
     pub file: String,
     /// Where the first corrupt record begins.
     pub offset: u64,
-    /// With that group the log ended here at most.
+    /// Upper bound on the last log id, including that group.
     pub last: Option<LogId>,
-    /// The vote with that group, as far as it can be read.
+    /// The vote including that group, as far as it is readable.
     pub vote: Option<Vote>,
 }
 
@@ -47,8 +47,8 @@ impl CorruptTail {
         Ok(Self { file, offset, last: last.map(codec::log_id_from_v1), vote: vote.map(codec::vote_from_v1) })
     }
 
-    /// Brings the file up to date at a start: adds what was `found` now, and removes the file once the log, which has
-    /// `last` and `vote`, lacks nothing of it.
+    /// Updates the file at startup. Merges in the newly `found` tail, and removes the file once the log's `last` entry
+    /// and `vote` have caught up with it.
     pub(crate) fn update(
         disk: &dyn Disk,
         found: Option<Self>,

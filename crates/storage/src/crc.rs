@@ -2,7 +2,7 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// A checksum over several slices.
+/// An incremental checksum.
 #[derive(Debug)]
 pub struct Crc(Digest);
 
@@ -13,7 +13,7 @@ impl Default for Crc {
 }
 
 impl Crc {
-    /// Of nothing yet.
+    /// Returns the checksum of no bytes.
     #[must_use]
     pub fn new() -> Self {
         Self(Digest::new(CrcAlgorithm::Crc32Iscsi))

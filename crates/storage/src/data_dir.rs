@@ -1,15 +1,15 @@
-//! A node's data directory as a whole: lock, identity, log, snapshots, ledger, opened in this order.
+//! A node's data directory. Its parts are opened in this order:
 //!
 //! ```text
-//! lock          held while a process has the directory open; names its process id
-//! identity      who this node is
+//! lock          held while a process has the directory open; contains its process id
+//! identity      cluster id, node id and incarnation
 //! log/          segments of the Raft log (or log-sled/)
 //! snapshots/    snapshots of the state machine
-//! ledger/       the second memory
-//! applying      there while a node runs, and after a crash
+//! ledger/       a second record of votes and positions, to detect a rolled-back log
+//! applying      exists while a node runs, and after a crash
 //! ```
 //!
-//! A node opens it once at start. Invariant: nothing of it is read or written before the lock is held.
+//! A node opens it once, at startup. Invariant: nothing is read or written before the lock is held.
 
 use std::{io, sync::Arc};
 
@@ -29,20 +29,20 @@ pub(crate) const LOCK_PATH: &str = "lock";
 /// How to open a data directory.
 #[derive(Clone, Debug)]
 pub struct DataDirOptions {
-    /// The node that it must belong to; a new directory is made for it.
+    /// The node that must own the directory.
     pub node_id: NodeId,
     /// The log's sizes and limits.
     pub log: LogOptions,
     /// The log's format.
     pub engine: LogEngineKind,
-    /// Who writes the log.
+    /// Where log writes run.
     pub executor: Executor,
-    /// Whether to keep the ledger; it is always off on a disk without a real folder.
+    /// Whether to keep the ledger. It is always off on a simulated disk.
     pub ledger: bool,
 }
 
 impl DataDirOptions {
-    /// What production uses, for `node_id`.
+    /// Returns the production options for `node_id`.
     #[must_use]
     pub fn new(node_id: NodeId) -> Self {
         Self {
@@ -57,22 +57,22 @@ impl DataDirOptions {
 
 /// An open data directory. Keep it while its parts are in use: it holds the lock.
 pub struct DataDir {
-    /// Who this node is; its incarnation is already durable.
+    /// The node's identity, with an incarnation that is already durable.
     pub identity: Identity,
     /// The log.
     pub log: Log,
-    /// What the log recovered.
+    /// The result of log recovery.
     pub recovered: Recovered,
     /// The snapshots.
     pub snapshots: SnapshotStore,
     /// The ledger.
     pub ledger: Ledger,
-    /// Whether this node may vote with what it found.
+    /// The result of comparing the log with the ledger. It decides whether the node may vote.
     pub verdict: LedgerCheck,
     /// A corrupt last group whose entries or vote the log still lacks.
     pub corrupt_tail: Option<CorruptTail>,
     disk: Arc<dyn Disk>,
-    // Last, so that it is given back after everything else is closed.
+    // Declared last, so that it is released after everything else is closed.
     _lock: Box<dyn LockGuard>,
 }
 
@@ -87,11 +87,11 @@ impl std::fmt::Debug for DataDir {
 }
 
 impl DataDir {
-    /// Takes the lock, raises the incarnation, recovers everything.
+    /// Takes the lock, increments the incarnation, and recovers the log, snapshots and ledger.
     ///
     /// # Errors
-    /// [`Error::Locked`] if another process has it open, [`Error::Identity`] if it belongs to another node,
-    /// [`Error::Corrupt`] if identity or log are damaged.
+    /// [`Error::Locked`] if another process has the directory open, [`Error::Identity`] if it belongs to another node,
+    /// [`Error::Corrupt`] if the identity or the log is corrupt.
     pub fn open(disk: Arc<dyn Disk>, options: DataDirOptions) -> Result<Self, Error> {
         let lock = take_lock(disk.as_ref())?;
         let mut identity = Identity::open(disk.as_ref(), options.node_id)?;
@@ -115,14 +115,14 @@ impl DataDir {
                 .unwrap_or(LedgerCheck::Consistent),
             verdict => verdict,
         };
-        // An identity file that went back must not give an incarnation twice: sequences would look like repeats.
+        // A rolled-back identity file must not reuse an incarnation: new batches would be dropped as duplicates.
         let remembered = ledger.identity()?.map_or(0, |identity| identity.incarnation);
         if remembered >= identity.incarnation {
             identity.incarnation = remembered.saturating_add(1);
             identity.save(disk.as_ref())?;
         }
         ledger.record_identity(&identity)?;
-        // The log saves its committed position only with the next group, so it never has that of the last write.
+        // The log saves its committed position only with the next commit group, so the ledger may have a later one.
         if let Some(position) = ledger.position()?
             && Some(position) > recovered.state.committed
             && log.log_id_at(position.index) == Some(position)
@@ -132,7 +132,7 @@ impl DataDir {
         Ok(Self { identity, log, recovered, snapshots, ledger, verdict, corrupt_tail, disk, _lock: lock })
     }
 
-    /// Makes the cluster's id durable, once it is formed or joined. The same id again is fine.
+    /// Durably stores the cluster id after forming or joining a cluster. Idempotent.
     ///
     /// # Errors
     /// [`Error::Identity`] if the directory belongs to another cluster.
@@ -160,7 +160,7 @@ fn take_lock(disk: &dyn Disk) -> Result<Box<dyn LockGuard>, Error> {
     })
 }
 
-/// Entries are purged only once a snapshot holds them: without it, they are lost to this node.
+/// Detects purged entries that no snapshot covers. This node has lost them.
 fn missing_snapshot(recovered: &Recovered, snapshot: Option<LogId>) -> Option<LedgerCheck> {
     let purged = recovered.state.purged?;
     let is_covered = snapshot.is_some_and(|snapshot| snapshot.index >= purged.index);

@@ -1,14 +1,15 @@
-//! The disk as a component: everything that this crate does to files goes through [`Disk`] and [`File`].
+//! The file system abstraction: [`Disk`] and [`File`].
 //!
-//! [`RealDisk`] is a folder of the operating system, [`sim::SimDisk`] a folder in memory that loses what was not synced.
-//! Paths are relative to the data directory, with `/` between parts; folders are made when a file in them is created.
+//! [`RealDisk`] is a real directory. [`sim::SimDisk`] is in memory, and loses data that was not fsynced. Paths are
+//! relative to the data directory and separated by `/`. Directories are created with their first file.
 //!
-//! What is durable, and when:
-//! - bytes and length of a file: when [`File::sync_data`] returned, appended bytes when [`File::append_durably`] did;
-//! - that a name leads to a file (create, rename, remove): when [`Disk::sync_dir`] of its folder returned;
-//! - nothing else is promised: unsynced bytes may be lost or kept, sector by sector and in any order.
+//! Durability:
+//! - A file's bytes and length are durable after [`File::sync_data`], appended bytes after [`File::append_durably`].
+//! - A create, rename or remove is durable after [`Disk::sync_dir`] of its directory.
+//! - Any other bytes may be lost or kept, sector by sector and in any order.
 //!
-//! A failed sync or durable append must never be tried again: the kernel may have dropped the dirty pages. Callers poison themselves.
+//! Never retry a failed fsync or durable append: the kernel may have dropped the dirty pages. Callers poison
+//! themselves.
 
 use std::{
     io::{self, IoSlice},
@@ -24,48 +25,47 @@ pub mod sim;
 pub use real::RealDisk;
 pub(crate) use real::{free_bytes_at, make_dir};
 
-/// A folder that holds a node's data. Calls block; they come from the log's threads, from snapshot tasks, and at start.
+/// A directory that holds a node's data. Calls block; they come from the log's threads, snapshot tasks and startup.
 pub trait Disk: Send + Sync + 'static {
-    /// Makes an empty file, replacing one of that name, and the folders above it.
+    /// Creates an empty file and its parent directories, replacing any file of that name.
     fn create(&self, path: &str) -> io::Result<Arc<dyn File>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &str) -> io::Result<Arc<dyn File>>;
-    /// Gives the file another name, replacing a file of that name. Atomic, also over a crash.
+    /// Renames a file, replacing any file named `to`. Atomic, even across a crash.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes the name of a file.
+    /// Unlinks a file.
     fn remove(&self, path: &str) -> io::Result<()>;
-    /// The names of the files (not folders) in a folder, sorted; none if it does not exist.
+    /// Lists the regular files in a directory, sorted. A missing directory is empty.
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
-    /// Makes the names in a folder durable, and the folder itself. `""` is the data directory.
+    /// Fsyncs a directory's entries and the directory itself. `""` is the data directory.
     fn sync_dir(&self, folder: &str) -> io::Result<()>;
-    /// Takes the file's exclusive lock, or fails with [`io::ErrorKind::WouldBlock`]; given back when the guard drops.
-    /// The file is made if needed, and its content replaced by `content` once the lock is held.
+    /// Takes the file's exclusive lock until the guard is dropped, or fails with [`io::ErrorKind::WouldBlock`]. Creates
+    /// the file if needed, and writes `content` to it once the lock is held.
     fn lock(&self, path: &str, content: &[u8]) -> io::Result<Box<dyn LockGuard>>;
-    /// Room that is left for this data directory, in bytes.
+    /// Returns the free space available to this data directory, in bytes.
     fn free_bytes(&self) -> io::Result<u64>;
-    /// The real folder behind this disk, for what cannot do without one (the ledger's database).
+    /// Returns the real directory behind this disk, if any. sled needs one.
     fn folder(&self) -> Option<&Path>;
 }
 
 /// Holds an exclusive lock until it is dropped.
 pub trait LockGuard: Send + Sync {}
 
-/// An open file, shared between threads; every call names its offset.
+/// An open file with positional I/O, shared between threads.
 pub trait File: Send + Sync {
     /// Writes all the slices one after the other at `offset`, extending the file if needed.
     fn write_at(&self, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<()>;
     /// Reads up to `buffer.len()` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
-    /// Returns when all bytes written before the call, and the length, are on the device.
+    /// Fsyncs (`fdatasync`) all bytes written before the call, and the length.
     fn sync_data(&self) -> io::Result<()>;
-    /// Writes like [`File::write_at`] and returns when these bytes are on the device; what was written before in other
-    /// ways is synced in other ways. For files that grow from front to back: the bytes that follow, up to the end of
-    /// their block of the device, may become zeros.
+    /// Like [`File::write_at`], but returns only once these bytes are durable. Earlier plain writes need their own
+    /// fsync. For append-only files: the rest of the last device block may be zeroed.
     fn append_durably(&self, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<()> {
         self.write_at(offset, slices)?;
         self.sync_data()
     }
-    /// No durable append follows for now: gives back what was kept for the next one.
+    /// Releases the resources kept for the next durable append.
     fn end_appends(&self) {}
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -73,10 +73,10 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts the file, or extends it with zeros that need not have room on the disk.
+    /// Truncates the file, or extends it with zeros that may be sparse.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
-    /// Makes `offset..offset + bytes` zeros that are really written, so that later writes there need no metadata.
-    /// Fails with [`io::ErrorKind::StorageFull`] before writing where the room is known to be missing.
+    /// Physically writes zeros to `offset..offset + bytes`, so that later writes there need no metadata update. Fails
+    /// with [`io::ErrorKind::StorageFull`] before writing if the space is known to be missing.
     fn zero_fill(&self, offset: u64, bytes: u64) -> io::Result<()>;
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
     read_exact_at(file, 0, bytes)
 }
 
-/// Replaces a file by `content`, so that after a crash it holds the old or the new content, never a mixture.
+/// Atomically replaces a file: after a crash it holds the old or the new content, never a mixture.
 pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result<()> {
     let temporary = format!("{path}.tmp");
     let file = disk.create(&temporary)?;
@@ -106,7 +106,6 @@ pub(crate) fn replace(disk: &dyn Disk, path: &str, content: &[u8]) -> io::Result
     disk.sync_dir(parent_dir(path))
 }
 
-/// The folder part of a path.
 pub(crate) fn parent_dir(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }

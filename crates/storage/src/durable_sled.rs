@@ -1,16 +1,16 @@
-//! sled, made durable: the one place that opens and commits to a sled database.
+//! A wrapper that makes sled commits durable. No other module opens or writes a sled database.
 //!
-//! sled 0.34's `flush` reaches neither the device nor the file system's metadata on Linux (`sync_file_range` alone), and
-//! values above some kilobytes go to files that it never syncs. Measured with power cuts, it loses everything in most of
-//! them. What survived every cut, and is done here:
+//! On Linux, sled 0.34's `flush` only calls `sync_file_range`, which flushes neither the device nor the metadata.
+//! Values above a few kilobytes go to blob files that sled never fsyncs. In most measured power cuts it lost
+//! everything. These steps survived every cut:
 //!
-//! 1. no background flusher, no compression;
-//! 2. after opening: sync `conf`, `db`, `blobs/`, the folder and its parent;
-//! 3. commit = apply the batch, `flush`, then `fdatasync` through a handle of our own on `db`;
-//! 4. values of at most [`VALUE_BYTES_MAX`] bytes, larger ones split over keys, so that no blob file is made;
-//! 5. a sentinel key: a damaged database may open *empty and without an error*, and may also panic; both are caught.
+//! 1. Use no background flusher and no compression.
+//! 2. After opening, fsync `conf`, `db`, `blobs/`, the directory and its parent.
+//! 3. To commit, apply the batch, `flush`, then `fdatasync` our own handle of `db`.
+//! 4. Split values above [`VALUE_BYTES_MAX`] over several keys, so that there are no blob files.
+//! 5. Keep a sentinel key and catch panics: a corrupt database may open *empty and without an error*, or panic.
 //!
-//! Its users must be able to lose it all the same. Panics are caught, which needs `panic = "unwind"`.
+//! Callers must still tolerate losing the database. Catching panics needs `panic = "unwind"`.
 
 use std::{
     fs, io,
@@ -31,12 +31,10 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const SENTINEL_KEY: &[u8] = b"\0sentinel";
 const SENTINEL_VALUE: &[u8] = b"quorate sled store 1";
 
-/// How a database was found.
+/// Whether opening a database created it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Opened {
-    /// There was none; it was made.
     New,
-    /// It was there, with its sentinel.
     Existing,
 }
 
@@ -49,7 +47,7 @@ pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 pub(crate) struct DurableSled {
     db: sled::Db,
     dir: PathBuf,
-    /// Our own handle of sled's `db` file, for the syncs that sled leaves out.
+    /// Our own handle of sled's `db` file, for the fsyncs that sled omits.
     file: fs::File,
     syncs: AtomicU64,
     has_sync_failed: AtomicBool,
@@ -74,7 +72,7 @@ impl Changes {
         self.is_empty = false;
     }
 
-    /// Sets a value of any size, split over keys `key` + number of the piece (2 bytes, big-endian).
+    /// Sets a value of any size, split over the keys `key` + chunk number (4 bytes, big-endian).
     pub(crate) fn set_split(&mut self, key: &[u8], value: &[u8]) {
         let pieces = value.chunks(VALUE_BYTES_MAX).chain(value.is_empty().then_some(value));
         for (number, piece) in pieces.enumerate() {
@@ -91,11 +89,11 @@ impl Changes {
 }
 
 impl DurableSled {
-    /// Opens the database in `folder`, or makes one.
+    /// Opens or creates the database in `dir`.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if it does not open, panics, or lost its content. [`Error::DiskFull`] says nothing about the
-    /// content.
+    /// [`Error::Corrupt`] if it fails to open, panics, or has lost its content. [`Error::DiskFull`] does not imply
+    /// corruption.
     pub(crate) fn open(dir: &Path) -> Result<(Self, Opened), Error> {
         let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let existed = dir.join("db").exists();
@@ -195,7 +193,7 @@ impl DurableSled {
         self.collect(self.db.scan_prefix(prefix))
     }
 
-    /// Pairs from key `start` on and before `end`, in order, until `take` says that it is enough.
+    /// Calls `take` for each pair in `start..end`, in order, until it returns false.
     pub(crate) fn for_each(
         &self,
         start: &[u8],
@@ -234,7 +232,7 @@ impl DurableSled {
         Ok(self.file.metadata().map_err(|error| Error::io("measure", "db", error))?.len())
     }
 
-    /// Copies the pairs from key `start` on and before `end` into another database.
+    /// Copies the pairs in `start..end` into another database.
     pub(crate) fn copy_to(&self, copy: &Self, start: &[u8], end: &[u8]) -> Result<(), Error> {
         let mut next = Some(start.to_vec());
         while let Some(start) = next.take().filter(|start| start.as_slice() < end) {
@@ -265,21 +263,21 @@ impl DurableSled {
 
 impl Drop for DurableSled {
     fn drop(&mut self) {
-        // Nothing is pending; this only tells of a folder that went away.
+        // Nothing is pending. This fails only if the directory was removed.
         if let Err(error) = sync_tree(&self.dir) {
             tracing::debug!(%error, "cannot fsync the database directory");
         }
     }
 }
 
-/// Opens the database. Within one process sled's threads may hold the file's lock for a moment after a database was
-/// dropped; other processes are kept away by the lock of the data directory.
+/// Opens the database, waiting for sled's file lock: its threads may hold the lock briefly after a database is dropped.
+/// The data directory's lock excludes other processes.
 fn open_when_unlocked(config: &sled::Config) -> Result<sled::Db, Error> {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match guard(|| config.open()) {
             Err(Error::Sled(sled::Error::Io(error)))
-                // The system gives no error this kind; sled gives it to that of a lock.
+                // sled reports a lock conflict with this kind, which no OS error has.
                 if error.kind() == std::io::ErrorKind::Other && Instant::now() < deadline =>
             {
                 std::thread::sleep(Duration::from_millis(5));
@@ -289,7 +287,7 @@ fn open_when_unlocked(config: &sled::Config) -> Result<sled::Db, Error> {
     }
 }
 
-/// Runs a call into sled, and makes its panics errors.
+/// Calls into sled, converting panics to errors.
 fn guard<T>(call: impl FnOnce() -> Result<T, sled::Error>) -> Result<T, Error> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Err(sled::Error::Io(error)))
@@ -305,7 +303,7 @@ fn guard<T>(call: impl FnOnce() -> Result<T, sled::Error>) -> Result<T, Error> {
     }
 }
 
-/// Syncs all files that sled keeps in a folder, the folder and its parent.
+/// Fsyncs all of sled's files in a directory, the directory, and its parent.
 fn sync_tree(dir: &Path) -> io::Result<()> {
     disk::private::restrict_tree(dir);
     for entry in fs::read_dir(dir)? {

@@ -1,53 +1,51 @@
-//! What can go wrong on the way to the disk and back, as one type.
-//!
-//! The text of an error is for people; code reacts to [`Error::kind`], of which there is one per reaction.
+//! The crate's error type. Callers decide how to react by [`Error::kind`], never by the message.
 
 use std::io;
 
-/// Everything that the storage crate can fail with.
+/// A storage error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operating system refused an operation on a file.
+    /// A file operation failed.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         action: &'static str,
         /// The file, relative to the data directory.
         path: String,
-        /// The operating system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// There is no room. Nothing was written, and the call may succeed once there is room.
+    /// The disk is full. Nothing was written, and the call may succeed once space is free.
     #[error("not enough disk space for {what}{}", if *.needed_bytes > 0 { format!(" ({} bytes needed)", .needed_bytes) } else { String::new() })]
     DiskFull {
         /// What did not fit.
         what: &'static str,
-        /// How much room it asked for; 0 if that is not known.
+        /// The space needed; 0 if unknown.
         needed_bytes: u64,
     },
-    /// An earlier write or sync failed, so what is on disk is unknown until a restart reads it.
+    /// An earlier write or fsync failed, so the state on disk is unknown until recovery at the next start.
     #[error("the log is unusable until a restart because of an earlier failure: {reason}")]
     Poisoned {
         /// The first failure.
         reason: String,
     },
-    /// Stored bytes are not what was written.
+    /// Stored data is corrupt.
     #[error("{file} is corrupt at byte {offset}: {reason}")]
     Corrupt {
         /// The file, relative to the data directory. For a log segment, its name holds the segment's number.
         file: String,
-        /// Where the damage was noticed.
+        /// Where the corruption was detected.
         offset: u64,
         /// What is wrong.
         reason: String,
     },
-    /// A file that was named is another kind of file than it should be.
+    /// A file given by the user is of the wrong type.
     #[error("{file} is not a {expected}")]
     Foreign {
-        /// The file, as it was named.
+        /// The path as given.
         file: String,
-        /// What it should be.
+        /// The expected type.
         expected: &'static str,
     },
     /// A file was written by a version that this one cannot read.
@@ -76,21 +74,21 @@ pub enum Error {
         /// What the directory holds.
         found: String,
     },
-    /// The log is kept by another engine than the one configured.
+    /// The existing log was written by a different engine than the configured one.
     #[error(
         "the data directory has its log in {folder}/, written by another log engine; restore the previous \
          log-engine setting, or start with an empty data directory"
     )]
     OtherEngine {
-        /// Where that log is.
+        /// The directory of that log.
         folder: &'static str,
     },
-    /// Entries were appended that do not follow the log's last one.
+    /// Appended entries do not follow the log's last entry.
     #[error("cannot append entry {found}: expected index {expected}")]
     NotContiguous {
-        /// The index that would have followed.
+        /// The next index of the log.
         expected: u64,
-        /// The index that came.
+        /// The index of the appended entry.
         found: u64,
     },
     /// One item is larger than the format can hold.
@@ -106,10 +104,10 @@ pub enum Error {
     /// The log was closed.
     #[error("the log is closed")]
     Closed,
-    /// A name that the caller asked for is not there.
+    /// The named item does not exist.
     #[error("{0} not found")]
     NotFound(String),
-    /// This combination is not offered.
+    /// The combination of options is not supported.
     #[error("not supported: {0}")]
     Unsupported(&'static str),
     /// The embedded database of the ledger failed.
@@ -121,20 +119,20 @@ pub enum Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// Refuse writes, keep reading, try again when there is room.
+    /// Reject writes, keep serving reads, and retry when space is free.
     DiskFull,
     /// The caller's mistake: nothing was changed.
     Misuse,
-    /// The start must be refused until someone repairs the set-up.
+    /// Startup must fail until the operator fixes the configuration.
     Setup,
-    /// Stored bytes are damaged: do not vote, reinstall this node.
+    /// Stored data is corrupt: the node must not vote, and must be reinstalled.
     Corrupt,
-    /// Stop the process; a restart finds out what is on disk.
+    /// Stop the process. Recovery at the next start determines the state on disk.
     Fault,
 }
 
 impl Error {
-    /// The reaction that this error asks for.
+    /// Returns how the caller should react.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {

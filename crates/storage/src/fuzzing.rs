@@ -1,7 +1,7 @@
-//! What fuzzing feeds with any bytes, for the tests of this crate and for the programs in `fuzz/`. Each says whether it
-//! accepts them, and panics if something is wrong with what it accepts.
+//! Fuzz targets for this crate's tests and for `fuzz/`. Each returns whether it accepts the input, and panics if an
+//! accepted input violates an invariant.
 //!
-//! Checksums find damage that chance does. A `sealed` file has right ones, so that what they guard is reached as well.
+//! Checksums reject most random input, so the `sealed` targets fix them first, to reach the code behind them.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const SEGMENT: &str = "log/0000000000000001.log";
 const SEGMENT_HEADER_BYTES: usize = 512;
 const RECORD_HEADER_BYTES: usize = 24;
 
-/// The only segment of a log: what is read of it can be gone on with.
+/// Recovers a log from one segment, and checks that it can be read and appended to.
 pub fn segment(bytes: &[u8]) -> bool {
     let disk = SimDisk::new(1);
     disk.put(SEGMENT, bytes);
@@ -49,7 +49,7 @@ fn open(disk: &SimDisk) -> Result<(Log, crate::Recovered), crate::Error> {
     Log::open(Arc::new(disk.clone()), options, LogEngineKind::Segments, Executor::Inline)
 }
 
-/// As [`segment`], with right checksums.
+/// Like [`segment`], with corrected checksums.
 pub fn sealed_segment(bytes: &[u8]) -> bool {
     let mut bytes = bytes.to_vec();
     if bytes.len() < SEGMENT_HEADER_BYTES {
@@ -73,7 +73,7 @@ pub fn sealed_segment(bytes: &[u8]) -> bool {
     segment(&bytes)
 }
 
-/// A snapshot's file: what is verified is listed and read, block by block.
+/// Verifies a snapshot file, and checks that a valid one can be listed and read block by block.
 pub fn snapshot(bytes: &[u8]) -> bool {
     let disk = SimDisk::new(1);
     disk.put("any", bytes);
@@ -91,7 +91,7 @@ pub fn snapshot(bytes: &[u8]) -> bool {
     true
 }
 
-/// As [`snapshot`], with right checksums of everything but the blocks together.
+/// Like [`snapshot`], with all checksums corrected except the one over all blocks.
 pub fn sealed_snapshot(bytes: &[u8]) -> bool {
     let mut bytes = bytes.to_vec();
     if bytes.len() < 32 + 24 {
@@ -120,7 +120,7 @@ pub fn sealed_snapshot(bytes: &[u8]) -> bool {
     snapshot(&bytes)
 }
 
-/// An identity or a value of the ledger, with a right checksum.
+/// Decodes an identity or a ledger value, with a corrected checksum.
 pub fn structure(bytes: &[u8]) -> bool {
     const LEDGER: Kind = Kind { magic: b"QRLEDGER", version: 1 };
     let frame = sealed(bytes);
@@ -137,7 +137,7 @@ pub fn structure(bytes: &[u8]) -> bool {
         | codec::decode::<(u64, String)>(LEDGER, &frame, "any").is_ok()
 }
 
-/// A frame of the codec with right length and checksum.
+/// Corrects the length and checksum of a codec frame.
 fn sealed(frame: &[u8]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     if let Some(length) = frame.len().checked_sub(20) {
@@ -168,9 +168,10 @@ mod tests {
     #[global_allocator]
     static ALLOCATOR: Allocator = Allocator;
 
-    /// A structure may announce a list of this length, and have it reserved: there are few, and one at a time is read.
+    /// The decoder may reserve this much for a declared list length. Such structures are few, and decoded one at a
+    /// time.
     const STRUCTURE_BYTES_MAX: u64 = 4 << 20;
-    /// The log's thread takes a segment of its own length ahead.
+    /// Allowance for the preallocated next segment.
     const SEGMENT_BYTES: u64 = 1 << 20;
 
     fn fixture(file: &str) -> Vec<u8> {

@@ -1,13 +1,12 @@
-//! The names and values that a log and a snapshot speak of: ids, votes, entries.
+//! Node ids, log ids, votes and entries.
 //!
-//! They are storage's own types: what reaches a disk must not change shape because a consensus library did.
-//! What a payload means is left to the reader above. All of them are plain values, copied or cheaply cloned.
+//! Storage defines its own types so that the disk format does not depend on the consensus library. Payloads are opaque.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// A member of the cluster, unique for its life time; a node that lost its disk keeps it.
+/// A cluster member's id, unique for its lifetime. A node that lost its disk keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -17,7 +16,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Who led: a term and the node that was voted for in it. Ordered by term, then node.
+/// A term and the node voted for in it. Ordered by term, then node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaderId {
     /// Raft term.
@@ -26,7 +25,7 @@ pub struct LeaderId {
     pub node: u64,
 }
 
-/// The name of one log entry. Ordered by leader, then index, as Raft orders logs by recency (§5.4.1).
+/// The id of a log entry. Ordered by leader, then index, as Raft orders logs by recency (§5.4.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     /// The leader that proposed the entry.
@@ -58,7 +57,7 @@ pub struct Vote {
     pub committed: bool,
 }
 
-/// What an entry is for. Stored as one byte; bytes without a name here are kept as they are and are the reader's to judge.
+/// The type of an entry, stored as one byte. Storage preserves unknown values and leaves them to the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
@@ -92,7 +91,7 @@ impl From<EntryKind> for u8 {
 /// One entry of the log. Cloning it shares the payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its name.
+    /// Its log id.
     pub id: LogId,
     /// An [`EntryKind`], or a later version's byte.
     pub kind: u8,
@@ -101,12 +100,12 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// What the entry counts for in every limit on bytes: its payload and what surrounds it on disk.
+    /// Returns the size that all byte limits use: the payload plus the on-disk headers.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.payload.len().saturating_add(ENTRY_OVERHEAD_BYTES)
     }
 }
 
-/// Bytes that one entry takes beside its payload: record header and entry header.
+/// Size of the record header and entry header that precede a payload.
 pub const ENTRY_OVERHEAD_BYTES: usize = 56;

@@ -1,7 +1,6 @@
-//! Who this node is: the root file `identity`.
+//! The file `identity`: cluster id, node id and incarnation.
 //!
-//! A frame of [`codec`](crate::codec) with magic `QRIDENTI`; replaced as a whole, so that a crash leaves the old or the
-//! new one. It is written only while the data directory's lock is held.
+//! It is a [`codec`](crate::codec) frame with magic `QRIDENTI`, replaced atomically while the data directory is locked.
 
 use bincode::{Decode, Encode};
 
@@ -15,14 +14,14 @@ use crate::{
 pub(crate) const IDENTITY_PATH: &str = "identity";
 pub(crate) const IDENTITY: Kind = Kind { magic: b"QRIDENTI", version: 1 };
 
-/// Who this node is, and how often it has started.
+/// A node's identity, and how often it has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster that the node belongs to, once it has been formed or joined.
     pub cluster_id: Option<u128>,
     /// The node.
     pub node_id: NodeId,
-    /// One more at each open of the data directory, durable before anything is sent.
+    /// Incremented each time the data directory is opened, and durable before the node sends anything.
     pub incarnation: u64,
 }
 
@@ -52,8 +51,8 @@ impl Identity {
         })
     }
 
-    /// Reads the identity of a data directory, or makes the first one for `node_id`, and counts this start.
-    /// Before it belongs to a cluster, it has promised nothing under its old id and takes any other.
+    /// Loads or creates the identity for `node_id`, and increments the incarnation. A node that has no cluster yet has
+    /// made no Raft promises, so its id may still change.
     pub(crate) fn open(disk: &dyn Disk, node_id: NodeId) -> Result<Self, Error> {
         let mut identity = match disk.open(IDENTITY_PATH) {
             Ok(file) => {

@@ -1,15 +1,14 @@
-//! The ledger: a second, independent memory of what must never go back.
+//! The ledger: an independent second record of a node's durable state, which detects a rolled-back log.
 //!
-//! It mirrors the identity, each saved vote and, now and then, a committed position of the log; at start the log is
-//! compared with it. A log that is *older* was rolled back (a restored image, a lost disk), and its node must not vote
-//! with a forgotten vote.
+//! It mirrors the identity, each fsynced vote and, periodically, a committed log position. At startup the log is
+//! compared with it. A log that is *behind* the ledger was rolled back (a restored image, a lost disk). That node must
+//! not vote, because it may have forgotten a vote or an acknowledged entry.
 //!
-//! It lives in sled, through [`SledStore`], and may be lost: a ledger that is missing, corrupt or behind is recreated.
-//! After an I/O error, the next write reopens the database.
-//! Invariant: it is written *after* the log or the file that it mirrors is durable, so it can never be ahead of them
-//! unless they went back.
+//! Invariant: the ledger is written only *after* the mirrored data is durable, so only a rollback can put it ahead.
 //!
-//! Tasks that may block call it: a call takes one sync. With [`Ledger::off`] every call does nothing.
+//! The ledger is a [`SledStore`], and losing it is harmless: a missing or corrupt one is recreated, and a stale one
+//! catches up. After an I/O error, the next write reopens the database. Each write blocks for one fsync. With
+//! [`Ledger::off`] every call is a no-op.
 
 use std::{
     fs,
@@ -27,7 +26,7 @@ use crate::{
     sled_store::{SledStore, remove_dir_if_exists},
 };
 
-/// A larger database is rewritten at open, since sled gives no room back.
+/// A larger database is compacted when opened, because sled never shrinks its file.
 const DATABASE_BYTES_MAX: u64 = 64 << 20;
 
 const LEDGER: Kind = Kind { magic: b"QRLEDGER", version: 1 };
@@ -35,14 +34,14 @@ const KEY_IDENTITY: &[u8] = b"I";
 const KEY_VOTE: &[u8] = b"V";
 const KEY_POSITION: &[u8] = b"P";
 
-/// What the comparison of log and ledger said.
+/// The result of comparing the log with the ledger at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LedgerCheck {
-    /// They agree.
+    /// The log is not behind the ledger.
     Consistent,
-    /// The ledger was missing or damaged, and was made anew from what is there. The node goes on.
+    /// The ledger was missing or corrupt, and was recreated. The node continues.
     Rebuilt(String),
-    /// The log is purged further than the newest snapshot reaches: this node has lost state, and must rejoin.
+    /// The log is purged beyond the newest snapshot: this node has lost state, and must rejoin.
     SnapshotLost {
         /// Entries up to here are gone from the log.
         purged: LogId,
@@ -51,9 +50,9 @@ pub enum LedgerCheck {
     },
     /// The log is older than the ledger: this node must not vote, and must rejoin.
     LogRolledBack {
-        /// The vote and position that the ledger remembers.
+        /// The vote and position in the ledger.
         ledger: (Option<Vote>, Option<LogId>),
-        /// What the log holds.
+        /// The vote and last entry in the log.
         log: (Option<Vote>, Option<LogId>),
     },
 }
@@ -65,14 +64,14 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// A ledger that remembers nothing, for simulation.
+    /// Returns a ledger that stores nothing, for simulation.
     #[must_use]
     pub fn off() -> Self {
         Self { store: None }
     }
 
-    /// Opens the ledger in the folder `ledger` of the data directory; the text says why it had to begin anew.
-    /// A damaged one is set aside as `ledger.bad`. If even a new one cannot be made, the node goes on without.
+    /// Opens `ledger/` in the data directory. Also returns the reason if it had to be recreated. A corrupt ledger is
+    /// quarantined as `ledger.bad`. If a new one cannot be created, the node runs without a ledger.
     pub(crate) fn open(data_dir: &Path) -> (Self, Option<String>) {
         let dir = data_dir.join("ledger");
         let (opened, reason) = match open_compact(&dir) {
@@ -99,11 +98,11 @@ impl Ledger {
         (Self { store: Some(Arc::new(store)) }, reason)
     }
 
-    /// Compares the recovered log with the ledger. What the newest snapshot covers is not missed in the log: a crash may
-    /// have come between the two.
+    /// Compares the recovered log with the ledger. Entries covered by the newest snapshot do not count as missing: the
+    /// node may have crashed between installing the snapshot and purging the log.
     ///
     /// # Errors
-    /// If the ledger cannot be read.
+    /// The ledger cannot be read.
     pub fn check(&self, recovered: &Recovered, snapshot: Option<LogId>) -> Result<LedgerCheck, Error> {
         let ledger = (self.vote()?, self.position()?);
         let log = (recovered.state.vote, recovered.state.last);
@@ -114,19 +113,19 @@ impl Ledger {
         Ok(LedgerCheck::Consistent)
     }
 
-    /// The vote that the ledger remembers.
+    /// Returns the recorded vote.
     pub fn vote(&self) -> Result<Option<Vote>, Error> {
         let vote: Option<VoteV1> = self.get(KEY_VOTE)?;
         Ok(vote.map(codec::vote_from_v1))
     }
 
-    /// The committed position that the ledger remembers.
+    /// Returns the recorded committed position.
     pub fn position(&self) -> Result<Option<LogId>, Error> {
         let position: Option<LogIdV1> = self.get(KEY_POSITION)?;
         Ok(position.map(codec::log_id_from_v1))
     }
 
-    /// The identity that the ledger remembers.
+    /// Returns the recorded identity.
     pub fn identity(&self) -> Result<Option<Identity>, Error> {
         let Some(store) = &self.store else { return Ok(None) };
         store.read(|db| db.get(KEY_IDENTITY))?.map(|bytes| Identity::decode(&bytes, "ledger")).transpose()
@@ -140,13 +139,12 @@ impl Ledger {
         store.commit(changes)
     }
 
-    /// Remembers a vote that the log has made durable.
+    /// Records a vote. Call it only after the log has fsynced the vote.
     pub fn record_vote(&self, vote: Vote) -> Result<(), Error> {
         self.set(KEY_VOTE, &codec::vote_to_v1(vote))
     }
 
-    /// Remembers a position that is durable, in the log or in a snapshot, *and committed*, so that it can never be
-    /// truncated.
+    /// Records a log position. It must be durable (in the log or a snapshot) *and committed*, so it is never truncated.
     pub fn checkpoint(&self, position: LogId) -> Result<(), Error> {
         self.set(KEY_POSITION, &codec::log_id_to_v1(position))
     }
@@ -177,7 +175,7 @@ fn open_compact(folder: &Path) -> Result<(SledStore, Opened), Error> {
     Ok((store, found))
 }
 
-/// Gives the folder the ending `.bad`, in place of an earlier one.
+/// Renames the directory to `*.bad`, replacing an earlier one.
 fn quarantine(dir: &Path) -> Result<(), Error> {
     let aside: PathBuf = dir.with_extension("bad");
     remove_dir_if_exists(&aside)

@@ -1,10 +1,10 @@
-//! Everything of Quorate that touches a data file: the Raft log, snapshots, the node's identity and its ledger.
+//! Durable storage: the Raft write-ahead log, snapshots, the node's identity and the ledger.
 //!
-//! It knows bytes, positions and durability; what they mean is the consensus layer's and the state machine's.
-//! Invariants: what was reported as durable survives a power cut; damage is reported, never skipped; no stored byte,
-//! however damaged, makes the process panic; one process at a time has a data directory open.
+//! No other crate touches data files. Payloads are opaque here. A node opens its [`DataDir`]; tests pass a
+//! [`disk::sim::SimDisk`] instead of a real directory.
 //!
-//! A node opens its [`DataDir`] and uses its parts; tests hand in [`disk::sim::SimDisk`] instead of a folder.
+//! Invariants: data reported as durable survives a power cut; corruption is reported, never skipped; no stored bytes
+//! can cause a panic; only one process at a time has a data directory open.
 
 #![cfg_attr(
     not(test),

@@ -1,25 +1,25 @@
-//! The Raft log: entries, vote and committed position, durable in the order in which they were given.
+//! The Raft log: entries, the vote and the committed position, made durable in submission order.
 //!
-//! [`Log`] keeps the order, the readable tail in memory, and one writer that turns all that is queued
-//! into one *group*, one durable write. What a group looks like on disk is left to a `LogEngine`:
-//! `segments` (the default) or `sled_engine`.
+//! [`Log`] queues operations, and keeps recent entries in memory. A single writer does group commit: it turns
+//! everything queued into one *commit group*, with one write and one fsync. Votes are fsynced the same way. A
+//! `LogEngine` defines the disk format: `segments` (the default) or `sled_engine`.
 //!
 //! ```text
-//! append ─┐                       ┌─ engine.write(group): one durable write
+//! append ─┐                       ┌─ engine.write(group): one write and fsync
 //! vote ───┼─► queue ─► writer ────┤
 //! purge ──┘     │                 └─► done callbacks, in order, on the writer's thread
-//!               └─► view and memory tail: readable at once
+//!               └─► view and in-memory tail: readable at once
 //! ```
 //!
 //! Invariants:
-//! - `done(Ok)` is called only after the sync that covers the operation returned, in the order of the calls;
-//!   so a vote reported as saved implies that every entry appended before it is saved as well; the exception is a full
-//!   disk, where purges and votes overtake the appends that wait for free space ([`LogState::overtaking_votes`]);
-//! - an entry leaves the memory only when it is durable, so reading never waits for the writer;
-//! - after a failed write or sync nothing is written any more: the log is poisoned until a restart recovers it;
-//! - a full disk is not such a failure: the appends concerned fail, or wait, and leave no trace.
+//! - `done(Ok)` is called after the fsync that covers the operation, in submission order. A saved vote therefore
+//!   implies that all earlier entries are durable. The exception is a full disk, where purges and votes overtake the
+//!   appends that wait for free space ([`LogState::overtaking_votes`]).
+//! - An entry is evicted from memory only once it is durable, so reads never wait for the writer.
+//! - A failed write or fsync poisons the log: nothing more is written until recovery at the next start.
+//! - A full disk does not poison it: the affected appends fail or wait, and leave no trace.
 //!
-//! Any thread may call [`Log`]; `append` and its kind do not block. `read` may read the disk.
+//! Any thread may call [`Log`]. Write operations do not block; `read` may read from disk.
 
 use std::{ops::Range, sync::Arc};
 
@@ -54,13 +54,13 @@ pub struct LogOptions {
     /// Size of a segment file in bytes; a larger single append gets a segment of its own size. Segments are smaller
     /// while the volume has free space for fewer than eight.
     pub segment_bytes: u64,
-    /// Recent entries that stay readable from memory, in bytes. Entries not yet durable come on top.
+    /// Bytes of recent entries cached in memory, in addition to the entries that are not durable yet.
     pub recent_bytes_max: usize,
-    /// A group takes no further operation once it holds this many bytes.
+    /// Size limit of a commit group. A larger operation gets a group of its own.
     pub group_bytes_max: usize,
     /// Purged segments that are kept for reuse instead of being removed.
     pub recycled_segments_max: usize,
-    /// What an append does for which there is no room.
+    /// What happens to an append when the disk is full.
     pub when_full: WhenFull,
     /// Seed of the segments' salts; `None` draws one. Set it where runs must replay exactly.
     pub salt_seed: Option<u64>,
@@ -79,14 +79,14 @@ impl Default for LogOptions {
     }
 }
 
-/// What an append does for which there is no room on the disk.
+/// What happens to an append when the disk is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhenFull {
     /// Its `done` gets [`Error::DiskFull`]; it and the appends queued behind it are no longer readable.
     Fail,
-    /// It stays readable, and waits until there is room; its `done` is called then. Operations behind it wait as well,
-    /// except for purges, which free space, and votes.
-    /// [`LogState::disk_full`] tells the proposer to stop. Ignored by [`Executor::Inline`], where nobody can wait.
+    /// It stays readable and waits for free space. Later operations wait too, except for votes and for purges, which
+    /// free space. [`LogState::disk_full`] tells the proposer to stop. [`Executor::Inline`] cannot wait, and fails
+    /// instead.
     Wait,
 }
 
@@ -95,7 +95,7 @@ pub enum WhenFull {
 pub enum LogEngineKind {
     /// Segmented write-ahead log.
     Segments,
-    /// The sled database; several times slower, experimental. Needs a real folder.
+    /// A sled database; experimental and several times slower. Needs a real directory.
     Sled,
 }
 
@@ -114,15 +114,15 @@ impl Default for LogEngineKind {
     }
 }
 
-/// Who writes and syncs.
+/// Where log writes and fsyncs run.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Executor {
-    /// A thread of the log's own. For production.
+    /// On a dedicated thread. For production.
     #[default]
     Thread,
-    /// The caller, before the call returns. For simulation: no threads, the same order of disk operations in each run.
+    /// On the caller's thread, before the call returns. For deterministic simulation.
     Inline,
-    /// Whoever this gives the work to, one piece at a time. For simulation of disks that take their time.
+    /// On the given scheduler, one job at a time. For simulating disk latency.
     Later(&'static dyn Later),
 }
 
@@ -134,16 +134,16 @@ impl Executor {
     }
 }
 
-/// Does work after a while.
+/// A scheduler of deferred jobs.
 pub trait Later: Send + Sync + std::fmt::Debug {
-    /// Has it done after this call has returned, or drops it if the process ends before.
+    /// Runs `work` some time after this call returns, or drops it if the process ends first.
     fn run(&self, work: Box<dyn FnOnce() + Send>);
 }
 
-/// Called once when an operation is durable or has failed, on the thread that synced.
+/// Completion callback, called once on the writer's thread when an operation is durable or has failed.
 pub type Done = Box<dyn FnOnce(Result<(), Arc<Error>>) + Send + 'static>;
 
-/// Where the log stands, as the next read would see it (durable or not).
+/// The state of the log as readers see it, including operations that are not durable yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     /// The last entry, or the purged position if no entry follows it.
@@ -167,14 +167,14 @@ pub struct LogState {
     pub overtaking_votes: u64,
 }
 
-/// What was found at start.
+/// The result of log recovery.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The log as recovered.
     pub state: LogState,
     /// Entries in it.
     pub entries: u64,
-    /// Bytes of an unfinished last group that were cut; see [`crate::CorruptTail`] for a corrupt one.
+    /// Bytes of an incomplete last commit group that were discarded; see [`crate::CorruptTail`] for a corrupt one.
     pub torn_bytes: u64,
     /// Files read.
     pub segments: u64,
@@ -195,11 +195,11 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Recovers the log on `disk` (folder `log`), or makes a new one, and starts its writer.
+    /// Recovers or creates the log on `disk`, and starts its writer.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if there is damage that a torn last write does not explain; nothing was changed then.
-    /// [`Error::OtherEngine`] if the log here is kept by the other engine.
+    /// [`Error::Corrupt`] for corruption that a torn write cannot explain; nothing is modified in that case.
+    /// [`Error::OtherEngine`] if the existing log was written by the other engine.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: LogOptions,
@@ -217,13 +217,13 @@ impl Log {
         self.handle.append(entries, Box::new(done));
     }
 
-    /// Saves the vote, after everything given before. Durable when `done(Ok)` is called.
+    /// Writes and fsyncs the vote, after all earlier operations. The vote is durable when `done(Ok)` is called.
     pub fn save_vote(&self, vote: Vote, done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static) {
         self.handle.save_vote(vote, Box::new(done));
     }
 
-    /// Remembers the committed position. Lazy: it rides with the next group and is never synced for itself, so a crash
-    /// may bring back an older one, or none; never one whose entry was lost.
+    /// Saves the committed position lazily, with the next commit group and without an fsync of its own. After a crash,
+    /// recovery may return an older position or none, but never one whose entry was lost.
     pub fn save_committed(&self, committed: LogId) {
         self.handle.save_committed(committed);
     }
@@ -237,28 +237,28 @@ impl Log {
         self.handle.truncate_after(last, Box::new(done));
     }
 
-    /// Gives up the entries up to and including `upto`, which may lie beyond the last one (a snapshot was installed).
-    /// Call it only when the snapshot that replaces them is durable. Files are given back some time after `done(Ok)`.
+    /// Purges the entries up to and including `upto`, which may be beyond the last entry after a snapshot install. The
+    /// snapshot that replaces them must already be durable. Disk space is freed some time after `done(Ok)`.
     pub fn purge(&self, upto: LogId, done: impl FnOnce(Result<(), Arc<Error>>) + Send + 'static) {
         self.handle.purge(upto, Box::new(done));
     }
 
-    /// The entries of `range` that the log has, in order, ending early once `bytes_max` is reached (but never before
-    /// the first). From memory where possible, else from disk.
+    /// Reads the available entries of `range`, from memory or disk. Stops at `bytes_max`, but not before the first
+    /// entry.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the disk does not give back what was written, and whatever the disk fails with.
+    /// [`Error::Corrupt`], or an I/O error.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         self.handle.read(range, bytes_max)
     }
 
-    /// Where the log stands.
+    /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> LogState {
         self.handle.state()
     }
 
-    /// The log id of the entry at `index`, also of the purged position itself. From memory, without reading.
+    /// Returns the log id at `index`, which may be the purged position. Does no I/O.
     #[must_use]
     pub fn log_id_at(&self, index: u64) -> Option<LogId> {
         self.handle.log_id_at(index)
@@ -286,7 +286,7 @@ impl Log {
         self.handle.reserve(bytes)
     }
 
-    /// Counters and the latency of syncs.
+    /// Returns the counters and the fsync latency histogram.
     #[must_use]
     pub fn metrics(&self) -> Arc<LogMetrics> {
         self.handle.metrics()

@@ -1,7 +1,6 @@
-//! Panics on threads of this crate, made errors.
+//! Converts panics on this crate's threads to errors.
 //!
-//! A thread that panics ends alone: those who wait for its work would wait for ever. As an error it takes the way
-//! of every other failure: it is told to all who wait, and the log is poisoned until a restart.
+//! Callers of a panicked thread would wait forever. As an error, the panic reaches them all and poisons the log.
 
 use std::{
     any::Any,
@@ -10,14 +9,15 @@ use std::{
 
 use crate::error::Error;
 
-/// Runs `work`; a panic of it is the error that `what` panicked. What `work` has changed is not to be used any more then.
+/// Runs `work`, converting a panic to an error that names `what`. State changed by `work` must not be used after a
+/// panic.
 pub(crate) fn catch_panic<T>(what: &str, work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         Err(Error::Poisoned { reason: format!("{what} panicked: {}", message(panic.as_ref())) })
     })
 }
 
-/// Makes all calls, though one of them panics; then that panic goes on.
+/// Runs all calls even if some panic, then resumes the first panic.
 pub(crate) fn run_all<F: FnOnce()>(calls: impl Iterator<Item = F>) {
     let mut first = None;
     for call in calls {
@@ -30,7 +30,7 @@ pub(crate) fn run_all<F: FnOnce()>(calls: impl Iterator<Item = F>) {
     }
 }
 
-/// What a panic says.
+/// Returns a panic's message.
 pub(crate) fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")

@@ -1,11 +1,9 @@
-//! What a node needs when it cannot vote with what its disk holds: to learn who it was, and to begin anew without
-//! throwing anything away.
+//! Quarantine: moves a rolled-back or corrupt data directory to `aside-N/`, so that the node can rejoin from scratch
+//! without deleting data.
 //!
-//! Invariants: the log goes out of the way first and the identity last, so that a crash in between never leaves a log that
-//! passes for a new node's. A move that was begun is known from the disk until it has ended: a log without its beginning
-//! cannot be opened, so the next start has to end it first.
-//!
-//! Called at start, before the data directory is opened, or after its parts were dropped.
+//! Invariants: the log moves first and the identity last, so a crash never leaves a log that looks like a new node's. A
+//! marker file exists until the move is complete: a partly moved log cannot be opened, so the next start must finish
+//! the move first. The data directory must not be open.
 
 use std::{io, io::IoSlice};
 
@@ -16,22 +14,22 @@ use crate::{
     log::SLED_FOLDER,
 };
 
-/// Folders of files that move, in this order.
+/// Directories whose files are moved one by one, in this order.
 const DIRS: [&str; 2] = ["log", "snapshots"];
-/// Folders that belong to a database move as a whole, right after the first of those.
+/// Database directories, which are moved whole, right after `log`.
 const DATABASES: [&str; 2] = [SLED_FOLDER, "ledger"];
-/// Data directories set aside in one place; nobody comes this far.
+/// Upper bound on `N` in `aside-N`, never reached in practice.
 const QUARANTINES_MAX: u32 = 1000;
-/// Why the data beside it was set aside.
+/// The file that holds the reason for the quarantine.
 const REASON: &str = "reason";
-/// The same file while not everything is there yet.
+/// The name of that file until the move is complete.
 const MOVING: &str = "moving";
 
 impl Identity {
-    /// The identity in a data directory that nobody has opened yet, if it has one.
+    /// Reads the identity of a data directory without opening it.
     ///
     /// # Errors
-    /// The file cannot be read, or is damaged.
+    /// The file is unreadable or corrupt.
     pub fn load(disk: &dyn Disk) -> Result<Option<Self>, Error> {
         match disk.open(IDENTITY_PATH) {
             Ok(file) => {
@@ -46,7 +44,7 @@ impl Identity {
 }
 
 impl LedgerCheck {
-    /// Why this node must not vote with what it found, if so.
+    /// Returns the reason if the node has lost state and must not vote.
     #[must_use]
     pub fn rolled_back(&self) -> Option<String> {
         match self {
@@ -64,7 +62,7 @@ impl LedgerCheck {
 }
 
 impl DataDir {
-    /// Why this node must not vote with what it found, if so: its log was rolled back, or lost.
+    /// Returns the reason if the log is missing or was rolled back, in which case the node must not vote.
     #[must_use]
     pub fn data_loss(&self) -> Option<String> {
         if self.recovered.is_new && self.identity.incarnation > 1 {
@@ -73,24 +71,24 @@ impl DataDir {
         self.verdict.rolled_back()
     }
 
-    /// Whether data was set aside here and is still there. Its node had a cluster, and must not take part in forming one.
+    /// Returns whether quarantined data exists. If so, the node had a cluster, and must not help to form a new one.
     #[must_use]
     pub fn has_quarantine(disk: &dyn Disk) -> bool {
         (1..=QUARANTINES_MAX).any(|n| quarantine_exists(disk, n))
     }
 
-    /// Moves everything in a data directory to a folder `aside-N` in it, for a look later, with `reason` beside it.
-    /// The directory must not be open.
+    /// Moves the contents of a data directory to its subdirectory `aside-N`, with a file that holds `reason`. The
+    /// directory must not be open.
     ///
     /// # Errors
-    /// A file cannot be moved; [`DataDir::finish_quarantine`] carries on.
+    /// A file cannot be moved. [`DataDir::finish_quarantine`] resumes the move.
     pub fn quarantine(disk: &dyn Disk, reason: &str) -> Result<(), Error> {
         if unfinished(disk).is_none() {
             let aside =
                 (1..QUARANTINES_MAX).find(|n| !quarantine_exists(disk, *n)).unwrap_or(QUARANTINES_MAX);
             let aside = format!("aside-{aside}");
             let note = format!("{aside}/{MOVING}");
-            // Durable before anything moves: after a crash nothing else tells that files are missing on purpose.
+            // The marker must be durable first: after a crash, nothing else shows that files are missing on purpose.
             disk.create(&note)
                 .and_then(|file| {
                     file.write_at(0, &[IoSlice::new(reason.as_bytes())])?;
@@ -103,11 +101,10 @@ impl DataDir {
         Self::finish_quarantine(disk)
     }
 
-    /// Carries on where a crash has cut [`DataDir::set_aside`] short, if one has: what it left cannot be opened. Call it
-    /// before anything else at start.
+    /// Completes a [`DataDir::quarantine`] that a crash interrupted, if any. Call it first at startup.
     ///
     /// # Errors
-    /// A file cannot be moved; calling it again carries on.
+    /// A file cannot be moved. Calling it again resumes the move.
     pub fn finish_quarantine(disk: &dyn Disk) -> Result<(), Error> {
         let Some(aside) = unfinished(disk) else { return Ok(()) };
         for folder in DIRS {
@@ -139,7 +136,7 @@ fn failed(path: &str) -> impl FnOnce(io::Error) -> Error {
     move |error| Error::io("quarantine", path, error)
 }
 
-/// The folder that a move to has begun and not ended.
+/// Returns the target directory of an interrupted quarantine.
 fn unfinished(disk: &dyn Disk) -> Option<String> {
     (1..=QUARANTINES_MAX)
         .map(|n| format!("aside-{n}"))

@@ -1,5 +1,5 @@
-//! The keys and values in sled's databases, as the released version writes them. sled's own files are pinned by its exact
-//! version in `Cargo.toml`, and opened by `tests/released/run`.
+//! Format tests: the keys and values in the sled databases must match the released version. sled's own file format is
+//! pinned by its exact version in `Cargo.toml`, and checked by `tests/released/run`.
 
 use std::{path::Path, sync::Arc};
 
@@ -15,7 +15,7 @@ pub(crate) mod kept;
 
 const VOTE: Vote = Vote { leader: LeaderId { term: 5, node: 2 }, committed: true };
 
-/// Everything in a database that nobody has open; the names are the keys.
+/// Returns all keys and values of a closed database.
 fn pairs(folder: &Path) -> Vec<(String, Vec<u8>)> {
     let (store, _) = DurableSled::open(folder).unwrap();
     let pairs = store.scan(b"").unwrap();

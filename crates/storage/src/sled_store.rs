@@ -47,7 +47,7 @@ enum Health {
 }
 
 impl SledStore {
-    /// Opens the database in `folder`, or creates one.
+    /// Opens or creates the database in `dir`.
     pub(crate) fn open(dir: &Path) -> Result<(Self, Opened), Error> {
         finish_rewrite(dir).map_err(|error| io_error("rename", dir, error))?;
         let (db, found) = DurableSled::open(dir)?;

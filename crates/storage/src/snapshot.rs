@@ -1,19 +1,17 @@
-//! Snapshots of the state machine as files: written in blocks, finished atomically, streamed by offset.
-//!
-//! What the blocks mean is the state machine's. A snapshot is one immutable file; a peer receives the same bytes.
+//! The snapshot store. A snapshot is one immutable file of opaque blocks, and peers receive it byte for byte.
 //!
 //! ```text
-//! write:    snapshots/N.tmp  ─► blocks, manifest, trailer, sync ──────────┐
-//! receive:  ID.part ◄─ bytes by offset ─► every checksum verified, sync ──┴─► rename ID.snap ─► folder sync
+//! write:    snapshots/N.tmp  ─► blocks, manifest, trailer, fsync ──────────┐
+//! receive:  ID.part ◄─ bytes by offset ─► every checksum verified, fsync ──┴─► rename ID.snap ─► fsync dir
 //! ```
 //!
 //! Invariants:
-//! - a file `*.snap` is whole and durable; what a crash interrupts is a `*.tmp` (removed at open) or a `*.part` (kept, and
-//!   taken up again at the end of its last whole block);
-//! - the name holds position and checksums, so the same name means the same bytes on every node;
-//! - a deleted snapshot stays readable for those who have it open.
+//! - A `*.snap` file is complete and durable. A crash leaves a `*.tmp`, which is removed at open, or a `*.part`, which
+//!   is resumed after its last complete block.
+//! - The name contains the log position and checksums, so equal names mean equal bytes on every node.
+//! - A deleted snapshot stays readable while it is open.
 //!
-//! Snapshot tasks call it; every call blocks. The bytes are in [`format`].
+//! Every call blocks. See [`format`] for the bytes.
 
 use std::{
     io::IoSlice,
@@ -43,10 +41,9 @@ pub use self::{
 pub(crate) use self::reader::verify;
 
 const DIR: &str = "snapshots";
-/// Names of snapshots are not longer than this.
 const NAME_BYTES_MAX: usize = 80;
 
-/// Names a snapshot within a cluster: position, then checksums of what it holds.
+/// A snapshot's cluster-wide name: its log position and the checksums of its content.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId(String);
 
@@ -84,7 +81,7 @@ impl std::fmt::Display for SnapshotId {
     }
 }
 
-/// What a snapshot holds.
+/// A snapshot's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// Format version of the file.
@@ -101,7 +98,7 @@ pub struct Manifest {
     pub bytes: u64,
     /// CRC-32C over the bytes of all blocks.
     pub crc: u32,
-    /// When it was finished, in milliseconds since the Unix epoch by the agreed time.
+    /// Cluster time at which it was finished, in milliseconds since the Unix epoch.
     pub created_ms: u64,
 }
 
@@ -110,7 +107,7 @@ pub struct Manifest {
 pub struct SnapshotInfo {
     /// Its name.
     pub id: SnapshotId,
-    /// What it holds.
+    /// Its metadata.
     pub manifest: Manifest,
     /// Length of the file: what a peer must receive.
     pub file_bytes: u64,
@@ -140,8 +137,8 @@ impl std::fmt::Debug for SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Opens the folder `snapshots`, and removes what a crash left unfinished. A damaged snapshot is set aside under the
-    /// ending `.bad`; whether it is missed is for the caller to find out, who compares with the log.
+    /// Opens `snapshots/`, and removes temporary files. A corrupt snapshot is quarantined as `*.bad`; the caller
+    /// compares with the log to find out whether it was needed.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, Error> {
         let mut finished = Vec::new();
         for name in disk.list(DIR).map_err(|error| Error::io("list", DIR, error))? {
@@ -230,12 +227,12 @@ impl SnapshotStore {
         Ok(removed)
     }
 
-    /// Starts, or takes up again, receiving the file of a peer's snapshot, `total_bytes` long. Parts of other snapshots
-    /// are removed: only one is received at a time.
+    /// Starts or resumes receiving a peer's snapshot of `total_bytes`. Deletes other partial snapshots: only one is
+    /// received at a time.
     ///
     /// # Errors
-    /// [`Error::DiskFull`] if the rest of the file does not fit. Its part is deleted then: it could take the space that
-    /// the node needs to shrink its log.
+    /// [`Error::DiskFull`] if the rest does not fit. The partial file is then deleted, because the node may need that
+    /// space to shrink its log.
     pub fn receive(&self, id: &SnapshotId, total_bytes: u64) -> Result<SnapshotReceiver, Error> {
         self.delete_partial(Some(id))?;
         let receiver = SnapshotReceiver::open(self.clone(), id.clone(), total_bytes)?;
@@ -266,7 +263,7 @@ impl SnapshotStore {
         self.shared.disk.sync_dir(DIR).map_err(|error| Error::io("sync", DIR, error))
     }
 
-    /// Gives a whole and synced file its final name, durably, and lists it.
+    /// Durably renames a complete, fsynced file to its final name, and lists it.
     fn publish(&self, temporary: &str, info: SnapshotInfo) -> Result<SnapshotInfo, Error> {
         let path = info.id.path();
         self.shared.disk.rename(temporary, &path).map_err(|error| Error::io("rename", path, error))?;

@@ -24,7 +24,7 @@ use crate::{
     snapshot::SnapshotReader,
 };
 
-/// The data directory of a node that does not run.
+/// The data directory of a stopped node.
 pub struct StoppedDir {
     /// The last entry of the log that is known to be committed.
     pub committed: Option<LogId>,

@@ -1,4 +1,4 @@
-//! A data directory as a whole: lock, identity, and what the ledger makes of a log that went back.
+//! Tests of the data directory: locking, identity, quarantine, and rollback detection by the ledger.
 
 mod support;
 
@@ -115,7 +115,7 @@ fn a_directory_without_a_cluster_takes_another_node_id() {
     assert_eq!(open(5).unwrap().identity.incarnation, 3);
 }
 
-/// The segments go one by one, and a log that has lost its first one looks damaged when it is opened.
+/// Segments move one by one, and a log without its first segment looks corrupt.
 #[test]
 fn a_power_cut_during_quarantine_is_recoverable() {
     let mut cuts = 0;
@@ -177,7 +177,7 @@ fn a_rolled_back_log_must_not_vote() {
     save_vote(&dir.log, vote(3)).unwrap();
     dir.ledger.record_vote(vote(3)).unwrap();
     drop(dir);
-    // The log's folder comes from a backup.
+    // Restore the log directory from a backup.
     fs::remove_dir_all(folder.path().join("log")).unwrap();
     copy_dir(older.path(), &folder.path().join("log"));
     let dir = open(folder.path()).unwrap();

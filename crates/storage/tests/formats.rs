@@ -1,4 +1,4 @@
-//! Files as the released version writes them, byte for byte.
+//! Format tests: files must match those of the released version byte for byte.
 
 #[path = "../../../tests/released/kept.rs"]
 mod kept;
@@ -78,7 +78,7 @@ fn a_newer_format_is_rejected_with_its_version() {
     let disk = SimDisk::new(1);
     let mut segment = include_bytes!("fixtures/v1/segment.log").to_vec();
     segment[8] = 9;
-    // The checksum of the changed header, so that only the version speaks.
+    // Fix the checksum, so that only the version is wrong.
     let crc = crc_fast::crc32_iscsi(&segment[..60]);
     segment[60..64].copy_from_slice(&crc.to_le_bytes());
     disk.put("log/0000000000000001.log", &segment);

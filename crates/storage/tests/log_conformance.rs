@@ -1,4 +1,4 @@
-//! What every log engine must do, on every kind of disk and with either executor: one function, run for each.
+//! One conformance suite, run for each log engine, disk and executor.
 
 mod support;
 
@@ -10,7 +10,7 @@ use quorate_storage::{
 };
 use support::*;
 
-/// One engine on one disk, to be opened again and again.
+/// An engine on a disk, which the tests reopen repeatedly.
 struct Subject {
     disk: Arc<dyn Disk>,
     engine: LogEngineKind,

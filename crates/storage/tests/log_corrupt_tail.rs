@@ -1,4 +1,4 @@
-//! A corrupt last group is told from a torn one, and remembered until the log has its entries again.
+//! Tests that a corrupt last commit group is distinguished from a torn write, and remembered until it is refetched.
 
 mod support;
 
@@ -52,7 +52,7 @@ fn group_of(disk: &SimDisk, write: impl FnOnce()) -> (String, Range<usize>) {
     (path, group)
 }
 
-/// What a start finds on a copy of the disk after `damage`.
+/// Returns the corrupt tail that recovery finds on a copy of the disk after `corrupt`.
 fn recover_after(disk: &SimDisk, corrupt: impl FnOnce(&SimDisk)) -> Option<CorruptTail> {
     let copy = SimDisk::new(1);
     copy.restore_image(&disk.image());
@@ -148,7 +148,7 @@ fn corruption_is_remembered_until_the_log_has_the_entry_again() {
     let image = disk.image();
     let options =
         || DataDirOptions { log: small(), executor: Executor::Inline, ..DataDirOptions::new(NodeId(1)) };
-    // Wherever the power fails during the start that finds it.
+    // Cut the power at each step of the recovery that finds it.
     for changes in 0..20 {
         disk.restore_image(&image);
         disk.cut_power_after(changes);

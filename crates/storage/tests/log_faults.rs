@@ -1,4 +1,4 @@
-//! What the log does when the disk fails: damage, refused writes, failed syncs, no room.
+//! Tests of the log under disk faults: corruption, failed writes and fsyncs, and a full disk.
 
 mod support;
 
@@ -30,7 +30,7 @@ fn check_poisons(operation: Operation) {
     disk.fail(operation, 0, io::ErrorKind::Other);
     let error = append(&log, entries(1, 3..6)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Fault, "{error}");
-    // The disk works again, but what it holds is unknown: nothing goes on before a restart.
+    // The disk works again, but its content is unknown, so the log stays poisoned until a restart.
     assert!(matches!(*append(&log, entries(1, 3..4)).unwrap_err(), Error::Poisoned { .. }));
     assert!(matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. }));
     assert!(matches!(*purge(&log, id(1, 1)).unwrap_err(), Error::Poisoned { .. }));
@@ -52,12 +52,12 @@ fn a_failed_write_or_sync_poisons_until_restart() {
     check_poisons(Operation::Sync);
 }
 
-/// The kernel gives back what a failed sync has lost, until the power goes.
+/// After a failed fsync, the page cache still returns the lost data until a power cut.
 #[test]
 fn recovery_makes_what_it_found_durable() {
     for seed in 0..10 {
         let disk = SimDisk::new(seed);
-        // The first segment has its name, and the folder is not synced.
+        // The first segment is renamed, but the directory fsync fails.
         disk.fail(Operation::Name, 2, io::ErrorKind::Other);
         assert!(open_sim(&disk, small()).is_err());
         disk.restart_process();
@@ -81,7 +81,7 @@ fn recovery_makes_what_it_found_durable() {
     }
 }
 
-/// A disk on which making a file panics, as a fault of this program might.
+/// A disk that panics when a file is created, to simulate a bug.
 struct Panicking(SimDisk, AtomicBool);
 
 impl Disk for Panicking {
@@ -127,16 +127,16 @@ fn a_thread_that_panics_poisons_the_log_and_leaves_nobody_waiting() {
     assert!(matches!(*save_vote(&log, vote(1)).unwrap_err(), Error::Poisoned { .. }));
     assert!(matches!(log.close(), Err(Error::Poisoned { .. })));
 
-    // So does one in what it calls when an operation is done.
+    // A panic in a completion callback also poisons the log.
     let disk = Arc::new(SimDisk::new(1));
     let (log, _) = open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     log.append(entries(1, 0..3), |_| panic!("for the test"));
-    // The first may have been written together with the entries, and says so.
+    // The first vote may share the entries' commit group, and then succeeds.
     let error =
         (1..10).find_map(|term| save_vote(&log, vote(term)).err()).expect("nothing is written any more");
     assert!(matches!(*error, Error::Poisoned { .. }));
 
-    // What was written together with it has an answer all the same.
+    // The other callbacks of the same commit group still run.
     let disk = Arc::new(SimDisk::new(1));
     let (log, _) = open(disk, small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     let (go, wait) = std::sync::mpsc::channel::<()>();
@@ -166,11 +166,11 @@ fn queued_operations_behind_a_failure_fail_with_it() {
     assert!(outcomes.iter().take(acknowledged).all(|ok| *ok), "a success never follows a failure");
 }
 
-/// The next segment is made ahead of its use: want of a descriptor then must not count against the log later.
+/// A preallocation that fails, for example for lack of descriptors, must not fail a later append.
 #[test]
 fn a_failed_preallocation_is_retried_on_demand() {
     let disk = SimDisk::new(1);
-    // Names are changed three times for the first segment; the next change is the second one's first.
+    // The first segment takes three directory operations. Fail the first one of the second segment.
     disk.fail(Operation::Name, 3, io::ErrorKind::Other);
     let (log, _) = open(Arc::new(disk.clone()), small(), LogEngineKind::Segments, Executor::Thread).unwrap();
     for index in 0..100 {
@@ -201,7 +201,7 @@ fn a_full_disk_rejects_appends_and_recovers() {
     assert_eq!(log.state().last, Some(id(1, end - 1)), "nothing of the refused append is readable");
     assert!(log.read(end..end + 1, 1000).unwrap().is_empty());
     assert_eq!(read_all(&log), entries(1, 0..end));
-    // Votes, truncations and purges have a reserve; without room for a purge nothing could ever be purged.
+    // Votes, truncations and purges have a reserve. Without it, a full log could never be purged.
     for term in 2..6 {
         save_vote(&log, vote(term)).unwrap();
     }
@@ -221,7 +221,7 @@ fn a_full_disk_rejects_appends_and_recovers() {
     assert_eq!(read_all(&log), entries(1, end - 9..healed + 100));
 }
 
-/// As file systems are that copy what is overwritten.
+/// A copy-on-write file system can be full even for an overwrite.
 #[test]
 fn a_disk_full_error_within_a_segment_is_recoverable() {
     for operation in [Operation::Write, Operation::Sync] {
@@ -232,7 +232,7 @@ fn a_disk_full_error_within_a_segment_is_recoverable() {
         let error = append(&log, entries(1, 3..9)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::DiskFull, "{error}");
         assert!(log.state().disk_full);
-        // Shorter than what may lie there, of which the rest follows.
+        // Shorter than the failed write, so its leftovers follow this record.
         save_vote(&log, vote(2)).unwrap();
         append(&log, entries(2, 3..5)).unwrap();
         assert!(!log.state().disk_full);
@@ -254,7 +254,7 @@ fn a_full_disk_fails_everything_queued_behind_in_order() {
     let mut waits = Vec::new();
     for index in 1..400 {
         let (done, wait) = waiter();
-        // Once one is refused, the next index is that of the refused one.
+        // After a rejected append, its index is the next one again.
         let next = log.state().last.map_or(0, |last| last.index + 1);
         log.append(entries(1, next..next + 1), done);
         waits.push(wait);
@@ -448,7 +448,7 @@ fn corruption_in_a_running_log_is_reported_to_the_reader() {
     assert!(matches!(log.read(0..10, 10_000), Err(Error::Corrupt { .. })));
 }
 
-/// The engine still holds what was removed, under the same indexes.
+/// The engine still holds the truncated entries under the same indexes.
 #[test]
 fn replacement_entries_stay_in_memory_until_they_are_durable() {
     let disk = SimDisk::new(1);

@@ -1,8 +1,7 @@
-//! Power cuts at every kind of moment, with torn sectors: what was reported as durable is there afterwards.
+//! Model-based test of power cuts with torn sectors: every acknowledged operation must survive recovery.
 //!
-//! A model follows the operations. Those that reported success must be in effect after recovery; those under way when
-//! the power went may or may not be, from the front of their order on. `QUORATE_SEED=n` replays one seed,
-//! `QUORATE_SEEDS=n` runs more of them.
+//! Of the operations in flight at the cut, any prefix may survive. `QUORATE_SEED=n` replays one seed, and
+//! `QUORATE_SEEDS=n` sets the number of seeds.
 
 mod support;
 
@@ -115,7 +114,7 @@ fn check_seed(seed: u64) {
     let (mut model, mut term) = (Model::default(), 1);
     for life in 0..12 {
         if random.below(4) == 0 {
-            // The power also goes while recovery is at work.
+            // Also cut the power during recovery.
             disk.cut_power_after(random.below(8));
         }
         let options = LogOptions {
@@ -179,7 +178,7 @@ fn durable_operations_survive_power_cuts() {
     }
 }
 
-/// Groups of several operations, written at once by the thread, are torn as a whole and in order.
+/// With group commit on the writer thread, the surviving operations are a prefix of the submitted ones.
 #[test]
 fn queued_operations_survive_as_a_prefix() {
     for seed in 0..60 {
@@ -213,7 +212,7 @@ fn queued_operations_survive_as_a_prefix() {
     }
 }
 
-/// What is committed is known when a majority has it, which may be before this disk does.
+/// An entry can be committed by a majority before it is durable on this node.
 #[test]
 fn a_committed_position_does_not_outlive_its_entry() {
     let disk = SimDisk::new(1);
@@ -221,7 +220,7 @@ fn a_committed_position_does_not_outlive_its_entry() {
     let (queue, power) = (log.clone(), disk.clone());
     log.append(entries(1, 0..5), move |result| {
         result.unwrap();
-        // Two groups that wait, and the position of the second one rides with the first.
+        // Queue two groups. The committed position of the second is written with the first.
         queue.append(entries(1, 5..10), |_| {});
         queue.append(entries(1, 10..15), |_| {});
         queue.save_committed(id(1, 14));

@@ -1,4 +1,4 @@
-//! Snapshots: whole or not there, the same bytes on every node, received over interruptions.
+//! Tests of snapshots: atomic creation, identical bytes on every node, and resumable transfers.
 
 use std::{io, sync::Arc};
 
@@ -136,7 +136,7 @@ fn a_received_snapshot_has_the_same_bytes() {
     assert_eq!(from.content(&path), to.content(&path));
     to.restart();
     check_content(&store(&to), 50, 20);
-    // Sent once more: it is known, and nothing is asked for.
+    // A snapshot that already exists needs no bytes.
     let receiver = store(&to).receive(&info.id, info.file_bytes).unwrap();
     assert_eq!(receiver.offset(), info.file_bytes);
     assert_eq!(receiver.finish().unwrap(), info);
@@ -170,7 +170,7 @@ fn receiving_resumes_after_interruptions_and_power_cuts() {
     }
 }
 
-/// The kernel gives back what a failed sync has lost, until the power goes.
+/// After a failed fsync, the page cache still returns the lost data until a power cut.
 #[test]
 fn a_transfer_restarts_after_a_failed_fsync() {
     let (from, to) = (SimDisk::new(1), SimDisk::new(2));

@@ -1,4 +1,4 @@
-//! The connecting end of the program's own commands: whom they trust, and the certificate that they show.
+//! The TLS client of the command-line tools.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -15,24 +15,24 @@ use crate::error::{explain_own, is_plaintext_peer, pin_would_help};
 use crate::pin::PinVerifier;
 use crate::{Error, Files, Pin, Stream, explain, files, provider};
 
-/// Where systems keep the CAs that they trust.
+/// The usual paths of the system's CA bundle.
 const SYSTEM_CAS: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// Whom to trust, and what to show.
+/// The trusted CAs and the client certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientOptions {
-    /// The CAs that are trusted; `None`: those of the system.
+    /// The file of trusted CAs; `None` uses the system's.
     pub ca: Option<PathBuf>,
-    /// The certificate that is shown to servers which ask for one, and its key.
+    /// The client certificate and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
-/// What the files hold, in DER but for the key, for clients that do TLS themselves.
+/// The loaded files, for clients with their own TLS stack.
 pub struct ClientMaterial {
-    /// The certificates of the CAs.
+    /// The CA certificates, in DER.
     pub roots: Vec<Vec<u8>>,
-    /// The certificate with those between it and its CA, and the key in PEM.
+    /// The certificate chain in DER, and the key in PEM.
     pub certificate: Option<(Vec<Vec<u8>>, Vec<u8>)>,
 }
 
@@ -65,7 +65,7 @@ impl ClientOptions {
     }
 }
 
-/// The connecting end of connections.
+/// A TLS connector.
 #[derive(Clone)]
 pub struct Client {
     config: Arc<ClientConfig>,
@@ -118,10 +118,10 @@ impl Client {
         Ok(Client { config: Arc::new(config) })
     }
 
-    /// Shakes hands with the server that is known as `host`, a name or an address.
+    /// Performs the handshake with the server `host`, a DNS name or an IP address.
     ///
     /// # Errors
-    /// Those of the socket and of TLS, explained.
+    /// A socket or TLS error, with an explanation.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
@@ -186,7 +186,7 @@ fn explained(error: &io::Error) -> io::Error {
 pub struct BlockingStream(Box<StreamOwned<ClientConnection, TcpStream>>);
 
 impl BlockingStream {
-    /// The socket below, for its timeouts and addresses.
+    /// Returns the underlying socket.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         &self.0.sock

@@ -1,4 +1,4 @@
-//! What can be wrong with files and with connections, in words for the person who has to mend it.
+//! Errors of TLS files and handshakes, with explanations for operators.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError};
 use crate::advice::{Defect, NEW_KEY, REISSUE, SUPPORTED_KEYS, unsupported_key_type};
 use crate::pin::PinMismatch;
 
-/// Why files give no TLS.
+/// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file cannot be read.
@@ -16,10 +16,10 @@ pub enum Error {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A file holds something else than it should; the text never quotes it.
+    /// A file has invalid contents. The message never quotes them.
     #[error("{}: {what}", path.display())]
     Contents {
         /// The file.
@@ -27,12 +27,12 @@ pub enum Error {
         /// What is wrong.
         what: String,
     },
-    /// Each file is well, but not together, or the values beside them are wrong.
+    /// The files do not match each other, or another option is invalid.
     #[error("{0}")]
     Together(String),
 }
 
-/// What went wrong on a connection, for a log: rustls' own words where there are no better ones.
+/// Explains a connection error for a log line, falling back to rustls' message.
 pub fn explain(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(error) => explain_tls(error),
@@ -43,7 +43,7 @@ pub fn explain(error: &io::Error) -> String {
     }
 }
 
-/// Whether an error of a connection says that the other side refuses us, or we it: trying again changes nothing.
+/// Returns whether either side rejected the handshake, in which case a retry cannot help.
 pub fn is_rejection(error: &io::Error) -> bool {
     matches!(
         error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()),
@@ -51,7 +51,7 @@ pub fn is_rejection(error: &io::Error) -> bool {
     )
 }
 
-/// Whether what listens there does not speak TLS at all: it answered something else or hung up.
+/// Returns whether the peer does not speak TLS: it sent other data or closed the connection.
 pub(crate) fn is_plaintext_peer(error: &io::Error) -> bool {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(error) => matches!(error, rustls::Error::InvalidMessage(_)),

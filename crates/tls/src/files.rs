@@ -1,7 +1,6 @@
-//! Certificates and keys in PEM files.
+//! Loads certificates and keys from PEM or DER files, and detects changes to the files.
 //!
-//! For: reading them, and noticing that they are others than before. Leaves to others: what they are used for.
-//! Invariant: an error names the file and what is wrong with it, and quotes none of it.
+//! Invariant: an error names the file and the problem, and never quotes the contents.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -24,10 +23,10 @@ const CERTIFICATE_LABELS: [&str; 2] = ["CERTIFICATE", "X509 CERTIFICATE"];
 /// The largest file that is read, so that a wrong path does not read a disk into memory.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// The files of one end of a connection.
+/// The TLS files of one endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Files {
-    /// The certificate, and behind it those between it and the CA, if any.
+    /// The certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
     /// Its private key, not encrypted.
     pub key: PathBuf,
@@ -35,7 +34,7 @@ pub struct Files {
     pub ca: Option<PathBuf>,
 }
 
-/// What the files hold.
+/// The loaded contents of the files.
 pub(crate) struct Material {
     /// The certificate chain with its key, for either end of a connection.
     pub(crate) identity: Arc<SingleCertAndKey>,
@@ -45,7 +44,7 @@ pub(crate) struct Material {
     pub(crate) validity: Validity,
 }
 
-/// What a file looked like from outside: another inode, size or time of change is another file.
+/// The inode, size and modification time of each file, for detecting changes.
 pub(crate) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
 
 impl Files {
@@ -89,7 +88,6 @@ impl Files {
         Ok(CertifiedKey::new(certs, key))
     }
 
-    /// How the files look now, to be compared with how they looked before.
     pub(crate) fn stamps(&self) -> FileStamps {
         let paths = [Some(&self.cert), Some(&self.key), self.ca.as_ref()];
         paths.into_iter().flatten().map(|path| stamp(path)).collect()
@@ -242,11 +240,10 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
     read_text(path, FILE_BYTES_MAX).map_err(|source| Error::Read { path: path.to_owned(), source })
 }
 
-/// Reads a small text that somebody has put into a file: a certificate, a password. Editors of Windows begin it with a
-/// byte-order mark, which no editor shows; it is left out.
+/// Reads a small hand-edited text file, such as a certificate or a password, without any UTF-8 byte-order mark.
 ///
 /// # Errors
-/// The file cannot be read, is longer than `bytes_max`, or is in UTF-16, where every second byte would be zero.
+/// The file is unreadable, longer than `bytes_max`, or in UTF-16.
 pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     if fs::metadata(path)?.len() > bytes_max {

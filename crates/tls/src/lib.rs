@@ -1,19 +1,16 @@
-//! TLS: certificates, keys and CAs from PEM files, and both ends of a connection made from them.
-//!
-//! For: everything that must know rustls. Leaves to others: sockets, settings, and what is said over a connection.
-//! Invariants:
-//! - Files are read in one place, `files`; a new file that cannot be used leaves the old one in use.
-//! - A key's contents appear in no error, log line or `Debug`.
-//! - Only TLS 1.2 and 1.3 exist here, with the cipher suites that rustls thinks safe.
+//! TLS configuration for clients, servers and peers. This is the only crate that uses rustls.
 //!
 //! ```text
-//!   files ──► Material ──┬──► Server   the ports of clients, Sentinel and administrators
-//!    ▲                   ├──► Peers    both directions between nodes, each side proves itself
-//!    └── watch: SIGHUP,  └──► Client   the program's own commands
+//!   files ──► Material ──┬──► Server   the client, Sentinel and admin ports
+//!    ▲                   ├──► Peers    mutual TLS between nodes
+//!    └── watch: SIGHUP,  └──► Client   the command-line tools
 //!        changed files
 //! ```
 //!
-//! Called by: listeners and connectors, once per connection; [`watch()`] by one task of the process.
+//! Invariants:
+//! - Only `files` reads files. If a reload fails, the previous configuration stays in use.
+//! - A key's contents appear in no error, log line or `Debug` output.
+//! - Only TLS 1.2 and 1.3 are supported, with rustls' default cipher suites.
 
 mod advice;
 mod client;
@@ -44,10 +41,10 @@ pub use self::watch::{POLL_INTERVAL, Reload, watch};
 /// A connection's encrypted stream; either end.
 pub type Stream<S> = tokio_rustls::TlsStream<S>;
 
-/// The first byte of every TLS connection, a handshake record's; no RESP, HTTP or peer connection begins with it.
+/// The first byte of every TLS connection (a handshake record). No RESP, HTTP or peer connection starts with it.
 pub const FIRST_BYTE: u8 = 0x16;
 
-/// The one provider of cryptography, named each time: a process-wide default could be set twice.
+/// Returns the crypto provider. It is passed explicitly, because the process-wide default could be set twice.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())

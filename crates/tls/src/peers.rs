@@ -1,12 +1,11 @@
-//! Both ends of connections between nodes: each shows a certificate, and each checks the other's.
+//! Mutual TLS between nodes.
 //!
-//! A node has one certificate, signed by the cluster's CA, that names the host under which the other nodes know it: the
-//! host of its address in `peers`, a name or an IP address. The connecting end checks that the answering end is the
-//! host it dialled; the answering end learns from the handshake of the peer protocol who calls, and asks
-//! [`PeerCertificate::check_names`] whether the certificate is that host's.
+//! A node has one certificate, signed by the cluster's CA and valid for the host of its address in `peers`. The
+//! connecting side verifies the host that it dialled. The accepting side learns the caller's address from the peer
+//! handshake, and verifies it with [`PeerCertificate::check_names`].
 //!
-//! While a living cluster moves from plain connections to TLS, [`PeerMode::Both`] takes either, and calls with TLS
-//! first and plainly where the other end does not speak TLS. It never falls back because a certificate is refused.
+//! While a running cluster switches to TLS, [`PeersOptions::both`] accepts both transports. It connects with TLS first,
+//! and falls back to plaintext only if the peer does not speak TLS, never because a certificate was rejected.
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::files::FileStamps;
 use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, explain, provider};
 
-/// The port of peers, where refusals are counted.
+/// The peer port's name in the rejection counts.
 const PORT: &str = "peers";
 
 /// How nodes speak to each other.
@@ -42,16 +41,16 @@ pub enum PeerMode {
     Yes,
 }
 
-/// What the node's ends are made of.
+/// The TLS options between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeersOptions {
-    /// The node's certificate and key, and the cluster's CA, which must be there.
+    /// The node's certificate and key, and the cluster's CA, which is required.
     pub files: Files,
-    /// Whether plain connections are taken and made as well.
+    /// Whether plaintext connections are also accepted and made.
     pub both: bool,
 }
 
-/// Both ends of the connections of one node.
+/// A node's TLS acceptor and connector for peers.
 pub struct Peers {
     options: PeersOptions,
     current: RwLock<Arc<Configs>>,
@@ -65,16 +64,16 @@ struct Configs {
     validity: Validity,
 }
 
-/// The certificate that the other end has shown, signed by a CA that is trusted here.
+/// A peer's certificate, verified against the trusted CAs.
 #[derive(Debug, Clone)]
 pub struct PeerCertificate(CertificateDer<'static>);
 
-/// Why there is no connection.
+/// Why a handshake with a peer failed.
 #[derive(Debug)]
 pub enum PeerFailure {
     /// The other end does not speak TLS.
     Plain(io::Error),
-    /// It is refused, or refuses us; the reason is for a person.
+    /// One side rejected the other, for this human-readable reason.
     Refused(String),
 }
 
@@ -91,18 +90,18 @@ impl Peers {
         Ok(Arc::new(Peers { options, current, last_read, rejections }))
     }
 
-    /// Whether plain connections are taken and made as well.
+    /// Returns whether plaintext connections are also accepted and made.
     #[must_use]
     pub fn takes_plain(&self) -> bool {
         self.options.both
     }
 
-    /// Counts a caller that was refused, for a reason that has to do with TLS.
+    /// Counts an incoming connection that was rejected for a TLS reason.
     pub fn note_refused(&self) {
         self.rejections.increment(PORT);
     }
 
-    /// Answers a node that calls.
+    /// Performs the handshake of an incoming connection.
     ///
     /// # Errors
     /// See [`PeerFailure`].
@@ -117,7 +116,7 @@ impl Peers {
         Ok((stream.into(), PeerCertificate(certificate.ok_or_else(missing)?.into_owned())))
     }
 
-    /// Calls the node at `address`, `host:port`, and checks that its certificate names the host.
+    /// Performs the handshake with the node at `address` (`host:port`), and verifies its certificate for that host.
     ///
     /// # Errors
     /// See [`PeerFailure`].
@@ -141,10 +140,10 @@ fn host(address: &str) -> &str {
 }
 
 impl PeerCertificate {
-    /// Whether the certificate names the host of `address`.
+    /// Checks that the certificate is valid for the host of `address`.
     ///
     /// # Errors
-    /// The reason, for a person.
+    /// A human-readable reason.
     pub fn check_names(&self, address: &str) -> Result<(), String> {
         let name = server_name(host(address)).map_err(|error| error.to_string())?;
         let parsed = ParsedCertificate::try_from(&self.0).map_err(|error| explain_tls(&error))?;
@@ -203,14 +202,14 @@ fn load_configs(files: &Files) -> Result<Arc<Configs>, Error> {
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
         .build()
         .map_err(|error| Error::Together(error.to_string()))?;
-    // Nodes are of one age: there is no need for an older version than the newest.
+    // All nodes support TLS 1.3.
     let versions = [&rustls::version::TLS13];
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&versions)
         .map_err(together)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::<SingleCertAndKey>::clone(&material.identity));
-    // A resumed session would show a certificate that may have expired since.
+    // Disable resumption: a resumed session could outlive its certificate.
     server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     let client = ClientConfig::builder_with_provider(provider())

@@ -1,15 +1,14 @@
-//! How many connections were refused at the handshake, by port.
+//! Counts of rejected handshakes, by port.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-/// Counts since the start, by the name of the port.
 #[derive(Debug, Default)]
 pub(crate) struct Rejections(Mutex<BTreeMap<&'static str, u64>>);
 
 impl Rejections {
-    /// The port is there, even if it refuses nobody.
+    /// Registers a port, so that it is reported even with a count of 0.
     pub(crate) fn register(&self, port: &'static str) {
         self.0.lock().entry(port).or_default();
     }

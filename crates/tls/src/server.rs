@@ -1,4 +1,4 @@
-//! The answering end for clients: one port's certificate, who must show one, and which versions are spoken.
+//! The TLS acceptor of the client, Sentinel and admin ports.
 
 use std::io;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use crate::files::FileStamps;
 use crate::rejections::Rejections;
 use crate::{Error, Files, Reload, Stream, Validity, provider};
 
-/// Whether clients show a certificate; Redis' `tls-auth-clients`.
+/// Client certificate authentication (Redis' `tls-auth-clients`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ClientCertificates {
-    /// Each must, signed by one of the CAs.
+    /// Every client needs a certificate signed by a trusted CA.
     #[default]
     Required,
-    /// A client may show one, and then one of the CAs has to have signed it.
+    /// A certificate is verified if the client sends one.
     Optional,
-    /// None is asked for.
+    /// No certificate is requested.
     No,
 }
 
-/// The versions that are spoken; Redis' `tls-protocols`. At least one is.
+/// The enabled TLS versions (Redis' `tls-protocols`), at least one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Protocols {
     /// TLS 1.2.
@@ -42,10 +42,10 @@ impl Default for Protocols {
 }
 
 impl Protocols {
-    /// Reads names as Redis has them, with spaces or commas between; nothing is the default.
+    /// Parses Redis' version names, separated by spaces or commas. Empty text gives the default.
     ///
     /// # Errors
-    /// A name that is none, or a version that is not spoken here.
+    /// A version is unknown or unsupported.
     pub fn parse(text: &str) -> Result<Protocols, String> {
         let mut found = Protocols { v12: false, v13: false };
         for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
@@ -77,20 +77,20 @@ impl Protocols {
     }
 }
 
-/// What a port is made of.
+/// The TLS options of a port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerOptions {
-    /// What is reloaded, in log lines, such as `clients`.
+    /// Its name in log lines, such as `clients`.
     pub name: &'static str,
-    /// Its certificate and key; its CAs, which are needed if clients show certificates.
+    /// Its certificate and key, and the CAs for client certificates.
     pub files: Files,
-    /// Whether clients show certificates.
+    /// Whether clients must present a certificate.
     pub clients: ClientCertificates,
-    /// The versions that are spoken.
+    /// The enabled versions.
     pub protocols: Protocols,
 }
 
-/// The answering end of connections. Cheap to share; each connection takes what holds when it begins.
+/// A reloadable TLS acceptor. Each connection keeps the configuration with which it started.
 pub struct Server {
     options: ServerOptions,
     current: RwLock<(Arc<ServerConfig>, Validity)>,
@@ -109,20 +109,20 @@ impl Server {
         Ok(Arc::new(Server { options, current, last_read, rejections: Rejections::default() }))
     }
 
-    /// A port begins to answer with it: from now on it is among those that are counted.
+    /// Registers a port, so that its rejections are reported.
     pub fn register_port(&self, port: &'static str) {
         self.rejections.register(port);
     }
 
-    /// Counts a client that was refused at a port, for whatever reason.
+    /// Counts a rejected handshake on a port.
     pub fn record_rejection(&self, port: &'static str) {
         self.rejections.increment(port);
     }
 
-    /// Shakes hands with a client; bounded in time by the caller.
+    /// Performs the handshake with a client. The caller must apply a timeout.
     ///
     /// # Errors
-    /// Those of the socket and those of TLS, for [`explain`](crate::explain).
+    /// A socket or TLS error, to be passed to [`explain`](crate::explain).
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<Stream<S>> {
         let config = Arc::clone(&self.current.read().0);
         Ok(TlsAcceptor::from(config).accept(stream).await?.into())
@@ -181,7 +181,7 @@ fn config(options: &ServerOptions) -> Result<(Arc<ServerConfig>, Validity), Erro
             builder.with_client_cert_verifier(verifier)
         }
     };
-    // Where nobody is asked for a certificate, no CA is in use.
+    // Without client certificates, no CA is in use.
     let asks = options.clients != ClientCertificates::No;
     let validity = Validity { ca: material.validity.ca.filter(|_| asks), ..material.validity };
     if let Some(defect @ Defect::Version1) = material.defect {

@@ -1,6 +1,4 @@
-//! Until when certificates are valid.
-//!
-//! For: reading `notAfter` (RFC 5280, section 4.1.2.5). Invariant: no bytes make it panic; what cannot be read has no end.
+//! Certificate expiry: `notAfter` (RFC 5280, section 4.1.2.5).
 
 use rustls::pki_types::CertificateDer;
 
@@ -9,16 +7,15 @@ use crate::x509::{Certificate, any};
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// When certificates in use end, in seconds since 1970; the first to end counts.
+/// The earliest expiry of the certificates in use, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Validity {
-    /// Of the own certificate, and of those between it and the CA.
+    /// Among the node's own certificate chain.
     pub own: Option<i64>,
-    /// Of the CAs that are trusted.
+    /// Among the trusted CAs.
     pub ca: Option<i64>,
 }
 
-/// When the first of them ends.
 pub(crate) fn earliest_expiry(certs: &[CertificateDer<'_>]) -> Option<i64> {
     certs.iter().filter_map(|cert| end(cert)).min()
 }

@@ -1,10 +1,7 @@
-//! Taking over new files while connections stay.
+//! Certificate rotation without a restart, and daily warnings about expiring certificates.
 //!
-//! A file is looked at again when somebody asks (SIGHUP), and every [`POLL_INTERVAL`] if it looks different from
-//! outside, so certificates may be renewed by a schedule, or mounted from elsewhere, without a word to the node. A pair that
-//! is written in two steps is tried after each, so that the first try may fail and the second succeed.
-//!
-//! Certificates that end soon are warned of, once a day each.
+//! Files are reloaded on SIGHUP, and when a check every [`POLL_INTERVAL`] finds their metadata changed. If a
+//! certificate and its key are replaced in two steps, the first reload may fail, and the second succeeds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,32 +11,32 @@ use tokio::sync::Notify;
 
 use crate::{Error, Validity};
 
-/// How often files are looked at from outside.
+/// How often the files are checked for changes.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long before its end a certificate is warned of, in seconds.
+/// How long before expiry the warnings start, in seconds.
 const WARN_BEFORE: i64 = 14 * DAY;
-/// Between two warnings of one, in seconds.
+/// The interval between warnings, in seconds.
 const DAY: i64 = 86_400;
 
-/// Something that is made of files.
+/// A TLS configuration that can be reloaded from its files.
 pub trait Reload: Send + Sync {
-    /// What it is, in log lines.
+    /// Returns its name for log lines.
     fn name(&self) -> &str;
-    /// Reads the files, and uses them for connections from now on.
+    /// Rereads the files, and uses them for new connections.
     ///
     /// # Errors
-    /// They cannot be used; what was in use before stays so.
+    /// The files are unusable. The previous configuration stays in use.
     fn reload(&self) -> Result<(), Error>;
-    /// When the certificates in use end.
+    /// Returns when the certificates in use expire.
     fn validity(&self) -> Validity;
-    /// How many connections were refused at the handshake since the start, by port.
+    /// Returns the number of rejected handshakes since startup, by port.
     fn refused(&self) -> Vec<(&'static str, u64)>;
-    /// Whether the files look different than when they were last read, or tried to be.
+    /// Returns whether the files have changed since the last attempt to read them.
     fn has_changed(&self) -> bool;
 }
 
-/// Reloads what has changed, and all of it when `asked` is notified. Ends only by being dropped.
+/// Reloads changed files periodically, and all files when `requested` is notified. Runs until it is dropped.
 pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
     if all.is_empty() {
         return;
@@ -56,7 +53,7 @@ pub async fn watch(all: Vec<Arc<dyn Reload>>, requested: Arc<Notify>) {
         };
         for one in &all {
             let one = Arc::clone(one);
-            // Files may be on a disk that takes its time. A panic has been reported where it happened.
+            // File reads may block. The panic hook reports any panic.
             let _done = tokio::task::spawn_blocking(move || reload(&*one, forced)).await;
         }
     }
@@ -79,12 +76,12 @@ fn reload(one: &dyn Reload, forced: bool) {
     }
 }
 
-/// What has been warned of, and when.
+/// When each certificate was last warned about.
 #[derive(Debug, Default)]
 struct ExpiryWarnings(BTreeMap<(String, &'static str), i64>);
 
 impl ExpiryWarnings {
-    /// What is to be said now of the certificates of one end.
+    /// Returns the warnings that are due for the certificates of one endpoint.
     fn lines(&mut self, name: &str, validity: Validity, now: i64) -> Vec<String> {
         let mut lines = Vec::new();
         for (whose, end) in [("node's certificate", validity.own), ("CA certificate", validity.ca)] {
@@ -107,7 +104,7 @@ impl ExpiryWarnings {
 }
 
 /// Seconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "certificates end by the wall clock; no data follows it")]
+#[expect(clippy::disallowed_methods, reason = "certificates expire by the wall clock; no data depends on it")]
 fn unix_now() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)

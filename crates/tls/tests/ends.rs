@@ -1,4 +1,4 @@
-//! Both ends of connections over a pipe: who is let in, who is not and what is said about it, and new files.
+//! Handshakes over an in-memory pipe: which peers are accepted, the error messages, and reloading.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Fixture {
     }
 }
 
-/// What each end says of a meeting in which the client sends a byte and waits for it to come back.
+/// Echoes one byte over TLS, and returns the client's and the server's result as text.
 async fn handshake(server: &Server, client: &Client, host: &str) -> (String, String) {
     let (near, far) = duplex(1 << 16);
     let calling = async {
@@ -186,7 +186,7 @@ async fn peer_handshake(caller: &Peers, answerer: &Peers, address: &str, claimed
     };
     let calling = async {
         let mut stream = caller.connect(address, near).await.map_err(said)?;
-        // In TLS 1.3 the answering end looks at our certificate after we think that all is well.
+        // In TLS 1.3 the server verifies our certificate after our side of the handshake has finished.
         stream.read_u8().await.map_err(|error| explain(&error))
     };
     let answering = async {

@@ -1,6 +1,6 @@
-//! `quorate cluster`: looks at a cluster and changes it, through the admin API of any node.
+//! `quorate cluster`: inspects and changes a cluster through the admin API of any node.
 //!
-//! Every subcommand is one call of the API, or one and a wait; the rules are the cluster's.
+//! Each subcommand calls the API, and retries if asked to wait. The cluster enforces the safety rules.
 
 mod table;
 mod watch;
@@ -23,10 +23,9 @@ use crate::settings::duration;
 use crate::tls::TlsArgs;
 use crate::url::UrlArgs;
 
-/// Between two tries of a call that is too early.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// How to reach a cluster, and what to do with it.
+/// Arguments of `quorate cluster`.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
@@ -134,11 +133,11 @@ struct ChangeOptions {
     wait: Option<Duration>,
 }
 
-/// Carries the command out and prints what it did.
+/// Runs the subcommand and prints its result.
 pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let credentials = args.credentials.read()?;
     let found = args.url.resolve(|note| {
-        // Scripts read what is on standard error as JSON.
+        // With `--json`, scripts parse standard error as JSON.
         if !args.json {
             output::note(&format!("quorate: {note}\n"));
         }
@@ -153,7 +152,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<(), Failure> {
     result.map_err(|error| report_error(error, args.json))
 }
 
-/// With `--json`, errors are JSON as well.
+/// Converts the error, and prints it as JSON with `--json`.
 fn report_error(error: ClusterError, json: bool) -> Failure {
     let problem = match &error {
         ClusterError::Call(CallError::Problem(problem)) if json => Some(serde_json::json!(problem)),
@@ -168,10 +167,9 @@ fn report_error(error: ClusterError, json: bool) -> Failure {
     failure
 }
 
-/// A failed call, or an answer that is itself bad news.
 enum ClusterError {
     Call(CallError),
-    /// The status was printed, and says that the cluster does not work.
+    /// The status was printed, and shows no leader or no quorum.
     NoQuorum,
 }
 
@@ -206,7 +204,7 @@ fn status(client: &AdminClient, json: bool) -> Result<(), ClusterError> {
 fn change(client: &AdminClient, action: &Action, json: bool) -> Result<(), ClusterError> {
     let none = ChangeOptions::default();
     let done = match action {
-        Action::Status { .. } => unreachable!("it changes nothing and is handled apart"),
+        Action::Status { .. } => unreachable!("`run` handles the status"),
         Action::Add(add) => return self::add(client, add, json),
         Action::Promote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/voters", nodes, how)?,
         Action::Demote(ChangeArgs { nodes, how }) => post_nodes(client, "/v1/learners", nodes, how)?,
@@ -247,7 +245,7 @@ fn add(client: &AdminClient, add: &AddArgs, json: bool) -> Result<(), ClusterErr
     let done = call(client, "POST", "/v1/nodes", Some(&body), &[], &add.how)?;
     print_done(&done, json);
     if add.promote {
-        // It has to catch up first, which may take as long as the data is large.
+        // The node must catch up first, which takes time proportional to the dataset.
         let wait = add.how.wait.unwrap_or(Duration::from_secs(3600));
         let how = ChangeOptions { force: add.how.force, wait: Some(wait) };
         print_done(&post_nodes(client, "/v1/voters", &done.nodes, &how)?, json);
@@ -265,7 +263,7 @@ fn post_nodes(
     call(client, "POST", path, Some(&body), nodes, how)
 }
 
-/// Makes a call, again while it is too early and `--wait` allows, and shows how far the nodes have come.
+/// Calls the API and shows the progress of `nodes`. Retries while the cluster is busy, for as long as `--wait` allows.
 fn call<B: Serialize + Sync>(
     client: &AdminClient,
     method: &str,
@@ -292,7 +290,7 @@ fn call<B: Serialize + Sync>(
     })
 }
 
-/// Tells on a terminal, once a second, what is waited for, until the other end of `wait` goes.
+/// Shows the nodes' lag on a terminal once a second, until the sender of `wait` is dropped.
 fn progress(client: &AdminClient, nodes: &[u64], start: Instant, wait: &mpsc::Receiver<()>) {
     if !std::io::stderr().is_terminal() {
         return;

@@ -1,4 +1,4 @@
-//! The status as a table for people.
+//! Renders the cluster status as a text table.
 
 use quorate::admin::{ClusterStatus, NodeReport, NodeStatus, Role};
 use quorate::clock::APART_MAX;
@@ -6,7 +6,7 @@ use quorate::clock::APART_MAX;
 const COLUMNS: [&str; 12] =
     ["ID", "NODE", "ROLE", "STATE", "RESP", "PEER", "APPLIED", "LAG", "KEYS", "MEMORY", "CLIENTS", "UP"];
 
-/// One line about the cluster and one about each node.
+/// Renders a headline and one row per node.
 pub(super) fn render(status: &ClusterStatus) -> String {
     let mut rows = vec![COLUMNS.map(str::to_owned)];
     rows.extend(status.nodes.values().map(|node| row(status, node)));
@@ -40,7 +40,7 @@ pub(super) fn render(status: &ClusterStatus) -> String {
     text
 }
 
-/// A line about a clock that differs by more than it should.
+/// Returns a warning if the node's clock is too far from cluster time.
 fn clock_skew_warning(node: &NodeStatus) -> Option<String> {
     let ahead_ms = node.clock_ahead_ms?;
     let skew_ms = ahead_ms.unsigned_abs();
@@ -102,7 +102,7 @@ fn state(node: &NodeStatus) -> &'static str {
     }
 }
 
-/// What is waited for: how far the nodes lag.
+/// Describes the replication lag of `nodes`.
 pub(super) fn progress(status: &ClusterStatus, nodes: &[u64]) -> String {
     let lag = |id: &u64| {
         let node = status.nodes.get(id)?;

@@ -1,4 +1,4 @@
-//! `quorate cluster status --watch`: the status again and again, until Ctrl-C.
+//! `quorate cluster status --watch`: refreshes the status until Ctrl-C.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::exit::Failure;
 use crate::http::AdminClient;
 use crate::output;
 
-/// Shows the status every `pause`. A node that does not answer is shown too and asked again.
+/// Shows the status every `interval`. An error is shown in its place and does not end the loop.
 pub(super) fn run(client: &AdminClient, interval: Duration, json: bool) -> Result<(), ClusterError> {
     let terminal = std::io::stdout().is_terminal();
     loop {
@@ -23,7 +23,7 @@ pub(super) fn run(client: &AdminClient, interval: Duration, json: bool) -> Resul
                     Ok(status) => table::render(&status),
                     Err(error) => format!("{}\n", Failure::from(error)),
                 };
-                // From the top left, and the rest of the screen cleared after, so that it does not flicker.
+                // Overwrite from the top left and clear the rest afterwards, to avoid flicker.
                 let text = quorate_settings::printable(&text);
                 let lines = text.replace('\n', "\x1b[K\n");
                 let screen = if terminal { format!("\x1b[H{lines}\x1b[J") } else { format!("{text}\n") };

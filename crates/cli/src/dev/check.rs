@@ -1,4 +1,4 @@
-//! Whether a cluster does what it is for: a write on one node is read at once on the others.
+//! Smoke test of a new cluster: a write on one node is immediately visible on the others.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
@@ -10,9 +10,9 @@ use super::event::Event;
 use super::plan::Plan;
 use crate::resp::{Client, Refused};
 
-/// For one reply; longer than requests are held through an election.
+/// Longer than a node holds requests during an election.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(12);
-/// A key that no user's data is likely to have; removed after.
+/// Unlikely to collide with user data, and deleted afterwards.
 const KEY: &str = "quorate:dev:check";
 
 /// Writes on the first node, reads on the others. Blocks.
@@ -35,7 +35,7 @@ fn run(nodes: &[(u32, SocketAddr)]) -> anyhow::Result<Event> {
     for (node, address) in others {
         readers.push((*node, Client::connect(*address, REPLY_TIMEOUT)?));
     }
-    // Different each time, so that an old value is not taken for the new one.
+    // A fresh value, so that a stale read cannot pass.
     let value = RandomState::new().build_hasher().finish().to_string();
     let start = Instant::now();
     writer.call(&["SET", KEY, &value])?;
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    /// A node that holds one value, shared with others, or answers everything with `fixed`.
+    /// Starts a fake node that stores one value in `shared`, or replies to everything with `fixed`.
     fn node(shared: &Arc<Mutex<String>>, fixed: Option<&'static str>) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");

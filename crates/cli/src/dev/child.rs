@@ -1,8 +1,8 @@
-//! The supervisor of one node: starts its process, starts it again when it died, stops it.
+//! Process supervisor for one node: starts, restarts and stops it.
 //!
-//! Invariant: there is at most one process of a node, and when the supervisor ends there is none.
+//! Each supervisor is a task that receives commands from the cluster's task and sends events to it.
 //!
-//! One task a node; the cluster's task sends orders and receives events.
+//! Invariant: a node has at most one process, and none once its supervisor has ended.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,48 +19,46 @@ use tokio::time::{sleep, timeout};
 
 use super::plan::NodePlan;
 
-/// After a node died, before it is started again.
 const RESTART_BACKOFF: Duration = Duration::from_secs(1);
-/// For a planned stop; killed beyond.
+/// Time limit for a graceful shutdown. The process is killed afterwards.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-/// How much of the end of a log is looked at to tell why its node died.
+/// How much of the end of a log is read to show why a node died.
 const TAIL_BYTES: u64 = 8 << 10;
 const TAIL_LINES: usize = 12;
 
-/// What a supervisor is told.
+/// A command to a supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Control {
-    /// Kill the process as a crash would; it is started again.
+    /// Kill the process to simulate a crash. It is restarted.
     Kill,
-    /// Ask the process to stop, and end.
+    /// Shut the process down gracefully and end the supervisor.
     Stop,
-    /// Kill the process, and end.
+    /// Kill the process and end the supervisor.
     StopNow,
 }
 
-/// What a supervisor tells.
+/// An event that a supervisor reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ChildEvent {
     Started { node: u32, pid: u32 },
     Died { node: u32, reason: ExitReason, log_tail: Vec<String> },
 }
 
-/// How the process of a node has ended.
+/// How a node's process ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ExitReason {
-    /// It has not begun, for this reason.
+    /// The process could not be spawned.
     NotStarted(String),
     Status(i32),
     Signal(i32),
-    /// The system does not tell more than this.
+    /// The system reports neither an exit code nor a signal.
     Unknown(String),
 }
 
-/// `SIGKILL`, which nothing sends by itself.
 const SIGKILL: i32 = 9;
 
 impl ExitReason {
-    /// Whether somebody has killed it: a person, or `--kill-leader-every`.
+    /// Whether the process got SIGKILL, presumably from the user or `--kill-leader-every`.
     pub(super) fn is_sigkill(&self) -> bool {
         *self == ExitReason::Signal(SIGKILL)
     }
@@ -84,7 +82,7 @@ impl Serialize for ExitReason {
     }
 }
 
-/// Keeps one node running until it is told to stop. `orders` closing means [`Order::StopNow`].
+/// Keeps one node running until told to stop. A closed `controls` channel means [`Control::StopNow`].
 pub(super) async fn supervise(
     plan: NodePlan,
     mut controls: mpsc::Receiver<Control>,
@@ -95,7 +93,7 @@ pub(super) async fn supervise(
         let reason = match start(&plan) {
             Err(error) => ExitReason::NotStarted(error.to_string()),
             Ok((mut child, pid)) => {
-                // Held apart for as long as the process is to live, for waiting on a child closes its pipe.
+                // `Child::wait` would close the pipe, which makes the node stop.
                 let _stdin = child.stdin.take();
                 let _ = events.send(ChildEvent::Started { node, pid });
                 match wait_for_exit(&mut child, &mut controls).await {
@@ -112,7 +110,7 @@ pub(super) async fn supervise(
     }
 }
 
-/// Waits for the process to die by itself or by [`Order::Kill`]; `None` once it was stopped for good.
+/// Waits for the process to exit, by itself or by [`Control::Kill`]. Returns `None` if it was told to stop.
 async fn wait_for_exit(
     child: &mut Child,
     controls: &mut mpsc::Receiver<Control>,
@@ -145,12 +143,12 @@ async fn stop(child: &mut Child, controls: &mut mpsc::Receiver<Control>) {
         tokio::select! { _ = child.wait() => (), () = forced => () }
     };
     let _ = timeout(STOP_TIMEOUT, stopped).await;
-    // Does nothing to a process that has ended and been waited for.
+    // A no-op if the process has already been reaped.
     let _ = child.kill().await;
 }
 
 fn terminate(child: &Child) {
-    // The id is of our own child that has not been waited for, so it cannot be another process by now.
+    // The child has not been reaped, so its pid cannot have been reused.
     let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
     if let Some(pid) = pid {
         let _ = kill_process(pid, Signal::TERM);
@@ -172,17 +170,17 @@ fn start(plan: &NodePlan) -> std::io::Result<(Child, u32)> {
         return Err(std::io::Error::other("the plan has no program"));
     };
     let mut command = Command::new(program);
-    // Settings of the environment are meant for a node in production, not for all nodes of a local cluster.
+    // These variables are meant for one production node, not for every node of a local cluster.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("QUORATE_")) {
         command.env_remove(name);
     }
     let child = command
         .args(args)
-        // The child sees the end of this pipe when the parent dies, however it dies.
+        // The child sees EOF on this pipe when the parent dies, even by SIGKILL.
         .stdin(Stdio::piped())
         .stdout(log.try_clone()?)
         .stderr(log)
-        // Ctrl-C on the terminal is for the parent alone, which stops the children in good order.
+        // Only the parent receives the terminal's Ctrl-C. It then stops the children gracefully.
         .process_group(0)
         .kill_on_drop(true)
         .spawn()?;
@@ -202,7 +200,7 @@ fn exit_reason(status: std::io::Result<ExitStatus>) -> ExitReason {
     }
 }
 
-/// The last lines of a log; those of the process's last start, if they fit.
+/// Returns the last lines that the most recent process wrote to the log.
 fn tail(log: &Path) -> Vec<String> {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = std::fs::File::open(log)?;
@@ -314,7 +312,7 @@ mod tests {
             log_tail: vec!["starting".into(), "no such disk".into()],
         };
         assert_eq!(node.next().await, expected);
-        // Between two starts it stops at once.
+        // A stop during the restart backoff takes effect immediately.
         node.end(Control::Stop).await;
     }
 
@@ -350,7 +348,6 @@ mod tests {
         let mut node = supervised("exec cat");
         let pid = node.started().await;
         assert!(is_running(pid));
-        // Without orders the supervisor ends, and its process with it.
         drop(node.controls);
         timeout(Duration::from_secs(20), node.task).await.expect("ends in time").expect("no panic");
         assert!(!is_running(pid));

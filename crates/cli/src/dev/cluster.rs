@@ -1,6 +1,6 @@
-//! The life of a local cluster: bring-up, watch, trouble on purpose, stop.
+//! Lifecycle of a local cluster: startup, monitoring, leader kills and shutdown.
 //!
-//! Invariant: whatever ends [`run`], every supervisor has ended before it returns, and so every child.
+//! Invariant: however [`run`] ends, every supervisor, and thus every child, has ended before it returns.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,22 +18,18 @@ use super::plan::Plan;
 use crate::exit::{Failure, in_one_line};
 use crate::http::AdminClient;
 
-/// Between two looks at the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two looks at a cluster that is coming up.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// For one answer of the admin API.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A node that dies this often while the cluster comes up will not come up by trying on.
+/// Startup fails once a node has exited this many times.
 const STARTUP_EXITS_MAX: u32 = 3;
 
-/// How the cluster is treated.
 pub(super) struct RunOptions {
     pub(super) kill_leader_every: Option<Duration>,
     pub(super) start_timeout: Duration,
 }
 
-/// Runs the cluster until the first of `stops`, or until it fails to come up. A second one hurries the stop.
+/// Runs the cluster until the first message on `stops`, or until startup fails. A second message kills the nodes.
 pub(super) async fn run(
     plan: &Plan,
     options: &RunOptions,
@@ -54,14 +50,14 @@ pub(super) async fn run(
     result
 }
 
-/// Each Ctrl-C, SIGTERM or loss of the terminal as a message.
+/// Returns a channel with one message per SIGINT, SIGTERM or SIGHUP.
 pub(super) fn signals() -> std::io::Result<mpsc::Receiver<()>> {
     let (stop, stops) = mpsc::channel(2);
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let (mut signal, stop) = (signal(kind)?, stop.clone());
         tokio::spawn(async move {
             while signal.recv().await.is_some() {
-                // A third Ctrl-C has nothing left to ask for.
+                // The channel holds two messages; a third signal would change nothing.
                 let _ = stop.try_send(());
             }
         });
@@ -69,7 +65,7 @@ pub(super) fn signals() -> std::io::Result<mpsc::Receiver<()>> {
     Ok(stops)
 }
 
-/// The supervisors and what is known of their nodes.
+/// The supervisors of all nodes.
 struct Nodes<'a> {
     plan: &'a Plan,
     controls: BTreeMap<u32, mpsc::Sender<Control>>,
@@ -97,7 +93,7 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Waits until every node is ready, then writes and reads.
+    /// Waits until every node is ready, then runs the smoke test.
     async fn bring_up(&mut self, options: &RunOptions, screen: &mut Screen) -> Result<(), Failure> {
         let start = Instant::now();
         let mut reason = "no node responded".to_owned();
@@ -150,7 +146,7 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Which of the nodes say that they serve clients.
+    /// Returns those of `numbers` that report ready.
     async fn ready(&self, numbers: &[u32]) -> Vec<u32> {
         let nodes = self.plan.nodes.iter().filter(|node| numbers.contains(&node.number));
         let clients: Vec<_> = nodes
@@ -172,7 +168,7 @@ impl<'a> Nodes<'a> {
         waiting.iter().map(log).collect::<Vec<_>>().join("; ")
     }
 
-    /// Writes and reads; again if it fails, because an election may be in the way.
+    /// Runs the smoke test until it passes. An election may make it fail at first.
     async fn check(&mut self, screen: &mut Screen, reason: &mut String) -> Result<(), Failure> {
         loop {
             let plan = self.plan.clone();
@@ -202,7 +198,7 @@ impl<'a> Nodes<'a> {
         ]
     }
 
-    /// Shows how the cluster is, and kills its leader as the rules say. Does not end by itself.
+    /// Shows the status and kills the leader periodically, if configured. Never returns.
     async fn watch(&mut self, options: &RunOptions, screen: &mut Screen) -> Result<(), Failure> {
         let mut ticker = interval(POLL_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -213,7 +209,7 @@ impl<'a> Nodes<'a> {
                 _ = ticker.tick() => {
                     let summary = self.poll_status().await;
                     let due = options.kill_leader_every.is_some_and(|every| last_kill.elapsed() >= every);
-                    // Only while all are ready: two nodes down at a time would take the quorum.
+                    // Only while all nodes are ready: a second node down could cost the quorum.
                     if let (true, Some(node)) = (due && summary.ready == summary.nodes, summary.leader) {
                         last_kill = Instant::now();
                         self.send(node, Control::Kill);
@@ -247,12 +243,12 @@ impl<'a> Nodes<'a> {
 
     fn send(&self, node: u32, control: Control) {
         if let Some(orders) = self.controls.get(&node) {
-            // A full queue means that the node has been told the like several times already.
+            // A full queue already holds several such commands.
             let _ = orders.try_send(control);
         }
     }
 
-    /// Stops all nodes together; one more of `stops` makes it quick.
+    /// Stops all nodes concurrently. Another message on `stops` kills them.
     async fn stop(mut self, screen: &mut Screen, mut stops: mpsc::Receiver<()>) {
         screen.emit(&Event::Stopping);
         self.controls.keys().for_each(|node| self.send(*node, Control::Stop));

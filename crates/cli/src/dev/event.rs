@@ -1,4 +1,4 @@
-//! What `quorate dev` shows: lines and a live status line for people, or one JSON object for each event.
+//! Output of `quorate dev`: text with a live status line, or one JSON object per event.
 
 use std::fmt::{self, Write as _};
 use std::io::{IsTerminal, Write};
@@ -10,10 +10,10 @@ use serde::Serialize;
 use super::child::ExitReason;
 use super::plan::NodePlan;
 
-/// Between two status lines where there is no terminal and nothing changes.
+/// Interval between unchanged status lines when the output is not a terminal.
 const IDLE_STATUS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Something worth telling.
+/// An event to show to the user.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(super) enum Event {
@@ -87,7 +87,7 @@ impl fmt::Display for Event {
             Self::NodeReady { node } => write!(f, "node {node}: ready"),
             Self::NodeDied { node, reason, log_tail } => {
                 write!(f, "node {node}: {reason}; restarting in 1 s")?;
-                // What was killed is no riddle; anything else is.
+                // The log cannot explain a SIGKILL.
                 let mut lines = log_tail.iter().filter(|_| !reason.is_sigkill());
                 lines.try_for_each(|line| write!(f, "\n  | {line}"))
             }
@@ -120,7 +120,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// How the cluster is, in short.
+/// The contents of the status line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Summary {
     event: &'static str,
@@ -136,7 +136,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Of an answer, or of none.
+    /// Summarizes a status; `None` means that no node responded.
     pub(super) fn new(nodes: usize, status: Option<&ClusterStatus>) -> Self {
         let members = || status.iter().flat_map(|s| s.nodes.values());
         let reports = || members().filter(|node| node.alive).filter_map(|node| node.report.as_ref());
@@ -149,13 +149,13 @@ impl Summary {
             quorum: status.is_some_and(|s| s.quorum),
             term: status.map_or(0, |s| s.term),
             committed: status.map_or(0, |s| s.committed),
-            // The node that has applied most knows best; the others are about to say the same.
+            // The node that has applied the most has the most recent count.
             keys: reports().max_by_key(|report| report.applied).map_or(0, |report| report.keys),
             clients: reports().map(|report| report.clients).sum(),
         }
     }
 
-    /// Whether something else than counters differs.
+    /// Whether anything other than the counters has changed.
     fn has_changed(&self, before: Option<&Self>) -> bool {
         before.is_none_or(|b| {
             (b.ready, b.leader, b.quorum, b.term) != (self.ready, self.leader, self.quorum, self.term)
@@ -181,7 +181,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Where events go.
+/// Writes events and status lines.
 pub(super) struct Screen {
     out: Box<dyn Write + Send>,
     json: bool,
@@ -191,13 +191,13 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// Standard output.
+    /// Writes to standard output.
     pub(super) fn new(json: bool) -> Self {
         let terminal = !json && std::io::stdout().is_terminal();
         Self::to(Box::new(std::io::stdout()), json, terminal)
     }
 
-    /// Elsewhere than standard output.
+    /// Writes to `out`.
     pub(super) fn to(out: Box<dyn Write + Send>, json: bool, terminal: bool) -> Self {
         Self { out, json, terminal, summary: None, last_line: Instant::now() }
     }
@@ -215,7 +215,7 @@ impl Screen {
         self.write(&text);
     }
 
-    /// Renews the status line; elsewhere than on a terminal only news are told, and now and then the rest.
+    /// Updates the status line. Without a terminal it prints only changes, and a periodic repeat.
     pub(super) fn show(&mut self, summary: Summary) {
         let due = self.last_line.elapsed() >= IDLE_STATUS_INTERVAL;
         let text = match (self.json, self.terminal) {
@@ -229,14 +229,14 @@ impl Screen {
         self.write(&text);
     }
 
-    /// The last word of a failed start; people get it on standard error from the program's end.
+    /// Reports a failed start as JSON. In text mode, `main` prints the error.
     pub(super) fn failed(&mut self, reason: &str) {
         if self.json {
             self.emit(&Event::Failed { reason: reason.to_owned() });
         }
     }
 
-    /// A reader that has gone must not take the cluster with it.
+    /// Ignores write errors: a closed pipe must not stop the cluster.
     fn write(&mut self, text: &str) {
         let text = crate::output::escaped(text);
         let _ = self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush());

@@ -1,17 +1,17 @@
-//! `quorate dev`: a whole local cluster of real processes in one command, to try things and to break them.
+//! `quorate dev`: a local cluster of real processes, for development and testing.
 //!
-//! Each node is a child process that runs `quorate serve` of this very program on loopback, with its data
-//! and its log in a folder of its own. This process starts them, checks that the cluster answers, shows
-//! how it is, starts nodes again that died, and stops all of them. It holds no data itself.
+//! Each node is a child process that runs `quorate serve` from this binary on loopback, with its own directory for data
+//! and log. This process starts the nodes, runs a smoke test, shows the status, restarts nodes that die and stops them
+//! all. It holds no data.
 //!
 //! Invariants:
-//! - No child outlives this process: a planned stop waits for them, and when this process dies hard they
-//!   see the end of their standard input and stop.
-//! - The same folder is the same cluster: it is never started with other addresses than it was made with.
+//! - No child outlives this process. A graceful shutdown waits for the children; after a crash they see EOF on standard
+//!   input and stop.
+//! - A directory is always started with the addresses that it was created with.
 //!
 //! ```text
-//! run ──► cluster ──► one supervisor a node (child) ──► quorate serve
-//!            └─► readiness, check and status through the admin API and RESP, as any client would
+//! run ──► cluster ──► one supervisor per node (child) ──► quorate serve
+//!            └─► readiness, smoke test and status through the admin API and RESP, like any client
 //! ```
 
 mod check;
@@ -33,7 +33,7 @@ use crate::exit::Failure;
 use crate::local;
 use crate::settings::duration;
 
-/// How the local cluster is laid out and treated.
+/// Arguments of `quorate dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
     /// Number of nodes [default: 3, or that of the existing cluster in --dir].
@@ -68,7 +68,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
     if let Err(failure) = &result {
         screen.failed(&failure.to_string());
     }
-    // With --json the reason has been told as an event.
+    // With --json the error has already been printed as an event.
     result.map_err(|failure| Failure { reported: args.json, ..failure })
 }
 
@@ -77,7 +77,7 @@ fn start(args: &DevArgs, screen: &mut Screen) -> Result<(), Failure> {
     let plan = Plan::make(&args.dir, args.nodes, args.base_port, program.into(), &args.serve_flags)?;
     plan.check_ports()?;
     plan.prepare_dir()?;
-    // Without it the others have to be told with --url where this cluster is, and nothing else is lost.
+    // If this fails, other commands merely need --url to find the cluster.
     let _registration = local::register(&plan.local()).ok();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -90,7 +90,7 @@ fn start(args: &DevArgs, screen: &mut Screen) -> Result<(), Failure> {
         let stops = cluster::signals().context("cannot listen for signals")?;
         cluster::run(&plan, &options, screen, stops).await
     });
-    // A status request to a node that has gone may still wait for its time-out; nothing depends on it.
+    // Do not wait for a status request to a stopped node to time out.
     runtime.shutdown_background();
     result
 }

@@ -1,7 +1,7 @@
-//! What runs where: ports, folders and command lines of a local cluster.
+//! Layout of a local cluster: ports, directories and command lines.
 //!
-//! Invariant: a plan follows from the folder's own record (`dev.json`) and the flags alone, and the two
-//! never disagree, for a node's addresses are part of the cluster's membership.
+//! Invariant: a plan depends only on the flags and the directory's `dev.json`. The two must agree, because node
+//! addresses are part of the cluster's membership.
 
 use std::ffi::OsString;
 use std::fs;
@@ -19,11 +19,11 @@ use crate::usage;
 
 const NODES: u16 = 3;
 const BASE_PORT: u16 = 7001;
-/// Above the RESP port of the same node.
+/// Offsets from the node's RESP port.
 const ADMIN_OFFSET: u16 = 1000;
 const SENTINEL_OFFSET: u16 = 2000;
 const PEER_OFFSET: u16 = 3000;
-/// A log longer than this is set aside when its node starts, in bytes.
+/// A larger log is rotated when its node starts.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
 /// A local cluster.
@@ -36,10 +36,10 @@ pub(super) struct Plan {
     serve_flags: Vec<OsString>,
 }
 
-/// One node of it.
+/// One node of a local cluster.
 #[derive(Debug, Clone)]
 pub(super) struct NodePlan {
-    /// From 1 on.
+    /// Starts at 1.
     pub(super) number: u32,
     pub(super) resp: SocketAddr,
     pub(super) admin: SocketAddr,
@@ -51,7 +51,7 @@ pub(super) struct NodePlan {
     pub(super) command: Vec<OsString>,
 }
 
-/// What a folder was made with.
+/// The contents of `dev.json`: the layout that the directory was created with.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     nodes: u16,
@@ -59,7 +59,7 @@ struct Record {
 }
 
 impl Plan {
-    /// Lays the cluster out; refuses to lay out a folder other than it was made.
+    /// Lays out the cluster. Fails if the flags contradict the directory's record.
     pub(super) fn make(
         dir: &Path,
         nodes: Option<u16>,
@@ -130,17 +130,17 @@ impl Plan {
         flag("--peer-bind", node.peer.to_string().into());
         flag("--peers", peers.into());
         flag("--secret-file", self.secret_file().into());
-        // A client that is given the address of one node needs a master there, though there are Sentinel ports.
+        // Clients that connect to one node directly expect a master, even though Sentinel ports are open.
         flag("--roles", "any".into());
-        // A cluster to try things with, on loopback only.
+        // Acceptable for a test cluster that listens on loopback only.
         flag("--enable-debug-command", "local".into());
-        // All nodes stop together, so that nobody is left to take over what a long drain waits for.
+        // All nodes stop together, so no node could take over the work that a long drain waits for.
         flag("--drain-max", "2s".into());
         command.extend(self.serve_flags.iter().cloned());
         command
     }
 
-    /// What other commands find it by.
+    /// Returns the entry by which other commands discover this cluster.
     pub(super) fn local(&self) -> LocalCluster {
         let dir = std::path::absolute(&self.dir).unwrap_or_else(|_| self.dir.clone());
         LocalCluster { urls: self.nodes.iter().map(NodePlan::admin_url).collect(), dir }
@@ -150,7 +150,7 @@ impl Plan {
         self.dir.join("secret")
     }
 
-    /// Tells at once, and by name, if something listens on one of the ports.
+    /// Fails early, naming the port, if one is in use.
     pub(super) fn check_ports(&self) -> Result<(), Failure> {
         for node in &self.nodes {
             let ports = [
@@ -177,7 +177,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Makes the folders, the nodes' shared secret and the record, where they are missing.
+    /// Creates the directories, the shared secret and the record, if missing.
     pub(super) fn prepare_dir(&self) -> anyhow::Result<()> {
         for node in &self.nodes {
             node.create_dir().with_context(|| format!("cannot create {}", node.dir.display()))?;
@@ -198,12 +198,12 @@ impl NodePlan {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
     }
 
-    /// Opens the log to append to; a long one is set aside first.
+    /// Opens the log for appending, after rotating it if it is too large.
     pub(super) fn open_log(&self) -> io::Result<fs::File> {
         if fs::metadata(&self.log).is_ok_and(|m| m.len() > LOG_BYTES_MAX) {
             fs::rename(&self.log, self.dir.join("log.1.txt"))?;
         }
-        // The folder may be gone: losing a node's disk is one of the things to try.
+        // The user may have deleted the directory to simulate a lost disk.
         self.create_dir()?;
         fs::OpenOptions::new().create(true).append(true).open(&self.log)
     }

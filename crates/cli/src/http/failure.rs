@@ -1,6 +1,7 @@
-//! Why a request got no answer of an admin API, in words for the person who gave the URL.
+//! Diagnoses failed admin API requests, such as those sent to the wrong port or with the wrong scheme.
 //!
-//! Invariant: what may have taken effect is [`CallError::NoResponse`]; whatever else listens there has done nothing.
+//! Invariant: a request that may have taken effect yields [`CallError::NoResponse`]. One that reached a server of
+//! another protocol had no effect.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -13,23 +14,20 @@ use ureq::{Error, Timeout};
 
 use super::CallError;
 
-/// Where the right address is found.
 pub(super) const PORT_HINT: &str = "the admin API listens on port 8379 by default (see admin-bind), or on the \
      Redis port plus 1000 with `quorate dev`";
-/// How long the other end has to show what it speaks.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a server speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Protocol {
     Http,
     Redis,
     Tls,
-    /// Nothing, or what none of these says.
+    /// No response, or an unrecognized one.
     Other,
 }
 
-/// The failure in words.
+/// Converts a transport error into a [`CallError`] with advice.
 pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError {
     let unreachable = |why: &str| CallError::Unreachable(anyhow!("cannot reach {url}: {why}"));
     match error {
@@ -64,7 +62,7 @@ pub(super) fn diagnose(url: &str, error: Error, timeout: Duration) -> CallError 
     }
 }
 
-/// Of a connection that broke, or one on which TLS did not come to stand.
+/// Diagnoses a broken connection or a failed TLS handshake.
 fn broken_connection(url: &str, error: &io::Error) -> CallError {
     let why = quorate_tls::explain(error);
     if url.starts_with("https://") {
@@ -86,14 +84,14 @@ fn broken_connection(url: &str, error: &io::Error) -> CallError {
     }
 }
 
-/// What to add when `url` does not find what is asked for: a path in it is right only behind a proxy.
+/// Returns a hint for a 404 if `url` has a path, which is correct only behind a proxy.
 pub(super) fn path_hint(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let bare = url.strip_suffix(uri.path()).filter(|_| uri.path() != "/")?;
     Some(format!("{url} includes a path; to reach a node directly, use --url {bare}"))
 }
 
-/// Nobody there has understood a word.
+/// The server speaks another protocol, so the request had no effect.
 fn wrong_port(url: &str, found: Protocol) -> CallError {
     CallError::Unreachable(match found {
         Protocol::Tls => anyhow!("{url} requires TLS: use https:// instead of http://, or add --tls"),
@@ -101,7 +99,7 @@ fn wrong_port(url: &str, found: Protocol) -> CallError {
     })
 }
 
-/// Whether the error came before a connection stood, so that nothing can have happened.
+/// Whether the error occurred before the connection was established.
 fn was_never_sent(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -109,8 +107,8 @@ fn was_never_sent(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the error is one of a connection that stood, so that something may have happened. The error of a name that is
-/// not known has no kind that could be asked for.
+/// Whether the error occurred on an established connection, so that the request may have taken effect. The test is
+/// needed because a failed name lookup has no distinct `ErrorKind`.
 fn was_connected(error: &io::Error) -> bool {
     use io::ErrorKind as Kind;
     matches!(
@@ -125,14 +123,13 @@ fn was_connected(error: &io::Error) -> bool {
     )
 }
 
-/// Host and port of a URL.
 fn host_and_port(url: &str) -> Option<(String, u16)> {
     let uri: Uri = url.parse().ok()?;
     let port = uri.port_u16().unwrap_or(if url.starts_with("https") { 443 } else { 80 });
     Some((uri.host()?.trim_matches(['[', ']']).to_owned(), port))
 }
 
-/// What is spoken at a URL: a greeting that changes nothing shows it.
+/// Detects the protocol at `url` by sending a harmless `PING`.
 fn probe(url: &str) -> Protocol {
     let detect = || {
         let mut addresses = host_and_port(url)?.to_socket_addrs().ok()?;
@@ -141,13 +138,13 @@ fn probe(url: &str) -> Protocol {
         stream.set_read_timeout(Some(PROBE_TIMEOUT)).ok()?;
         stream.write_all(b"PING\r\n\r\n").ok()?;
         let mut answer = Vec::new();
-        // A server that waits for more has said enough.
+        // If the read times out, the bytes received so far are enough.
         let _waits = stream.take(TLS_ONLY.len() as u64).read_to_end(&mut answer);
         Some(match answer.first()? {
             _ if answer == TLS_ONLY => Protocol::Tls,
             b'H' => Protocol::Http,
             b'+' | b'-' => Protocol::Redis,
-            // An alert of TLS, which takes the greeting for a broken handshake.
+            // A TLS alert: the server took the probe for an invalid handshake.
             0x15 => Protocol::Tls,
             _ => Protocol::Other,
         })

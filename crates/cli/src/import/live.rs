@@ -1,4 +1,4 @@
-//! `quorate import --from`: a running Redis.
+//! `quorate import --from`: imports a running Redis by replication.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! `quorate import`: data from a Redis' files, or from a Redis itself, into a cluster, through the port that any client
-//! uses.
+//! `quorate import`: loads Redis files or a running Redis into a cluster, through its client port.
 //!
-//! Leaves to others: the work (`quorate_migrate`), how it is shown ([`Screen`]).
+//! `quorate_migrate` does the work, and [`Screen`] shows the progress.
 
 mod live;
 mod scan;
@@ -23,7 +22,7 @@ use crate::password::{PasswordArgs, read_password_file};
 use crate::tls::TlsArgs;
 use crate::usage;
 
-/// What to import, and to where.
+/// Arguments of `quorate import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
     /// An RDB file, an append-only file (AOF), an AOF manifest, or a Redis data directory. Files may be gzip-compressed.
@@ -124,7 +123,6 @@ fn database(text: &str) -> Result<(u32, u32), String> {
     Ok((number(from)?, number(to)?))
 }
 
-/// Imports.
 pub(crate) fn run(args: &ImportArgs) -> Result<(), Failure> {
     let mut screen = Screen::new(args.json);
     let result = import(args, &mut screen);
@@ -208,7 +206,7 @@ fn restore_expiries(args: &ImportArgs, databases: &Databases, screen: &mut Scree
     Ok(())
 }
 
-/// How many keys of which kinds were left out, as a line of its own.
+/// Formats the counts of skipped keys by type as an extra line, or returns an empty string.
 fn skipped_line(unsupported: &Unsupported) -> String {
     let counts = unsupported.counts.iter().map(|(what, count)| format!("{what} ({count})"));
     match unsupported.total() {
@@ -219,7 +217,7 @@ fn skipped_line(unsupported: &Unsupported) -> String {
     }
 }
 
-/// The running Redis that is imported.
+/// Returns the address of `--from`, with its password and TLS settings.
 fn source(args: &ImportArgs) -> Result<Address, Failure> {
     let text =
         args.from.as_ref().ok_or_else(|| usage("nothing to import: give a file, or --from ADDRESS"))?;
@@ -271,7 +269,7 @@ pub(crate) fn with_flags(
     Ok(address)
 }
 
-/// An error with the exit status that belongs to it.
+/// Maps an error to its exit status.
 pub(crate) fn failure(error: Error) -> Failure {
     let code = match &error {
         Error::Usage(_) => Code::Usage,

@@ -1,4 +1,4 @@
-//! `quorate import --from … --by-scan`: a running Redis that feeds no replica.
+//! `quorate import --from … --by-scan`: imports a running Redis that does not allow replication.
 
 use quorate_migrate::Databases;
 use quorate_migrate::scan::{CONNECTIONS, ScanOptions, import_by_scan};

@@ -1,4 +1,4 @@
-//! What an import shows: a line that moves on a terminal, a line now and then elsewhere, or JSON.
+//! Progress output of imports and exports: an updating line on a terminal, periodic lines elsewhere, or JSON.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::Arc;
@@ -16,27 +16,25 @@ use crate::exit::Failure;
 use crate::output;
 use crate::serve::stop_on_signals;
 
-/// Between two pictures on a terminal, and between two lines elsewhere.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-/// The width of the bar.
 const BAR_WIDTH: usize = 24;
 
-/// Shows how an import goes.
+/// Shows the progress of an import or export.
 pub(crate) struct Screen {
     json: bool,
     terminal: bool,
     started: Instant,
-    /// When something was shown, and what it said of bytes, keys and commands.
+    /// The time and the counters of the last update, from which rates are computed.
     shown: Instant,
     before: Progress,
-    /// Whether the line at the bottom is one that is drawn over.
+    /// Whether the cursor is on an unfinished progress line.
     is_open: bool,
-    /// Whether somebody has ended a line on standard input.
+    /// Set when the user presses Enter.
     cutover_requested: Arc<AtomicBool>,
-    /// Whether it is to end.
+    /// Cancelled by SIGINT or SIGTERM.
     interrupted: CancellationToken,
-    /// Where signals are waited for.
+    /// The runtime that waits for signals.
     signals: Option<Runtime>,
 }
 
@@ -78,7 +76,7 @@ impl Screen {
         }
         std::thread::spawn(move || {
             let mut line = String::new();
-            // The end of the input is no wish.
+            // EOF is not a request to cut over.
             if io::stdin().lock().read_line(&mut line).is_ok_and(|count| count > 0) {
                 requested.store(true, Ordering::Relaxed);
             }
@@ -90,7 +88,7 @@ impl Screen {
         self.started.elapsed()
     }
 
-    /// Leaves the line that is drawn over.
+    /// Ends the progress line.
     fn close(&mut self) {
         if std::mem::take(&mut self.is_open) {
             output::note("\n");
@@ -107,7 +105,7 @@ impl Screen {
         output::line(&json!({ "event": "failed", "text": text }).to_string());
     }
 
-    /// Says how it has ended.
+    /// Finishes the output, and prints an error as JSON with `--json`.
     pub(crate) fn end(&mut self, result: Result<(), Failure>) -> Result<(), Failure> {
         self.close();
         result.map_err(|failure| {
@@ -170,7 +168,7 @@ impl Screen {
     }
 }
 
-/// Bytes with a unit that people can read.
+/// Formats a size with a decimal unit.
 fn bytes_text(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
@@ -187,7 +185,7 @@ impl Observer for Screen {
         }
         let since = self.shown.elapsed();
         if progress.stage != self.before.stage {
-            // A new stage begins to count anew.
+            // Counters restart in each stage.
             self.before = Progress { stage: progress.stage, ..Progress::default() };
         }
         if since >= if self.terminal { REDRAW_INTERVAL } else { LINE_INTERVAL } {

@@ -1,10 +1,10 @@
-//! The commands of the RESP port and the settings of `CONFIG`, from their tables.
+//! Describes the RESP commands and the `CONFIG` settings from their tables.
 
 use quorate_commands::settings::{Kind, Scope, settings};
 use quorate_commands::{Argument, ArgumentKind, Command, Flag, commands};
 use quorate_testkit::promises::keep_all;
 
-/// Flags that forbid something: a command may lose them, and not get them.
+/// Flags that restrict a command. A release may remove them, but not add them.
 const RESTRICTIONS: [(Flag, &str); 3] = [
     (Flag::NoScript, "needs to be called outside scripts"),
     (Flag::NoMulti, "needs to be called outside transactions"),

@@ -1,7 +1,8 @@
-//! What scripts and programs may rely on from one release to the next: the command line, the settings, the commands.
+//! Compatibility tests for the command line, the settings and the commands.
 //!
-//! For: saying what there is, as lines that [`quorate_testkit::promises`] compares with every release. What only a running
-//! node shows (HTTP, metrics, `INFO`) is in `tests/cluster/promises.rs`, the library in `crates/node/tests/embedded.rs`.
+//! Each test describes the current interface as lines, which [`quorate_testkit::promises`] compares with every release.
+//! `tests/cluster/promises.rs` covers HTTP, metrics and `INFO`, which need a running node.
+//! `crates/node/tests/embedded.rs` covers the library.
 
 mod commands;
 mod program;

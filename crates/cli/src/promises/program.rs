@@ -1,4 +1,4 @@
-//! The command line, from clap's own model of it, and the settings of `serve`, from their table.
+//! Describes the command line from clap's model, and the settings of `serve` from their table.
 
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser};
 use quorate_testkit::promises::{keep_all, lines};
@@ -19,7 +19,7 @@ fn released_subcommands_and_flags_still_exist() {
     keep_all("command-line.txt", "a script", &lines);
 }
 
-/// All that is said of a command and of those below it, under each of their names.
+/// Describes a command and its subcommands, under each of their aliases.
 fn describe(path: &str, command: &Command, lines: &mut Vec<String>) {
     lines.push(format!("{path}: a command"));
     if command.is_subcommand_required_set() {
@@ -38,7 +38,7 @@ fn describe(path: &str, command: &Command, lines: &mut Vec<String>) {
             names.iter().flat_map(|name| facts.iter().map(move |fact| format!("{path} {name}: {fact}")));
         lines.extend(of_each);
     }
-    // Each help has the whole tree below it again.
+    // Each `help` subcommand repeats the whole tree.
     for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
         for name in std::iter::once(sub.get_name()).chain(sub.get_all_aliases()) {
             describe(&format!("{path} {name}"), sub, lines);
@@ -46,7 +46,7 @@ fn describe(path: &str, command: &Command, lines: &mut Vec<String>) {
     }
 }
 
-/// How an argument is written: by its place, or with each of its flags, the long ones last.
+/// Returns an argument's spellings: its position, or all its flags with the long ones last.
 fn names(arg: &Arg) -> Vec<String> {
     if let Some(index) = arg.get_index() {
         return vec![format!("<{index}>")];
@@ -79,7 +79,7 @@ fn facts(arg: &Arg) -> Vec<String> {
     facts.extend(arg.get_value_delimiter().map(|delimiter| format!("several with {delimiter} between")));
     facts.extend(arg.get_env().map(|name| format!("in the environment {}", name.display())));
     facts.extend(arg.get_possible_values().iter().map(|value| format!("can be {}", value.get_name())));
-    // Defaults of settings are told below. Which node is asked where none is named may follow from what runs here.
+    // The defaults of settings are tested below. The default of `--url` may depend on the clusters that run locally.
     let is_setting =
         |setting: &Field| arg.get_id() == setting.name && arg.get_help_heading() == Some(setting.group);
     if arg.get_long() != Some("url") && !SETTINGS.iter().any(is_setting) {
@@ -89,7 +89,7 @@ fn facts(arg: &Arg) -> Vec<String> {
     facts
 }
 
-/// Values of every kind. What a setting makes of those that it takes says what its values mean.
+/// Sample values of every kind. How a setting displays those that it accepts shows how it interprets them.
 const VALUES: [&str; 18] = [
     "?!",
     "",
@@ -136,7 +136,7 @@ fn released_node_settings_still_exist() {
     keep_all("settings.txt", "a settings file", &lines);
 }
 
-/// What flags do together is not in their model: lines with as many as go together show it.
+/// The model does not show which flags can be combined, so these lines combine as many as possible.
 const COMMAND_LINES: &[&str] = &[
     "serve --config f --node 1 --peers 1=a:1,2=b:1,3=c:1 --secret-file s --metrics-open --threads 2 --metrics-open=no",
     "serve --join a:1 --log-format json --print-config",

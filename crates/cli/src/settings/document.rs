@@ -1,10 +1,10 @@
-//! `docs/configuration.md`, made from the table.
+//! Generates `docs/configuration.md` from the settings table.
 
 use std::fmt::Write as _;
 
 use super::SETTINGS;
 
-/// The page as it must be.
+/// Renders the page.
 pub(super) fn page() -> String {
     let mut page = String::from(INTRODUCTION);
     let mut group = "";

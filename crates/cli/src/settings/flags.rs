@@ -1,4 +1,4 @@
-//! The flags of `quorate serve`, made from the table.
+//! Generates the flags of `quorate serve` from the settings table.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
 
 use super::SETTINGS;
 
-/// What stands on the command line of `quorate serve`.
+/// The command line of `quorate serve`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ServeArgs {
     /// The settings file.
@@ -42,14 +42,14 @@ impl clap::Args for ServeArgs {
             let placeholder = (setting.placeholder)();
             let flag = Arg::new(setting.name).long(setting.name).value_name(placeholder).help(help);
             let flag = flag.help_heading(setting.group);
-            // A switch may stand alone for yes, whatever flag follows.
+            // A boolean flag without a value means yes, even if another flag follows.
             if placeholder == "yes|no" {
                 flag.num_args(0..=1).default_missing_value("yes")
             } else {
                 flag.allow_hyphen_values(true)
             }
         });
-        // The last of several wins, so that a script can add to a line that it was given.
+        // The last occurrence wins, so that a script can override a flag by appending to a command line.
         command.args_override_self(true).arg(config).arg(print).arg(stop_with_stdin).args(settings)
     }
 

@@ -1,7 +1,7 @@
-//! How each kind of setting is read from text and shown again: numbers and choices as their row in `quorate_settings` says,
-//! texts as the kinds here.
+//! Parsing and formatting of setting values. Numbers and choices are described by their row in `quorate_settings`, text
+//! values by the kinds defined here.
 //!
-//! Invariant: what `show` writes, `parse` reads back as the same value.
+//! Invariant: `parse` reads the output of `show` back as the same value.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use quorate_server::{Binds, HostPort};
 use quorate_settings::{Bounds, Choice, Number, Setting};
 
-/// A kind of value: its place-holder in help, and its text.
+/// A kind of value: its placeholder in help, its parser and its formatter.
 pub(crate) trait Kind {
     type Value;
     fn placeholder(&self) -> &'static str;
-    /// Which numbers it may be, if it is one.
+    /// The allowed range, for a number.
     fn allowed(&self) -> Option<Bounds> {
         None
     }
@@ -59,7 +59,7 @@ impl<C: Choice> Kind for Setting<C> {
     }
 }
 
-/// `host:port`, or a list of them, or nothing for a port that is not served.
+/// `host:port` or a list of them; empty disables the listener.
 pub(crate) struct Bind;
 
 impl Kind for Bind {
@@ -76,7 +76,7 @@ impl Kind for Bind {
     }
 }
 
-/// A port beside another one, or `host:port`; 0 or nothing for a port that is not served.
+/// A port on the host of another listener, or `host:port`; 0 or empty disables the listener.
 pub(crate) struct Port;
 
 impl Kind for Port {
@@ -165,7 +165,7 @@ impl Kind for Address {
     }
 }
 
-/// A directory or file that must be given.
+/// A required path.
 pub(crate) struct Directory;
 
 impl Kind for Directory {
@@ -306,7 +306,7 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// Versions of TLS, in Redis' names.
+/// TLS versions, named as in Redis.
 pub(crate) struct TlsVersions;
 
 impl Kind for TlsVersions {
@@ -315,7 +315,7 @@ impl Kind for TlsVersions {
         "VERSIONS"
     }
     fn parse_trimmed(&self, text: &str) -> Result<String, String> {
-        // Which there are is the server's to say.
+        // The server validates the names.
         Ok(text.trim().to_owned())
     }
     fn show(&self, value: &String) -> Option<String> {
@@ -323,7 +323,7 @@ impl Kind for TlsVersions {
     }
 }
 
-/// A log level, or directives as of `tracing`.
+/// A log level, or `tracing` directives.
 pub(crate) struct Filter;
 
 impl Kind for Filter {

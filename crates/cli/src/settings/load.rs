@@ -1,4 +1,4 @@
-//! File, environment and flags, laid over each other in this order of strength.
+//! Loads the settings in layers: flags override the environment, which overrides the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,24 +11,24 @@ use super::{Field, SETTINGS, ServeArgs, ServeSettings, redis};
 pub(crate) struct Loaded {
     pub(crate) settings: ServeSettings,
     origins: BTreeMap<&'static str, String>,
-    /// Variables that begin with `QUORATE_` and are no setting, for a warning.
+    /// `QUORATE_*` variables that name no setting, for a warning.
     pub(crate) unknown_env: Vec<String>,
 }
 
-/// Variables of `QUORATE_*` that other parts of the program read.
+/// `QUORATE_*` variables that other parts of the binary read.
 const OTHER_ENV: [&str; 5] =
     ["QUORATE_CONFIG", "QUORATE_URL", "QUORATE_TOKEN_FILE", "QUORATE_CACERT", "QUORATE_PASSWORD"];
 
-/// The longest settings file, so that a wrong path does not read a disk into memory.
+/// Bounds the memory that a wrong path, such as a device, can consume.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 const REDIS_CONF: &str = "this looks like a Redis configuration file; expected TOML with the node settings \
      that `quorate serve --help` lists. Set cluster settings such as maxmemory with CONFIG SET on any running node";
 
-/// Lays file, environment and flags over the defaults.
+/// Applies the file, the environment and the flags to the defaults.
 ///
 /// # Errors
-/// One sentence that names the setting, where it was given, and what is wrong with it.
+/// The error names the setting, its source, and what is wrong with it.
 pub(crate) fn load(args: &ServeArgs, env: &BTreeMap<String, String>) -> Result<Loaded, String> {
     let mut loaded = Loaded {
         settings: ServeSettings::default(),
@@ -99,7 +99,7 @@ impl Loaded {
         Ok(())
     }
 
-    /// All settings as a TOML file that gives the same node, with their origins as comments.
+    /// Formats all settings as an equivalent TOML file, with their sources as comments.
     pub(crate) fn to_toml(&self) -> String {
         let mut text = String::new();
         for setting in SETTINGS {
@@ -113,15 +113,14 @@ impl Loaded {
     }
 }
 
-/// What is wrong with a file that is no TOML, and in which line.
+/// Describes a TOML syntax error, with its line number.
 fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start));
     let line = before.map_or(1, |before| before.matches('\n').count() + 1);
     format!("line {line}: {}", error.message().replace('\n', ", "))
 }
 
-/// A value of the file as the text that environment or flag would give.
-/// The digits of `unixsocketperm = 0o660`. Its decimal value, 432, would be read as other permissions.
+/// Returns the digits of `unixsocketperm = 0o660`. Its decimal value, 432, would be read as other permissions.
 fn octal_digits(file: &str, name: &str) -> Option<String> {
     let table =
         (name == quorate_settings::UNIXSOCKETPERM.name).then(|| toml::de::DeTable::parse(file))?.ok()?;
@@ -143,7 +142,7 @@ fn toml_text(value: &toml::Value) -> Option<String> {
     }
 }
 
-/// The number of the line on which a setting stands, from 1 on.
+/// Returns the 1-based number of the line that defines a setting.
 fn line_of(file: &str, name: &str) -> Option<usize> {
     let is_key = |line: &str| {
         let key = line.trim_start().trim_start_matches('[').split(['=', ']', '.']).next().unwrap_or(line);
@@ -282,7 +281,7 @@ mod tests {
 
     #[test]
     fn every_option_has_a_row() {
-        // A field that no row can reach would be a setting that only a program can set.
+        // A field without a row could not be configured by users of the binary.
         let options = toml::Value::try_from(quorate_server::ServeOptions {
             node: Some(1),
             bind_outgoing: Some(std::net::Ipv4Addr::LOCALHOST.into()),
@@ -392,7 +391,7 @@ mod tests {
         assert_eq!((options.node, options.join.len(), options.announce_host), (None, 0, None));
     }
 
-    /// The text of a file: what is taken is printed as a file that gives the same node.
+    /// Fuzz target: a file that is accepted is printed as an equivalent file.
     fn round_trips(file: &[u8]) -> bool {
         let blank = || Loaded {
             settings: ServeSettings::default(),

@@ -1,11 +1,11 @@
-//! The settings of `quorate serve`: flags, environment, file, help and docs, all made from the rows of `quorate_settings`.
+//! Settings of `quorate serve`. Flags, environment variables, file keys, help and docs are all generated from the table
+//! in `quorate_settings`.
 //!
-//! A setting is given by file, environment or flag; a flag beats the environment, which beats the file,
-//! which beats the default. Its name is the same everywhere: `data-dir` in the file, `QUORATE_DATA_DIR`
-//! in the environment, `--data-dir` as a flag. What is contradictory is the server's to say
-//! ([`quorate_server::ServeOptions::check`]); here values are only read.
+//! A flag overrides the environment, which overrides the file, which overrides the default. A setting has the same name
+//! everywhere: `data-dir` in the file, `QUORATE_DATA_DIR` in the environment, `--data-dir` as a flag. This module only
+//! parses values; [`quorate_server::ServeOptions::check`] validates their combination.
 //!
-//! Invariant: a setting's name, default and bounds are written nowhere here.
+//! Invariant: no setting's name, default or bounds are repeated here.
 
 #[cfg(test)]
 mod document;
@@ -24,11 +24,11 @@ pub(crate) use self::load::{Loaded, load};
 pub(crate) use self::log_filter::effective as effective_log_filter;
 pub(crate) use self::table::SETTINGS;
 
-/// What `quorate serve` is told: the server's options, and what the program itself needs.
+/// The server's options, and the settings that the binary itself uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ServeSettings {
     pub(crate) options: ServeOptions,
-    /// A level, or directives as of `tracing`.
+    /// A level, or `tracing` directives.
     pub(crate) log_level: String,
     pub(crate) log_format: LogFormat,
 }
@@ -49,9 +49,9 @@ pub(crate) struct Field {
     pub(crate) name: &'static str,
     /// The heading in help and docs.
     pub(crate) group: &'static str,
-    /// What stands for the value in help.
+    /// The value's placeholder in help.
     pub(crate) placeholder: fn() -> &'static str,
-    /// Which numbers it may be, if it is one.
+    /// The allowed range, for a number.
     pub(crate) allowed: fn() -> Option<Bounds>,
     /// One or two sentences.
     pub(crate) doc: &'static str,
@@ -67,7 +67,7 @@ impl Field {
         format!("QUORATE_{}", self.name.to_uppercase().replace('-', "_"))
     }
 
-    /// Its bounds in words; empty if it has none.
+    /// Returns the allowed range as text, or an empty string.
     pub(crate) fn bounds(&self) -> String {
         (self.allowed)().map_or_else(String::new, |allowed| allowed.to_string())
     }
@@ -78,14 +78,14 @@ impl Field {
     }
 }
 
-/// The variables of the environment. One that is not Unicode can be none of ours; it is left out rather than fatal.
+/// Returns the environment variables. Those that are not Unicode cannot be ours and are skipped.
 pub(crate) fn environment() -> std::collections::BTreeMap<String, String> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect()
 }
 
-/// A time above zero, for flags of other commands.
+/// Parses a positive duration, for the flags of other commands.
 pub(crate) fn duration(text: &str) -> Result<std::time::Duration, String> {
     match Unit::Millis.parse(text)? {
         0 => Err("expected a duration greater than zero".into()),

@@ -1,8 +1,8 @@
-//! What an operator of Redis brings along: a `redis.conf`, and its names in a file of ours.
+//! Hints for operators who pass a `redis.conf`, or use its directives in a Quorate file.
 //!
-//! Invariant: an operator who uses a name of Redis is told what stands for it here, or that nothing does.
+//! Invariant: the error for a Redis directive names its equivalent, or says that there is none.
 
-/// Names of `redis.conf` that are no settings of a node, and what stands for them. Those of the cluster are not here: the
+/// Redis directives that are not node settings, with their equivalents. Cluster settings are omitted, because the
 /// server knows them all.
 const NAMES: [(&[&str], &str); 12] = [
     (
@@ -38,7 +38,7 @@ const NAMES: [(&[&str], &str); 12] = [
 /// Names that a `redis.conf` and our file have in common.
 const SHARED: [&str; 4] = ["tls-port", "unixsocket", "unixsocketperm", "cluster-enabled"];
 
-/// What to do about a name that Redis has.
+/// Returns the hint for a Redis directive.
 pub(super) fn advice(name: &str) -> Option<String> {
     let name = name.to_lowercase().replace('_', "-");
     if let Some((_, advice)) = NAMES.iter().find(|(names, _)| names.contains(&name.as_str())) {
@@ -48,7 +48,7 @@ pub(super) fn advice(name: &str) -> Option<String> {
         .then(|| format!("it is a cluster setting: run CONFIG SET {name} VALUE once, on any node"))
 }
 
-/// Whether a text that is no TOML is in the format of `redis.conf`: a name, a space, and the value as it is.
+/// Whether a file that is not valid TOML has the format of `redis.conf`: a name, a space and a bare value.
 pub(super) fn is_redis_conf(text: &str) -> bool {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let is_known = |line: &str| {

@@ -1,9 +1,9 @@
-//! Where each setting of a node goes: its row in `quorate_settings`, and the field of the options that holds its value.
+//! Maps each row of `quorate_settings` to the field that holds its value.
 
 use super::kind::{self, Kind};
 use super::{Field, ServeSettings};
 
-/// What reads and shows a value: the row itself, or how its text is written.
+/// Selects the parser and formatter: the named [`Kind`], or else the row itself.
 macro_rules! kind {
     ($setting:ident) => {
         quorate_settings::$setting

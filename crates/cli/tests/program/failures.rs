@@ -1,4 +1,4 @@
-//! What the program says when something is wrong: one line with what failed, on what and why, each cause once.
+//! Error messages of the binary: one line that says what failed, on what and why, with each cause once.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -7,21 +7,21 @@ use quorate_testkit::{Authority, Valid};
 
 use crate::{Fake, run_quorate, serve_with, with_token};
 
-/// A server that answers whatever it hears with the same bytes, until the tests end.
+/// Starts a server that responds to any request with `bytes`.
 fn fixed_server(bytes: &'static [u8]) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.expect("a client");
-            // A client that has hung up meanwhile needs no answer.
+            // The client may have disconnected already.
             let _heard = stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(bytes));
         }
     });
     address
 }
 
-/// The one line that a failure is told with.
+/// Runs a command that must fail, and returns its single error line.
 fn error_line(line: &str, code: i32) -> String {
     let ran = run_quorate(line);
     assert_eq!((ran.code, ran.out.as_str()), (code, ""), "{line}: {}", ran.err);
@@ -31,12 +31,12 @@ fn error_line(line: &str, code: i32) -> String {
     error
 }
 
-/// No part of a message stands in it again: neither a cause nor what it is about.
+/// Checks that no part of a message is repeated.
 fn check_once(line: &str, error: &str) {
     let parts: Vec<_> = error.split(": ").skip(1).collect();
     for (i, part) in parts.iter().enumerate() {
         let again = parts[i + 1..].iter().any(|later| later.contains(part));
-        // Names of settings are short, and may stand again in what to do.
+        // Short parts, such as names of settings, may recur in the advice.
         assert!(!again || part.len() < 12, "{line}: {part:?} is said twice: {error}");
     }
 }
@@ -137,9 +137,9 @@ fn a_wrong_path_or_file_is_named() {
     std::fs::write(&rdb, b"REDIS0011\xfa\x09redis-ver").expect("writes");
     std::fs::write(at("toml"), "threads = 1\nnode = = 2\n").expect("writes");
     std::fs::write(at("empty"), "").expect("writes");
-    // Nobody makes a folder in a file, root included.
+    // Not even root can create a directory below a file.
     let below = at("dump.rdb/below");
-    // What is neither file nor folder stays what it is, as a device would.
+    // A socket stands in for a device: it must not be replaced.
     let socket = at("socket");
     let _listening = std::os::unix::net::UnixListener::bind(&socket).expect("a free name");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");

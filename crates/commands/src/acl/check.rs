@@ -1,8 +1,8 @@
-//! Whether a user may make a request.
+//! ACL check of one request against a user's selectors.
 //!
-//! Leaves to others: when it is asked, and what is done about a denial (the node; `scripting`).
-//! Invariants: looks at nothing but the user and the request; of several selectors one has to permit all of it, and
-//! where none does, the reason is the one that Redis gives.
+//! The result depends only on the user and the request. One selector must permit the whole request. If none does, the
+//! reported reason is the one that Redis reports. The node and `scripting` decide when to check and how to handle a
+//! denial.
 
 use super::selector::{Access, Selector};
 use super::user::User;
@@ -15,30 +15,30 @@ impl State {
     pub const PARSED_KEYS: u32 = 5;
 }
 
-/// What a user may not do.
+/// The reason for an ACL denial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DenialReason {
-    /// Run the command.
+    /// The user may not run the command.
     Command,
-    /// Access a key.
+    /// The user may not access a key.
     Key,
-    /// Authenticate: there is no such user, or it has another password.
+    /// The user does not exist, or the password is wrong.
     Auth,
-    /// Send to a channel, or listen to it.
+    /// The user may not publish or subscribe to a channel.
     Channel,
 }
 
-/// What of a request a user may not do.
+/// An ACL denial and the argument that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AclDenied {
-    /// What.
+    /// The reason.
     pub reason: DenialReason,
-    /// The argument that it is about: a key or channel; the command's name else.
+    /// The index of the denied key or channel, or 0 for the command name.
     pub arg_index: usize,
 }
 
 impl DenialReason {
-    /// As `ACL LOG` names it.
+    /// Returns the name that `ACL LOG` shows.
     pub fn name(self) -> &'static str {
         match self {
             DenialReason::Command => "command",
@@ -50,7 +50,7 @@ impl DenialReason {
 }
 
 impl AclDenied {
-    /// What is said of it, in Redis' words; `verbose`: with the key or channel.
+    /// Returns Redis' error message. If `verbose`, it names the key or channel.
     pub fn message(&self, user: &User, command: &Command, args: Args<'_>, verbose: bool) -> String {
         let user = String::from_utf8_lossy(user.name());
         let of = |what: &str, article: &str| {
@@ -73,10 +73,10 @@ impl AclDenied {
 }
 
 impl User {
-    /// Whether this request may be made.
+    /// Checks that the user may run this request.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason for the denial.
     pub fn check(&self, command: &Command, args: Args<'_>) -> Result<(), AclDenied> {
         self.check_at(State::PARSED_KEYS, command, args)
     }
@@ -92,7 +92,8 @@ impl User {
         self.check_selectors(level, command, args, |_| true)
     }
 
-    /// Whether this request may be made by one who may read every key, as it reads some that its arguments do not tell.
+    /// Whether the user may run this request and read every key. Needed by commands that read keys not named in their
+    /// arguments.
     pub(crate) fn may_read_all(&self, level: u32, command: &Command, args: Args<'_>) -> bool {
         let reads_all = |selector: &Selector| {
             let reading = Access { read: true, write: false };
@@ -104,12 +105,12 @@ impl User {
         self.check_selectors(level, command, args, reads_all).is_ok()
     }
 
-    /// Whether it may listen to a channel, or to all that match a pattern.
+    /// Whether the user may subscribe to this channel or pattern.
     pub fn may_listen(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.permits_channel(name, is_pattern))
     }
 
-    /// Whether it may listen to whatever `other` may.
+    /// Whether the user has every channel permission that `other` has.
     pub fn listens_to_all_of(&self, other: &User) -> bool {
         if self.selectors.iter().any(|selector| selector.all_channels) {
             return true;
@@ -146,7 +147,7 @@ impl User {
 }
 
 impl Selector {
-    /// `keys` are looked for once, whatever the number of selectors.
+    /// `keys` caches the key positions across selectors.
     fn check(
         &self,
         level: u32,
@@ -183,7 +184,7 @@ impl Selector {
         self.all_keys || patterns.any(|known| glob::matches(&known.pattern, key))
     }
 
-    /// A pattern to listen to has to be permitted as it stands.
+    /// A subscription pattern must equal a permitted pattern literally.
     fn permits_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         let fits = |known: &Vec<u8>| if is_pattern { known == name } else { glob::matches(known, name) };
         self.all_channels || self.channels.iter().any(fits)
@@ -202,17 +203,17 @@ fn has_keys(command: &Command) -> bool {
     !command.keys.is_empty() || command.own_key.is_some()
 }
 
-/// What it takes to do with a key what a key specification says.
+/// Returns the access that a key specification's flags require.
 fn required_access(flags: KeyFlags) -> Access {
     let changes = [KeyFlag::Insert, KeyFlag::Delete, KeyFlag::Update];
     Access { read: flags.has(KeyFlag::Access), write: changes.into_iter().any(|flag| flags.has(flag)) }
 }
 
-/// The arguments, from one up to another, that are channels to send or listen to, and whether they are patterns.
+/// Returns the start and end index of the channel arguments, and whether they are patterns.
 fn channel_args(command: &Command, args: Args<'_>) -> (usize, usize, bool) {
     match command.route {
         Route::Session(SessionCommand::Subscribe(kind)) => (1, args.len(), kind == SubscriptionKind::Pattern),
-        // What is replicated of messages is their sending.
+        // The only replicated Pub/Sub commands are those that publish.
         _ if command.flags.has(Flag::Pubsub) && command.flags.has(Flag::MayReplicate) => {
             (1, args.len().min(2), false)
         }

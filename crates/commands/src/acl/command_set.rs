@@ -1,21 +1,20 @@
-//! Which commands are permitted: a bit for each row of the table, subcommands included.
+//! A bitmap of commands, with one bit per command and subcommand.
 //!
-//! Leaves to others: what rules make of it (`selector`). Invariant: places are this program's own; what is stored or
-//! sent are rules, never bits.
+//! Command ids are specific to this binary, so only rules are stored or transmitted, never bits.
 
 use std::sync::LazyLock;
 
 use crate::Command;
 use crate::table::commands;
 
-/// Words of bits; room for twice the commands that there are.
+/// The bitmap's size in 64-bit words: enough for twice the present number of commands.
 const WORDS: usize = 16;
 
 /// A set of commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CommandSet([u64; WORDS]);
 
-/// The rows by address, and the place of each.
+/// The address and id of each command, sorted by address.
 static COMMAND_IDS: LazyLock<Vec<(usize, usize)>> = LazyLock::new(|| {
     let mut ids: Vec<(usize, usize)> = all_commands().map(address).zip(0..).collect();
     ids.sort_unstable();
@@ -28,7 +27,7 @@ pub(super) fn all_commands() -> impl Iterator<Item = &'static Command> {
     commands().flat_map(|command| std::iter::once(command).chain(command.subcommands))
 }
 
-/// The place of a row; nothing of a copy of one.
+/// Returns the id of a command in the table, or `None` for a copy of one.
 pub(super) fn command_id(command: &Command) -> Option<usize> {
     let at = COMMAND_IDS.binary_search_by_key(&address(command), |(address, _)| *address).ok()?;
     Some(COMMAND_IDS[at].1)
@@ -46,7 +45,7 @@ impl CommandSet {
         self.0[id / 64] & 1 << (id % 64) != 0
     }
 
-    /// Adds a command with its subcommands, or takes it out.
+    /// Adds or removes a command and its subcommands.
     pub(super) fn set(&mut self, command: &'static Command, permitted: bool) {
         for row in std::iter::once(command).chain(command.subcommands) {
             let id = command_id(row).expect("the command is in the command table");

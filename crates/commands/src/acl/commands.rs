@@ -1,7 +1,6 @@
 //! `ACL SETUSER DELUSER GETUSER LIST USERS DRYRUN LOAD SAVE`.
 //!
-//! For: replies. Leaves to others: rules (`users`), what a node does when users change, `ACL WHOAMI`, `LOG`, `CAT` and
-//! `GENPASS`, which are the node's. Invariant: a refused change changes nothing.
+//! A rejected change has no effect. The node implements `ACL WHOAMI`, `LOG`, `CAT` and `GENPASS`.
 
 use quorate_resp::Reply;
 
@@ -25,10 +24,10 @@ pub(crate) fn setuser(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     Ok(())
 }
 
-/// Refuses rules that name a command which an older node of the cluster does not know: it would refuse them, and have other
-/// users from then on.
+/// Rejects rules that name a command above the cluster's feature level. An older node would reject them, and its users
+/// would diverge.
 fn check_rules_feature_level(write: &Write<'_>, rules: &[&[u8]]) -> Result<(), Error> {
-    // Between parentheses there are several.
+    // A selector holds several rules in one argument.
     for rule in rules.iter().flat_map(|rule| rule.split(|byte| b"( )".contains(byte))) {
         let Some((b'+' | b'-', name)) = rule.split_first() else { continue };
         let name = name.split(|byte| *byte == b'|').next().unwrap_or_default();
@@ -109,13 +108,13 @@ pub(crate) fn dryrun(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     Ok(())
 }
 
-/// `ACL SAVE`: whatever was acknowledged is on the disks of a majority already.
+/// `ACL SAVE`: a no-op, because every acknowledged change is already durable on a majority.
 pub(crate) fn save(_: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     reply.ok();
     Ok(())
 }
 
-/// `ACL LOAD`: there is no file that could say anything else than the replicated users.
+/// `ACL LOAD`: always fails, because users are replicated and there is no ACL file.
 pub(crate) fn load(_: &Read<'_>, _: Args<'_>, _: &mut Reply) -> Result<(), Error> {
     Err(Error::text(NO_FILE))
 }

@@ -113,9 +113,9 @@ mod tests {
 
         #[test]
         fn hashing_changes_neither_the_user_nor_the_reply(rules in prop::collection::vec(prop::sample::select(RULES.to_vec()), 0..5)) {
-            let setuser = lookup(b"acl").and_then(|acl| acl.subcommand(b"setuser")).expect("it has a row");
+            let setuser = lookup(b"acl").and_then(|acl| acl.subcommand(b"setuser")).expect("the command exists");
             let typed = Request::from_args([vec!["ACL", "SETUSER", "u"], rules].concat());
-            let hashed = setuser.with_hashed_passwords(&typed).expect("its row says so");
+            let hashed = setuser.with_hashed_passwords(&typed).expect("the command takes ACL rules");
             prop_assert!(hashed.args().all(|arg| !String::from_utf8_lossy(arg).contains("secret")));
             let ((expected_users, expected), (users, mut reply)) = (apply(&typed), apply(&hashed));
             setuser.restore_passwords(&typed, &mut reply, 0);

@@ -1,13 +1,10 @@
-//! Users: who may run which commands, on which keys and channels.
+//! Access control lists: users and their permissions for commands, keys and channels.
 //!
-//! For: the rules of `ACL SETUSER`, what follows from them for a request, and `ACL` on the replicated state. Leaves to
-//! others: who is connected as whom, checking requests before they run, the log of what was denied (the node).
-//! See `docs/decisions/0017-users-are-part-of-the-state.md`.
+//! Users are part of the replicated state (`docs/decisions/0017-users-are-part-of-the-state.md`). The apply task
+//! changes them and checks the commands that scripts call. The node authenticates connections, checks each request of a
+//! restricted user, and keeps the `ACL LOG`.
 //!
-//! Invariants: users are a function of the log; a user that may do everything is known at a glance
-//! ([`User::is_unrestricted`]); no password is kept, only its SHA-256, which `Debug` does not show.
-//! Called by: the apply task, for what changes users and for scripts; connection tasks, for each request of a user with
-//! limits.
+//! [`User::is_unrestricted`] takes constant time. Only the SHA-256 of a password is stored, and `Debug` hides it.
 
 mod check;
 mod command_set;

@@ -1,6 +1,4 @@
-//! Passwords, of which only the SHA-256 is kept.
-//!
-//! Invariants: comparing takes the same time wherever the first difference is; `Debug` shows nothing.
+//! Password hashes (SHA-256). Comparison takes constant time, and `Debug` hides the value.
 
 use std::fmt;
 
@@ -11,12 +9,12 @@ use sha2::{Digest, Sha256};
 pub struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
-    /// That of a password.
+    /// Hashes a password.
     pub fn of(password: &[u8]) -> PasswordHash {
         PasswordHash(Sha256::digest(password).into())
     }
 
-    /// The hash that these 64 hexadecimal digits in lower case say.
+    /// Parses 64 lower-case hexadecimal digits.
     pub fn from_hex(digits: &[u8]) -> Option<PasswordHash> {
         let mut hash = [0; 32];
         let (pairs, rest) = digits.as_chunks::<2>();
@@ -29,7 +27,7 @@ impl PasswordHash {
         Some(PasswordHash(hash))
     }
 
-    /// Its 64 hexadecimal digits.
+    /// Formats the hash as 64 hexadecimal digits.
     pub fn to_hex(self) -> String {
         self.0.iter().map(|byte| format!("{byte:02x}")).collect()
     }

@@ -1,6 +1,6 @@
-//! Why a rule of `ACL SETUSER` is refused, and how rules that belong together are found.
+//! Parsing helpers and errors for the rules of `ACL SETUSER`.
 
-/// Why a rule is refused, in Redis' words.
+/// An invalid rule, with Redis' message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RuleError {
     #[error("Unknown command or category name in ACL")]
@@ -27,15 +27,15 @@ pub(super) enum RuleError {
     FirstArgOfSubcommand,
 }
 
-/// True if C's `isspace` or a NUL is in it.
+/// Whether the text contains a NUL or a byte that C's `isspace` accepts.
 pub(super) fn has_spaces(text: &[u8]) -> bool {
     text.iter().any(|byte| matches!(byte, b' ' | b'\t'..=b'\r' | 0))
 }
 
-/// Rules, those of a selector in one piece: a parenthesis that is opened by one argument may be closed by a later one.
+/// Joins the arguments of a parenthesised selector into one rule.
 ///
 /// # Errors
-/// One is never closed: the argument that opens it.
+/// The argument with an unmatched opening parenthesis.
 pub(super) fn merge_selector_args<'a>(args: &[&'a [u8]]) -> Result<Vec<Vec<u8>>, &'a [u8]> {
     let mut rules = Vec::with_capacity(args.len());
     let mut open: Option<(Vec<u8>, &'a [u8])> = None;

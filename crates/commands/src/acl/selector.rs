@@ -1,8 +1,7 @@
-//! One set of permissions: commands, keys and channels. A user has one, and as many more as it is given.
+//! An ACL selector: one set of command, key and channel permissions.
 //!
-//! Leaves to others: what is checked of a request (`check`). Invariants: what [`Selector::describe`] says, read as rules,
-//! gives the same selector, whatever `acl-pubsub-default` is; rules of commands are kept in the order in which they
-//! were given, without those that later ones make void, as Redis 7.2 keeps them.
+//! Parsing the output of [`Selector::describe`] yields the same selector, whatever `acl-pubsub-default` is. As in Redis
+//! 7.2, command rules keep their order, and a rule is dropped when a later one supersedes it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use super::rule::{RuleError, has_spaces};
 use crate::table::lookup;
 use crate::{Category, Command};
 
-/// What may be done with keys.
+/// Read and write permission for keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Access {
     pub(super) read: bool,
@@ -21,13 +20,13 @@ pub(super) struct Access {
 impl Access {
     pub(super) const ALL: Access = Access { read: true, write: true };
 
-    /// Whether this is all that `needed` is.
+    /// Whether this grants everything in `needed`.
     pub(super) fn covers(self, needed: Access) -> bool {
         (self.read || !needed.read) && (self.write || !needed.write)
     }
 }
 
-/// Keys that may be accessed.
+/// A key pattern and the access that it grants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyPattern {
     pub(super) access: Access,
@@ -37,23 +36,23 @@ pub(super) struct KeyPattern {
 /// A set of permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Selector {
-    /// All commands, with nothing taken out again.
+    /// Every command is allowed.
     pub(super) all_commands: bool,
     pub(super) all_keys: bool,
     pub(super) all_channels: bool,
-    /// It began with all commands, so that later versions of the program add theirs.
+    /// The rules start with `+@all`, so commands added by later versions are allowed too.
     allows_future_commands: bool,
     commands: CommandSet,
-    /// First arguments that are permitted of commands that are not, in lower case, by the command's place.
+    /// The allowed first arguments of otherwise denied commands, in lower case, by command id.
     first_args: BTreeMap<usize, Vec<String>>,
-    /// The rules that led here, after `+@all` or `-@all`.
+    /// The command rules that follow `+@all` or `-@all`.
     rules: Vec<String>,
     pub(super) patterns: Vec<KeyPattern>,
     pub(super) channels: Vec<Vec<u8>>,
 }
 
 impl Selector {
-    /// Nothing is permitted, but for all channels where that is the default.
+    /// Creates a selector that allows nothing, except all channels if `all_channels`.
     pub(super) fn new(all_channels: bool) -> Selector {
         Selector {
             all_commands: false,
@@ -68,7 +67,7 @@ impl Selector {
         }
     }
 
-    /// The selector of rules between parentheses, which are given without these.
+    /// Parses the rules of a selector, without the enclosing parentheses.
     pub(super) fn parse(rules: &[u8], all_channels: bool) -> Result<Selector, RuleError> {
         let mut selector = Selector::new(all_channels);
         for rule in rules.split(u8::is_ascii_whitespace).filter(|rule| !rule.is_empty()) {
@@ -77,7 +76,7 @@ impl Selector {
         Ok(selector)
     }
 
-    /// Follows one rule.
+    /// Applies one rule.
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
@@ -101,7 +100,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether a command is permitted, given its arguments.
+    /// Whether the command is allowed with this first argument.
     pub(super) fn permits(&self, command: &Command, first_arg: Option<&[u8]>) -> bool {
         let Some(id) = command_set::command_id(command) else { return false };
         if self.commands.has(id) {
@@ -112,7 +111,7 @@ impl Selector {
         self.first_args.get(&id).is_some_and(|known| known.iter().any(is_first))
     }
 
-    /// Everything, as rules.
+    /// Formats the selector as rules.
     pub(super) fn describe(&self) -> Vec<u8> {
         let mut text = Vec::new();
         if !self.keys().is_empty() {
@@ -130,13 +129,13 @@ impl Selector {
         text
     }
 
-    /// The rules of commands.
+    /// Formats the command rules.
     pub(super) fn command_rules(&self) -> String {
         let first = if self.allows_future_commands { "+@all" } else { "-@all" };
         std::iter::once(first).chain(self.rules.iter().map(String::as_str)).collect::<Vec<_>>().join(" ")
     }
 
-    /// The rules of keys.
+    /// Formats the key rules.
     pub(super) fn keys(&self) -> Vec<u8> {
         if self.all_keys {
             return b"~*".to_vec();
@@ -152,7 +151,7 @@ impl Selector {
         rules.collect::<Vec<_>>().join(&b' ')
     }
 
-    /// The rules of channels.
+    /// Formats the channel rules.
     pub(super) fn channels(&self) -> Vec<u8> {
         if self.all_channels {
             return b"&*".to_vec();
@@ -198,7 +197,7 @@ impl Selector {
         known.access.read |= access.read;
         known.access.write |= access.write;
         if known.access == Access::ALL && pattern == b"*" {
-            // It is described as `~*`, which is all keys and stands alone.
+            // This is described as `~*`, which parses as `allkeys` and excludes other patterns.
             self.set_all_keys(true);
         }
         Ok(())
@@ -267,7 +266,7 @@ impl Selector {
             .remove(&command_set::command_id(command).expect("the command is in the command table"));
     }
 
-    /// Notes a rule, and forgets those that it makes void: of the same name, and of its subcommands.
+    /// Records a command rule and drops earlier rules for the same name or its subcommands.
     fn record_rule(&mut self, name: &str, permitted: bool) {
         self.rules.retain(|known| {
             let rest = known[1..].strip_prefix(name);
@@ -277,7 +276,7 @@ impl Selector {
     }
 }
 
-/// The command of a name such as `get` or `config|get`.
+/// Looks up a name such as `get` or `config|get`.
 fn find(name: &[u8]) -> Option<&'static Command> {
     match name.iter().position(|byte| *byte == b'|') {
         Some(bar) => lookup(&name[..bar])?.subcommand(&name[bar + 1..]),
@@ -285,7 +284,7 @@ fn find(name: &[u8]) -> Option<&'static Command> {
     }
 }
 
-/// What stands between `%` and `~`, and the pattern behind.
+/// Parses the permissions between `%` and `~`, and returns them with the pattern that follows.
 fn parse_key_permissions(rule: &[u8]) -> Option<(Access, &[u8])> {
     let mut access = Access::default();
     for (at, letter) in rule.iter().enumerate() {
@@ -299,6 +298,6 @@ fn parse_key_permissions(rule: &[u8]) -> Option<(Access, &[u8])> {
             return None;
         }
     }
-    // Without a `~`, Redis takes it for a pattern that fits no key.
+    // Without a `~`, Redis accepts the rule with an empty pattern.
     (access != Access::default()).then_some((access, &[]))
 }

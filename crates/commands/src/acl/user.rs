@@ -1,7 +1,6 @@
-//! One user: switched on or off, with passwords, and with permissions in one selector or more.
+//! An ACL user: flags, password hashes and selectors.
 //!
-//! Leaves to others: permissions (`selector`), checking a request (`check`), all users together (`users`).
-//! Invariants: the first selector is the user's own; [`User::is_unrestricted`] says what the selectors say.
+//! The first selector is the root selector. [`User::is_unrestricted`] is cached from it.
 
 use bytes::Bytes;
 
@@ -13,7 +12,7 @@ use super::selector::Selector;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     name: Bytes,
-    /// Where in the log it was made: a user who comes after one of the same name is another.
+    /// The log position at which the user was created. It distinguishes a re-created user of the same name.
     created_at: u64,
     pub(super) enabled: bool,
     pub(super) nopass: bool,
@@ -24,7 +23,7 @@ pub struct User {
 }
 
 impl User {
-    /// A user that may do nothing, as `ACL SETUSER` begins with.
+    /// Creates a user without permissions, as `ACL SETUSER` does before it applies rules.
     pub(super) fn new(name: Bytes, created_at: u64, all_channels: bool) -> User {
         User {
             name,
@@ -38,12 +37,12 @@ impl User {
         }
     }
 
-    /// A user that is not there any more: it may do nothing.
+    /// Returns a stand-in for a deleted user, without permissions.
     pub fn gone(name: &[u8]) -> User {
         User::new(Bytes::copy_from_slice(name), 0, false)
     }
 
-    /// The user that [`User::rules`] of one describe.
+    /// Rebuilds a user from the output of [`User::rules`].
     pub(super) fn restore<'a>(
         name: &[u8],
         created_at: u64,
@@ -56,7 +55,7 @@ impl User {
         Ok(user)
     }
 
-    /// The default user of an empty cluster, who may do everything without a password.
+    /// Returns the default user of a new cluster: all permissions and no password.
     pub(super) fn default_user() -> User {
         let mut user = User::new(Bytes::from_static(super::DEFAULT_USER), 0, true);
         for rule in ["+@all", "~*", "&*", "on", "nopass"] {
@@ -65,33 +64,33 @@ impl User {
         user
     }
 
-    /// Its name.
+    /// Returns the user's name.
     pub fn name(&self) -> &Bytes {
         &self.name
     }
 
-    /// Where in the log it was made.
+    /// Returns the log position at which the user was created.
     pub fn born(&self) -> u64 {
         self.created_at
     }
 
-    /// Whether it may authenticate.
+    /// Whether the user may authenticate.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Whether any password is taken for it.
+    /// Whether any password is accepted (`nopass`).
     pub fn needs_no_password(&self) -> bool {
         self.nopass
     }
 
-    /// Whether every request may run, so that none has to be looked at.
+    /// Whether the user may run every request, so that checks can be skipped.
     #[inline]
     pub fn is_unrestricted(&self) -> bool {
         self.unrestricted
     }
 
-    /// Whether it may authenticate with this password.
+    /// Whether the user is enabled and accepts this password.
     pub fn admits(&self, password: &[u8]) -> bool {
         if !self.enabled || self.nopass {
             return self.enabled;
@@ -100,7 +99,7 @@ impl User {
         self.passwords.iter().fold(false, |found, known| found | (*known == given))
     }
 
-    /// Follows one rule.
+    /// Applies one rule.
     pub(super) fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         let is = |word: &str| rule.eq_ignore_ascii_case(word.as_bytes());
         match rule {
@@ -132,12 +131,12 @@ impl User {
         Ok(())
     }
 
-    /// Everything as rules, as `ACL LIST` shows them behind the name.
+    /// Formats the user as `ACL LIST` does, without the name.
     pub fn describe(&self) -> Vec<u8> {
         self.rules().join(&b' ')
     }
 
-    /// Everything as rules, one by one.
+    /// Returns the rules that describe the user.
     pub(crate) fn rules(&self) -> Vec<Vec<u8>> {
         let mut rules: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         rules.extend(self.passwords.iter().map(|password| format!("#{}", password.to_hex()).into_bytes()));
@@ -148,7 +147,7 @@ impl User {
         rules
     }
 
-    /// Its switches, in the order in which Redis lists them.
+    /// Returns the flags in Redis' order.
     pub(super) fn flags(&self) -> Vec<&'static str> {
         let sanitize = if self.skips_sanitizing { "skip-sanitize-payload" } else { "sanitize-payload" };
         let mut flags = vec![if self.enabled { "on" } else { "off" }];

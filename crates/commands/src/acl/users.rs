@@ -1,10 +1,8 @@
-//! All users of the cluster.
+//! The cluster's ACL users.
 //!
-//! For: finding them, and changing them whole or not at all. Leaves to others: what a user may do (`user`, `check`), the
-//! replies of `ACL` (`commands`), their bytes in a snapshot (`state::format`).
-//! Invariants: the default user is always there; a clone is cheap and keeps its users; a user is what its own rules make
-//! of a new one, so that a snapshot brings back the very same; users that are bounded by [`RULES_BYTES_MAX`] and
-//! [`USERS_MAX`] fit a snapshot's blocks.
+//! The default user always exists, changes are atomic, and a clone is a cheap snapshot. Every user equals the result of
+//! applying its own rules to a new user, so a snapshot restores it exactly. [`RULES_BYTES_MAX`] and [`USERS_MAX`] make
+//! users fit a snapshot's blocks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -15,14 +13,13 @@ use super::rule::{has_spaces, merge_selector_args};
 use super::user::User;
 use crate::Error;
 
-/// The user that connections begin with.
+/// The name of the user that new connections start as.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// Most bytes of a user's name and rules, as they are described.
+/// The maximum size of a user's name and rules.
 pub(crate) const RULES_BYTES_MAX: usize = 48 * 1024;
-/// Most rules of a user, a selector between parentheses being one.
+/// The maximum number of rules per user. A selector counts as one.
 pub(crate) const RULES_MAX: usize = 4096;
-/// Most users.
 const USERS_MAX: usize = 10_000;
 
 /// All users, by name.
@@ -43,38 +40,38 @@ impl Default for Users {
 }
 
 impl Users {
-    /// The user of that name.
+    /// Looks up a user by name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.by_name.get(name)
     }
 
-    /// The user that connections begin with.
+    /// Returns the user that new connections start as.
     pub fn default_user(&self) -> &Arc<User> {
         self.get(DEFAULT_USER).expect("the default user is never removed")
     }
 
-    /// All users, by name.
+    /// Iterates over the users in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<User>> {
         self.by_name.values()
     }
 
-    /// How many there are.
+    /// Returns the number of users.
     #[expect(clippy::len_without_is_empty, reason = "there is always the default user")]
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// The user that this name and password are of.
+    /// Returns the user if the credentials are valid.
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
         self.get(name).filter(|user| user.admits(password))
     }
 
-    /// Whether these are the very users that `other` has: true is certain, false is not.
+    /// Pointer comparison: `true` implies equality, but `false` does not imply a difference.
     pub fn is_same(&self, other: &Users) -> bool {
         Arc::ptr_eq(&self.by_name, &other.by_name)
     }
 
-    /// Makes a user or changes one by rules, all of them or none; `now` is where in the log.
+    /// Creates or changes a user. Applies all rules or none. `log_position` dates a new user.
     pub(crate) fn set(
         &mut self,
         name: &[u8],
@@ -114,7 +111,7 @@ impl Users {
                  bytes. Use fewer or shorter rules"
             )));
         }
-        // What a snapshot would bring back, so that nodes that began from one have the same user, or none has it.
+        // Rebuild the user from its rules, so that nodes restored from a snapshot have an identical one.
         let user = User::restore(name, user.born(), rules.iter().map(Vec::as_slice));
         self.insert(
             user.map_err(|error| {
@@ -124,7 +121,7 @@ impl Users {
         Ok(())
     }
 
-    /// Gives the default user this password and no other; an empty one: none.
+    /// Replaces the default user's passwords. An empty password means `nopass`.
     pub(crate) fn set_default_password(&mut self, password: &[u8]) {
         let mut user = User::clone(self.default_user());
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
@@ -134,14 +131,13 @@ impl Users {
         self.insert(user);
     }
 
-    /// Removes a user; false if there is none of that name.
+    /// Removes a user, and returns whether it existed.
     pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         assert_ne!(name, DEFAULT_USER, "the default user cannot be removed");
         self.get(name).is_some() && Arc::make_mut(&mut self.by_name).remove(name).is_some()
     }
 
-    /// Puts in a user as a snapshot has it: where in the log it was made, and its rules, which must be those of
-    /// [`User::rules`].
+    /// Inserts a user from a snapshot. `rules` must be the output of [`User::rules`].
     pub(crate) fn restore<'a>(
         &mut self,
         name: &[u8],
@@ -149,7 +145,7 @@ impl Users {
         rules: impl IntoIterator<Item = &'a [u8]>,
     ) -> Result<(), Error> {
         let user = User::restore(name, created_at, rules).map_err(|error| {
-            // A rule may hold what tells of a password.
+            // Do not quote the rule: it may contain a password hash.
             Error::text(format!("ERR Error in the rules of user '{}': {error}", name.escape_ascii()))
         })?;
         self.insert(user);
@@ -211,13 +207,13 @@ mod tests {
             let rules: Vec<&[u8]> = rules.split(' ').map(str::as_bytes).collect();
             users.set(b"u", &rules, 1, false).expect(&expected);
             assert_eq!(described(&users, "u"), expected);
-            // Where all channels are the default, a description says all the same.
+            // The description is enough to restore the user.
             let mut restored = Users::default();
             let rules = users.get(b"u").expect("it was just made").rules();
             restored.restore(b"u", 1, rules.iter().map(Vec::as_slice)).expect("its own rules");
             assert_eq!(restored, users, "{expected}");
         }
-        // Read as one text, it would be other rules.
+        // Joined into one string, these rules would parse differently.
         let mut users = Users::default();
         users.set(b"u", &[b"(~a) ~b)"], 1, false).expect("a pattern may hold a parenthesis");
         let rules = users.get(b"u").expect("it was just made").rules();
@@ -294,7 +290,7 @@ mod tests {
         assert!(users.remove(b"u") && !users.remove(b"u"));
     }
 
-    /// One rule, of all kinds and of few names, so that they meet.
+    /// Generates a rule of any kind, from few names so that rules interact.
     fn rule() -> impl Strategy<Value = String> {
         let word = prop::sample::select(vec![
             "on",
@@ -350,7 +346,7 @@ mod tests {
     }
 
     proptest! {
-        /// Each change is one of several rules; those that are refused change nothing and do not matter.
+        /// Each change has several rules. Rejected changes have no effect and are ignored.
         #[test]
         fn users_survive_a_snapshot_round_trip(
             changes in prop::collection::vec((prop::collection::vec(rule(), 1..4), any::<bool>()), 1..12),

@@ -37,7 +37,7 @@ impl Operation {
         ("ONE", Operation::One),
     ];
 
-    /// Whether the first string is something else than the others.
+    /// Whether the first source has a different role from the rest.
     fn is_asymmetric(self) -> bool {
         matches!(self, Operation::Diff | Operation::Diff1 | Operation::AndOr)
     }
@@ -45,7 +45,7 @@ impl Operation {
 
 /// `BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]`
 ///
-/// Shorter strings end in zeros; a result without bytes removes the destination.
+/// Shorter strings are padded with zeros. An empty result deletes the destination.
 pub(crate) fn bitop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let named = Operation::ALL.into_iter().find(|(name, _)| args.is(1, name));
     let (name, operation) = named.ok_or(Error::Syntax)?;
@@ -82,17 +82,17 @@ pub(crate) fn bitop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// Each of these strings once, and how often it is there.
+/// Returns each distinct string and its number of occurrences.
 fn distinct<'a>(
     sources: impl Iterator<Item = &'a StringValue>,
 ) -> impl Iterator<Item = (&'a StringValue, usize)> {
     let mut times: BTreeMap<usize, (&StringValue, usize)> = BTreeMap::new();
-    // Where a string lies tells whether it is the same; the order makes no difference.
+    // Addresses identify the strings. Their order does not affect the result.
     sources.for_each(|string| times.entry(std::ptr::from_ref(string).addr()).or_insert((string, 0)).1 += 1);
     times.into_values()
 }
 
-/// The strings that make a difference, in their order: to one that comes again, AND and OR are blind, and XOR takes it back.
+/// Removes repeated sources, keeping the order: AND and OR ignore a repetition, and XOR cancels it.
 fn deduplicate_sources<'a>(
     operation: Operation,
     sources: &[Option<&'a StringValue>],
@@ -112,12 +112,12 @@ fn len_max(sources: &[Option<&StringValue>]) -> usize {
     sources.iter().map(|source| source.map_or(0, StringValue::len)).max().unwrap_or(0)
 }
 
-/// The first string and all others together.
+/// Combines the first source with the OR of the others.
 fn combine_with_first(operation: Operation, sources: &[Option<&StringValue>]) -> Vec<u8> {
     let mut result = combine(Operation::Or, &sources[1..]);
     result.resize(len_max(sources), 0);
     let first = sources[0].map(StringValue::bytes).unwrap_or_default();
-    // What ends before the others ends in zeros.
+    // Pad the first source with zeros.
     let first = first.iter().copied().chain(std::iter::repeat(0));
     for (others, first) in result.iter_mut().zip(first) {
         *others = match operation {
@@ -129,7 +129,7 @@ fn combine_with_first(operation: Operation, sources: &[Option<&StringValue>]) ->
     result
 }
 
-/// The bits that one of the strings has, and no other.
+/// Returns the bits that are set in exactly one source.
 fn combine_exactly_one(sources: &[Option<&StringValue>]) -> Vec<u8> {
     let mut result = vec![0; len_max(sources)];
     let mut more = result.clone();

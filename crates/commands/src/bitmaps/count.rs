@@ -1,4 +1,4 @@
-//! Counting and finding bits.
+//! `BITCOUNT` and `BITPOS`.
 
 use quorate_keyspace::StringValue;
 use quorate_resp::Reply;
@@ -6,7 +6,7 @@ use quorate_resp::Reply;
 use crate::context::check_option_level;
 use crate::{Args, Error, Read};
 
-/// What positions count.
+/// The unit of range positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Bytes,
@@ -26,7 +26,7 @@ impl Unit {
         if self == Unit::Bits { 8 * bytes as i64 } else { bytes as i64 }
     }
 
-    /// The bits of a range of units, both ends included.
+    /// Converts an inclusive range of units to an inclusive range of bits.
     fn bits(self, (first, last): (i64, i64)) -> (u64, u64) {
         match self {
             Unit::Bits => (first as u64, last as u64),
@@ -35,7 +35,7 @@ impl Unit {
     }
 }
 
-/// Where a range lies in `total` units; nothing if it is empty. Negative positions count from the end.
+/// Clamps a range to `total` units. Negative positions count from the end. Returns `None` if it is empty.
 fn range(start: i64, end: i64, total: i64) -> Option<(i64, i64)> {
     let from_end = |position: i64| if position < 0 { (total + position).max(0) } else { position };
     let (start, end) = (from_end(start), from_end(end).min(total - 1));
@@ -54,7 +54,7 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
         _ => return Err(Error::Syntax),
     };
     let bits = match read.string(&args[1])? {
-        // Both from the end and the wrong way round stays empty, even where both are cut to the start.
+        // A reversed range of negative positions is empty, even if both clamp to the start.
         Some(string) if !(start < 0 && end < 0 && start > end) => string.with_bytes(|bytes| {
             let Some(range) = range(start, end, unit.count(bytes.len())) else { return 0 };
             let (first, last) = unit.bits(range);
@@ -67,7 +67,7 @@ pub(crate) fn bitcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
     Ok(())
 }
 
-/// How many bits are set from `first` to `last`, both included and both in range.
+/// Counts the set bits in `first..=last`, which must be in bounds.
 fn count_ones(bytes: &[u8], (first, last): (u64, u64)) -> u64 {
     let (low, high) = ((first / 8) as usize, (last / 8) as usize);
     let (words, rest) = bytes[low..=high].as_chunks();
@@ -78,12 +78,12 @@ fn count_ones(bytes: &[u8], (first, last): (u64, u64)) -> u64 {
     all - u64::from(before) - u64::from(after)
 }
 
-/// The bits of its byte that come at or after this one.
+/// Masks the bits of a byte from this one on.
 fn mask_from(bit: u64) -> u8 {
     0xff >> (bit % 8)
 }
 
-/// The bits of its byte that come at or before this one.
+/// Masks the bits of a byte up to and including this one.
 fn mask_through(bit: u64) -> u8 {
     0xff << (7 - bit % 8)
 }
@@ -108,7 +108,7 @@ pub(crate) fn bitpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     };
     let string = read.string(&args[1])?;
     let found = match string {
-        // Endless zeros.
+        // A missing key is an infinite string of zeros.
         None => (!wanted).then_some(0),
         Some(string) => string.with_bytes(|bytes| {
             let range = range(start, end, unit.count(bytes.len()))?;
@@ -125,7 +125,7 @@ pub(crate) fn bitpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
     Ok(())
 }
 
-/// The first bit of this kind from `first` to `last`, both included and both in range.
+/// Finds the first bit equal to `wanted` in `first..=last`, which must be in bounds.
 fn find_bit(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64> {
     let (low, high) = ((first / 8) as usize, (last / 8) as usize);
     let of = |byte: u8| if wanted { byte } else { !byte };
@@ -143,7 +143,7 @@ fn find_bit(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64
             return Some(8 * at as u64 + u64::from(byte.leading_zeros()));
         }
         at += 1;
-        // What is not at the ends is passed in words.
+        // Skip the interior a word at a time.
         while let Some(word) = bytes[at..high.max(at)].first_chunk::<8>() {
             if *word != [skipped; 8] {
                 break;
@@ -158,7 +158,7 @@ fn find_bit(bytes: &[u8], wanted: bool, (first, last): (u64, u64)) -> Option<u64
 mod tests {
     use super::*;
 
-    /// Both against one bit at a time.
+    /// Compares both functions with a bit-by-bit reference.
     #[test]
     fn count_and_find_match_a_naive_scan() {
         let mut rng = quorate_keyspace::Rng::from_u64(3);

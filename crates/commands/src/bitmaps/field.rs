@@ -1,6 +1,6 @@
-//! Integers of any width in a string: `BITFIELD`.
+//! `BITFIELD` and `BITFIELD_RO`: integers of arbitrary width in a string.
 //!
-//! The steps of a request work on the changed bytes alone, beside the string, which is changed once at the end.
+//! A request's operations write to an overlay of changed bytes, which is applied to the string once at the end.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::field_offset;
 use crate::args::parse_integer;
 use crate::{Args, Error, EventClass, KeyFlag, KeyFlags, Read, State, Write};
 
-/// What happens to a number that does not fit.
+/// The overflow policy.
 #[derive(Debug, Clone, Copy)]
 enum Overflow {
     Wrap,
@@ -19,7 +19,7 @@ enum Overflow {
     Fail,
 }
 
-/// An integer's type.
+/// An integer type such as `i16` or `u8`.
 #[derive(Debug, Clone, Copy)]
 struct FieldType {
     signed: bool,
@@ -81,7 +81,7 @@ pub(crate) fn bitfield_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// What a `BITFIELD` does with its key: it may only read it.
+/// Returns the key flags of a `BITFIELD` request, which is read-only if it has only `GET`s.
 pub(crate) fn key_flags(args: Args<'_>) -> KeyFlags {
     let mut i = 2;
     while i < args.len() {
@@ -137,24 +137,24 @@ fn parse_ops(state: &State, args: Args<'_>) -> Result<Vec<FieldOp>, Error> {
     Ok(steps)
 }
 
-/// What the steps leave behind.
+/// The result of a request's operations.
 struct Outcome {
     /// The string's length.
     len: usize,
     /// The bytes that were written.
     bytes: BTreeMap<usize, u8>,
-    /// Whether anything was written that is not as it was.
+    /// Whether a write changed the string.
     changed: bool,
 }
 
-/// The length that the steps which write need; `None` if all only read.
+/// Returns the length that the writes need, or `None` if there are none.
 fn written_end(steps: &[FieldOp]) -> Option<usize> {
     let writes = steps.iter().filter(|step| !matches!(step.action, Action::Get));
     writes.map(|step| (step.offset + u64::from(step.kind.width)).div_ceil(8) as usize).max()
 }
 
 fn run(steps: &[FieldOp], bytes: &[u8], reply: &mut Reply) -> Outcome {
-    // Redis makes room for every write of the request before the first of them.
+    // Redis grows the string for all writes before it runs the first.
     let len = written_end(steps).unwrap_or(0).max(bytes.len());
     let mut overlay = Overlay { base: bytes, changes: BTreeMap::new() };
     let mut changed = false;
@@ -184,7 +184,7 @@ fn run(steps: &[FieldOp], bytes: &[u8], reply: &mut Reply) -> Outcome {
     Outcome { len, bytes: overlay.changes, changed }
 }
 
-/// Bytes with changes that are not yet made.
+/// A string with uncommitted changes.
 struct Overlay<'a> {
     base: &'a [u8],
     changes: BTreeMap<usize, u8>,
@@ -237,23 +237,24 @@ impl FieldType {
         u64::MAX >> (64 - self.width)
     }
 
-    /// How far the field's lowest bit is from the end of the nine bytes that it begins in.
+    /// Returns the distance of the field's lowest bit from the end of the nine-byte window that starts at its first
+    /// byte.
     fn shift(self, offset: u64) -> u32 {
         72 - (offset % 8) as u32 - self.width
     }
 
-    /// The number that these bits stand for.
+    /// Interprets `bits` as a number of this type.
     fn value(self, bits: u64) -> i64 {
         let unused = 64 - self.width;
         if self.signed { (bits << unused) as i64 >> unused } else { bits as i64 }
     }
 
-    /// A request's number as it is compared with the bounds: negative ones count as huge where there is no sign.
+    /// Widens an argument for the overflow check. For unsigned types a negative value counts as a large one.
     fn widen(self, value: i64) -> i128 {
         if self.signed { i128::from(value) } else { i128::from(value as u64) }
     }
 
-    /// The bits of a number; nothing where it does not fit and must not be made to.
+    /// Encodes a number under the overflow policy. Returns `None` if it overflows with `FAIL`.
     fn fit(self, number: i128, overflow: Overflow) -> Option<u64> {
         let (min, max) = match self.signed {
             true => (-(1i128 << (self.width - 1)), (1i128 << (self.width - 1)) - 1),
@@ -273,7 +274,7 @@ impl FieldType {
 mod tests {
     use super::*;
 
-    /// Fields of all widths at all places, against one bit at a time.
+    /// Compares fields of every width and offset with a bit-by-bit reference.
     #[test]
     fn fields_match_a_naive_reference() {
         let bytes: Vec<u8> = (0..40u8).map(|i| i.wrapping_mul(151) ^ 0x5a).collect();

@@ -1,8 +1,7 @@
-//! The commands of the bitmap group.
+//! Bitmap commands.
 //!
-//! For: strings as arrays of bits and of integers of any width. Leaves to others: the string itself and how it grows
-//! (`quorate-keyspace`). Invariants: bit 0 is the most significant bit of byte 0; bits beyond the end read as
-//! 0; a command that changes no bit leaves the key's version as it was.
+//! Bit 0 is the most significant bit of byte 0, and bits past the end read as 0. A command that changes no bit leaves
+//! the key's version unchanged.
 
 pub(crate) mod combine;
 pub(crate) mod count;
@@ -23,12 +22,12 @@ pub(crate) fn has_low_offsets(_: &State, _: DbIndex, args: Args<'_>) -> bool {
     })
 }
 
-/// Reads the place of a bit, which must be in a string that the setting allows.
+/// Parses a bit offset, which must lie within `proto-max-bulk-len`.
 fn bit_offset(state: &State, text: &[u8]) -> Result<u64, Error> {
     checked_offset(state, parse_integer(text))
 }
 
-/// As [`bit_offset`]; after `#`, in units of `width` bits.
+/// Like [`bit_offset`], but `#N` counts in units of `width` bits.
 fn field_offset(state: &State, text: &[u8], width: u32) -> Result<u64, Error> {
     let offset = match text {
         [b'#', units @ ..] => parse_integer(units).and_then(|units| units.checked_mul(i64::from(width))),

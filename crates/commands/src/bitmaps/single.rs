@@ -1,4 +1,4 @@
-//! One bit.
+//! `GETBIT` and `SETBIT`.
 
 use quorate_keyspace::StringValue;
 use quorate_resp::Reply;

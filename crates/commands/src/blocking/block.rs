@@ -1,4 +1,4 @@
-//! What commands that wait have in common: their timeouts, and becoming a waiter.
+//! Helpers for blocking commands: parsing the timeout, and blocking on keys.
 
 use std::ops::Range;
 
@@ -8,12 +8,12 @@ use quorate_resp::Request;
 use super::{BlockState, BlockType, Ticket, Waiter};
 use crate::{Args, Error, Write};
 
-/// Argument `i`, a timeout in seconds or fractions of one, as milliseconds; 0 is forever.
+/// Parses argument `i`, a timeout in fractional seconds, into milliseconds. 0 means forever.
 pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
     let bad = || Error::text("ERR timeout is not a float or out of range");
     let seconds = quorate_resp::parse_f64(&args[i]).filter(|seconds| seconds.is_finite()).ok_or_else(bad)?;
     let millis = (seconds * 1000.0).ceil();
-    // 2^63: what does not fit is no timeout in Redis either.
+    // 2^63: Redis also rejects a timeout that overflows.
     if millis >= 9_223_372_036_854_775_808.0 {
         return Err(bad());
     }
@@ -24,8 +24,8 @@ pub(crate) fn parse_timeout(args: Args<'_>, i: usize) -> Result<i64, Error> {
 }
 
 impl Write<'_> {
-    /// Makes the request a waiter for these arguments, the keys; or leaves it one, if it is run again. False if it may
-    /// not wait: then the command answers as at its timeout.
+    /// Blocks the request on the arguments in `keys`, or keeps it blocked on a retry. Returns `false` if blocking is
+    /// forbidden; the command then replies as on a timeout.
     pub(crate) fn block_for_keys(
         &mut self,
         kind: BlockType,

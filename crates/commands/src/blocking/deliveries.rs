@@ -1,20 +1,19 @@
-//! What clients that may wait were given, until their node has said what became of it.
+//! Pending deliveries: data popped by blocking commands, kept until the client's node reports the outcome.
 //!
 //! ```text
-//!  BLPOP takes an element ─► open ─┬─ the client has it ────────────────────────► forgotten
-//!                                  └─ nobody is there, or the node has died ────► back to its place, or to the next who waits
+//!  BLPOP pops an element ─► pending ─┬─ delivery acknowledged ────► forgotten
+//!                                    └─ client or node is gone ───► put back, for the next blocked client
 //! ```
 //!
-//! For: keeping the open hand-overs in order, and their bytes in a snapshot. Leaves to others: what was taken and how it
-//! goes back (`taken`), when a hand-over ends ([`super::Service`]), who has got what (the node).
+//! [`super::Unblocker`] ends deliveries, and `popped` describes their contents. The snapshot format:
 //!
 //! ```text
-//! hand_over := bytes:u32 (of what follows) ticket:u64 node:u64 incarnation:u64 since:i64 (ms) deadline:i64 (ms; i64::MIN: none)
-//!              db:u8 zero:u8[3] taken*
+//! delivery := bytes:u32 (of what follows) ticket:u64 node:u64 incarnation:u64 since:i64 (ms)
+//!             deadline:i64 (ms; i64::MIN: none) db:u8 zero:u8[3] popped*
 //! ```
 //!
-//! Invariants: they stand in the order in which they were made; one ticket has one at most. What they hold is bounded by
-//! [`PENDING_BYTES_MAX`] and part of the accounted memory. A capture takes constant time.
+//! Deliveries are kept in creation order, at most one per ticket. Their size counts as used memory and is bounded by
+//! [`PENDING_BYTES_MAX`]. A capture takes constant time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,29 +23,29 @@ use quorate_keyspace::{CowTree, DbIndex, Millis, TreeItem};
 use super::Ticket;
 use super::popped::{self, Popped};
 
-/// What open hand-overs may hold together. Beyond it a client is given what it takes for good.
+/// The limit on all pending deliveries together. Beyond it, a pop is final at once.
 pub(crate) const PENDING_BYTES_MAX: usize = 64 << 20;
-/// A hand-over without what was taken.
+/// The accounted size of a delivery without its data.
 const DELIVERY_OVERHEAD_BYTES: usize = 160;
 
-/// What one request has taken.
+/// The data that one request popped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PendingDelivery {
-    /// The request's own ticket, whether or not it had to wait.
+    /// The request's ticket, whether or not it blocked.
     pub ticket: Ticket,
     /// The node that has the connection.
     pub node: u64,
-    /// Which of that node's starts it was.
+    /// That node's incarnation.
     pub incarnation: u64,
-    /// Agreed time at which it was made, or last renewed.
+    /// The cluster time of creation or of the last renewal.
     pub since: Millis,
-    /// Until when the request may wait, if it has to be entered again; nothing: forever.
+    /// The request's deadline, in case it must be resubmitted. `None` means no timeout.
     pub deadline: Option<Millis>,
     pub(crate) db: DbIndex,
     pub(crate) popped: Vec<Popped>,
 }
 
-/// A hand-over in its place.
+/// A delivery with its sequence number.
 #[derive(Debug, Clone)]
 pub(crate) struct DeliveryItem {
     number: u64,
@@ -55,44 +54,44 @@ pub(crate) struct DeliveryItem {
 
 impl TreeItem for DeliveryItem {}
 
-/// All open hand-overs.
+/// All pending deliveries.
 #[derive(Debug, Default)]
 pub struct PendingDeliveries {
     items: CowTree<DeliveryItem>,
-    /// Derived from `open`: the number of each ticket's.
+    /// The sequence number of each ticket. Derived from `items`.
     by_ticket: BTreeMap<Ticket, u64>,
-    /// Derived from `open`.
+    /// Derived from `items`.
     bytes: usize,
 }
 
 impl PendingDeliveries {
-    /// How many are open.
+    /// Returns the number of pending deliveries.
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether none is open.
+    /// Whether no delivery is pending.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
-    /// What they take in memory.
+    /// Returns their accounted memory.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What was taken under this ticket, while that is open.
+    /// Returns the pending delivery of a ticket.
     pub fn get(&self, ticket: Ticket) -> Option<&PendingDelivery> {
         let index = self.position(*self.by_ticket.get(&ticket)?);
         self.items.get(index).map(|open| &*open.delivery)
     }
 
-    /// All in their order.
+    /// Iterates in creation order.
     pub fn iter(&self) -> impl Iterator<Item = &PendingDelivery> {
         self.items.iter().map(|open| &*open.delivery)
     }
 
-    /// Notes what was taken; what a request takes in several pieces is one hand-over.
+    /// Records a delivery. Several pops by one request are merged.
     pub(super) fn add(&mut self, mut delivery: PendingDelivery) {
         let more: usize = delivery.popped.iter().map(Popped::bytes).sum();
         if self.bytes + DELIVERY_OVERHEAD_BYTES + more > PENDING_BYTES_MAX {
@@ -109,7 +108,7 @@ impl PendingDeliveries {
         self.items.push_back(DeliveryItem { number, delivery: Arc::new(delivery) });
     }
 
-    /// It is as young as if it were made now.
+    /// Resets the delivery's age.
     pub(super) fn renew(&mut self, ticket: Ticket, now: Millis) {
         if let Some(number) = self.by_ticket.get(&ticket) {
             let index = self.position(*number);
@@ -125,7 +124,7 @@ impl PendingDeliveries {
         Some(delivery)
     }
 
-    /// Takes out those that `is_over` says, the last first: what was taken last goes back first.
+    /// Removes the matching deliveries and returns them newest first, the order in which they must be put back.
     pub(super) fn remove_where(
         &mut self,
         matches: impl Fn(&PendingDelivery) -> bool,
@@ -134,12 +133,12 @@ impl PendingDeliveries {
         over.into_iter().rev().filter_map(|ticket| self.remove(ticket)).collect()
     }
 
-    /// What databases held is gone: all of them, or this one.
+    /// Drops the deliveries of a flushed database, or all for `None`.
     pub(crate) fn flushed(&mut self, db: Option<DbIndex>) {
         self.remove_where(|one| db.is_none_or(|db| db == one.db));
     }
 
-    /// Two databases have changed places.
+    /// Follows a `SWAPDB`.
     pub(crate) fn swapped(&mut self, first: DbIndex, second: DbIndex) {
         for index in 0..self.items.len() {
             let to = match self.items.get(index).map(|open| open.delivery.db) {
@@ -151,7 +150,7 @@ impl PendingDeliveries {
         }
     }
 
-    /// One of each kind, with one that is too large for a block.
+    /// Adds one delivery of each kind, including one larger than a snapshot block.
     #[cfg(test)]
     pub(crate) fn add_samples(&mut self) {
         use quorate_keyspace::{End, StreamId};
@@ -207,12 +206,12 @@ impl PendingDeliveries {
         self.items.partition_point(|open| open.number < number)
     }
 
-    /// All of them as they are now, in constant time.
+    /// Captures the deliveries in constant time.
     pub(crate) fn capture(&self) -> CowTree<DeliveryItem> {
         self.items.clone()
     }
 
-    /// Goes back to a [capture](HandOvers::capture).
+    /// Rolls back to a [capture](PendingDeliveries::capture).
     pub(crate) fn restore(&mut self, open: CowTree<DeliveryItem>) {
         self.by_ticket = open.iter().map(|open| (open.delivery.ticket, open.number)).collect();
         self.bytes = open.iter().map(|open| bytes(&open.delivery)).sum();
@@ -224,7 +223,7 @@ fn bytes(delivery: &PendingDelivery) -> usize {
     DELIVERY_OVERHEAD_BYTES + delivery.popped.iter().map(Popped::bytes).sum::<usize>()
 }
 
-/// The bytes of captured hand-overs.
+/// Encodes captured deliveries.
 pub(crate) fn encode(open: &CowTree<DeliveryItem>) -> Vec<u8> {
     let mut out = Vec::new();
     for DeliveryItem { delivery: hand_over, .. } in open.iter() {
@@ -237,14 +236,14 @@ pub(crate) fn encode(open: &CowTree<DeliveryItem>) -> Vec<u8> {
         }
         out.extend_from_slice(&[hand_over.db.as_u8(), 0, 0, 0]);
         hand_over.popped.iter().for_each(|taken| popped::encode(taken, &mut out));
-        let bytes =
-            u32::try_from(out.len() - start - 4).expect("pending deliveries are bounded by OPEN_BYTES_MAX");
+        let bytes = u32::try_from(out.len() - start - 4)
+            .expect("pending deliveries are bounded by PENDING_BYTES_MAX");
         out[start..start + 4].copy_from_slice(&bytes.to_le_bytes());
     }
     out
 }
 
-/// Reads what [`encode`] wrote; nothing if it is damaged.
+/// Decodes the output of [`encode`]. Returns `None` if it is corrupt.
 pub(crate) fn decode(mut bytes: &[u8]) -> Option<PendingDeliveries> {
     let mut deliveries = PendingDeliveries::default();
     while !bytes.is_empty() {

@@ -1,23 +1,19 @@
-//! Commands that wait: who waits for which keys, and what becomes of them.
+//! Blocking commands: the replicated queue of blocked clients, and how they are served.
 //!
 //! ```text
 //! BLPOP k ─► runs ─┬─ k has elements ─► reply
-//!                  └─ nothing there ──► a waiter in the state ─┬─ k changes: runs again, in order of arrival ─► reply
-//!                                                              ├─ its deadline passes ───────────────────────► null
-//!                                                              └─ CLIENT UNBLOCK, its client or node is gone ─► …
+//!                  └─ k is empty ─────► blocks ─┬─ k changes: runs again, in arrival order ─► reply
+//!                                               ├─ its deadline passes ────────────────────► null
+//!                                               └─ CLIENT UNBLOCK, or client or node is gone
 //! ```
 //!
-//! For: the waiters of the replicated state ([`Waiters`]) and serving them ([`Service`]). A waiter is a request that
-//! runs again whenever one of its keys may have something for it, as in Redis since 7.2; so it ends with whatever the
-//! command says then, an error included.
-//! Leaves to others: which change makes a key worth looking at (`quorate-keyspace`), the connections behind the waiters
-//! and when those are gone (the node).
+//! [`Waiters`] holds the blocked requests, and the apply task serves them through [`Unblocker`]. As in Redis 7.2 and
+//! later, a blocked request runs again whenever one of its keys may be ready, and ends with that run's reply, even an
+//! error. `quorate-keyspace` tracks ready keys; the node owns the connections.
 //!
-//! Invariants: waiters are served in the order of their tickets, which is the order in which they came to the log; on
-//! every node alike, wherever their clients are. Time is agreed time. An element is given to one waiter, at the entry
-//! that brought it. A waiter that cannot be served keeps its place.
-//!
-//! Called by: the apply task.
+//! Every node serves blocked clients in ticket order, which is log order, wherever they are connected. Deadlines are in
+//! cluster time. An element goes to one client, in the entry that added it. A client that cannot be served keeps its
+//! position.
 
 mod block;
 pub(crate) mod deliveries;
@@ -33,42 +29,40 @@ pub(crate) use self::popped::{DeliveredEntries, Popped};
 pub use self::unblock::{UNBLOCKED, Unblock, UnblockOutcome, UnblockSink, Unblocker};
 pub use self::waiters::{Waiter, Waiters};
 
-/// A waiter's place in the order: the version of the request that waits.
+/// Identifies a blocked request and orders it in the queue: the request's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// That a request may wait, and for whom.
+/// Permission for a request to block, and the client's location.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockContext {
     /// The node that has the connection.
     pub node: u64,
-    /// Which of its starts it was.
+    /// That node's incarnation.
     pub incarnation: u64,
-    /// Until when, if that was settled before: the request is entered anew. The outer nothing: as the request says.
+    /// The original deadline of a resubmitted request. The outer `None` means that the request's timeout applies.
     pub deadline: Option<Option<Millis>>,
 }
 
-/// Whether a command may wait.
+/// Whether the running command may block, and whether it has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum BlockState {
-    /// It is part of a transaction or a script.
+    /// The command must not block, as in a transaction or a script.
     Forbidden,
-    /// It may.
+    /// The command may block.
     Allowed(BlockContext),
-    /// It did, and is run again.
+    /// The command blocked earlier and is running again.
     Retrying(Ticket),
-    /// It does.
+    /// The command has blocked.
     Blocked(Ticket),
 }
 
-/// What a waiter waits for.
+/// The type of data that a client is blocked on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum BlockType {
-    /// A list.
     List = 1,
-    /// A sorted set.
     SortedSet = 2,
-    /// New entries for a group; also ends when the stream or the group is gone.
+    /// New stream entries. Deleting the stream or the consumer group also unblocks the client.
     Group = 3,
 }
 

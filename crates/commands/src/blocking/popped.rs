@@ -1,11 +1,10 @@
-//! What a command that may wait has taken, and how it goes back.
+//! The data that a blocking command popped, with enough context to put it back.
 //!
-//! For: the one description of it, and its bytes in a snapshot. Leaves to others: putting it back where it came from, which
-//! each type does for itself.
+//! Each data type implements its own undo. The snapshot format:
 //!
 //! ```text
-//! taken    := kind:u8 fields                      text := bytes:u32 byte*; expires:i64 (ms; i64::MIN: never)
-//! elements (1) := end:u8 (0 head, 1 tail) expires key:text count:u32 text*     in the order in which they were taken
+//! popped   := kind:u8 fields                      text := bytes:u32 byte*; expires:i64 (ms; i64::MIN: never)
+//! elements (1) := end:u8 (0 head, 1 tail) expires key:text count:u32 text*     in pop order
 //! moved (2)    := from:u8 to:u8 expires source:text destination:text element:text
 //! members (3)  := expires key:text count:u32 ( score:f64 text )*
 //! entries (4)  := no_ack:u8 is_counted:u8 read:u64 before:id after:id count:u64 key:text group:text consumer:text
@@ -17,12 +16,12 @@ use quorate_keyspace::{DbIndex, End, Millis, StreamId};
 use super::{BlockState, deliveries::PendingDelivery};
 use crate::{State, Ticket, Write};
 
-/// Something that a request has taken from one key.
+/// The data that a request popped from one key.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Popped {
-    /// Elements off one end of a list, in the order in which they were taken.
+    /// List elements, in pop order.
     Elements { key: Box<[u8]>, end: End, expires: Option<Millis>, elements: Vec<Box<[u8]>> },
-    /// An element that went from one list to another.
+    /// An element moved between lists.
     Moved {
         source: Box<[u8]>,
         from: End,
@@ -33,27 +32,27 @@ pub(crate) enum Popped {
     },
     /// Members of a sorted set.
     Members { key: Box<[u8]>, expires: Option<Millis>, members: Vec<(Box<[u8]>, f64)> },
-    /// New entries of a stream, given to a consumer of a group.
+    /// New stream entries delivered to a consumer.
     Entries(DeliveredEntries),
 }
 
-/// Entries that a group has given out.
+/// Stream entries that a consumer group delivered.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct DeliveredEntries {
     pub(crate) key: Box<[u8]>,
     pub(crate) group: Box<[u8]>,
     pub(crate) consumer: Box<[u8]>,
-    /// Up to where the group had read before, and how many entries that were.
+    /// The group's last delivered id and its `entries-read` before the delivery.
     pub(crate) before: (StreamId, Option<u64>),
-    /// The last that was given.
+    /// The id of the last delivered entry.
     pub(crate) after: StreamId,
     pub(crate) count: u64,
-    /// They are not pending.
+    /// The entries were not added to the pending entries list (`NOACK`).
     pub(crate) no_ack: bool,
 }
 
 impl Popped {
-    /// What it takes in memory.
+    /// Returns the accounted memory.
     pub(super) fn bytes(&self) -> usize {
         const PIECE_BYTES: usize = 32;
         let piece = |piece: &[u8]| PIECE_BYTES + piece.len();
@@ -75,7 +74,7 @@ impl Popped {
 }
 
 impl Write<'_> {
-    /// To be said by a command that may wait before it takes anything: its client might not be there to get it.
+    /// Declares that the command may block, and fixes its deadline. Must be called before the command pops anything.
     pub(crate) fn declare_blocking(&mut self, timeout_millis: i64) {
         let now = self.now;
         if let BlockState::Allowed(wait) = &mut self.block_state {
@@ -84,7 +83,7 @@ impl Write<'_> {
         }
     }
 
-    /// Whether what this command takes is to be noted, so that it can go back.
+    /// Whether this command's pops must be recorded as a pending delivery.
     pub(crate) fn tracks_delivery(&self) -> bool {
         let may_block = match self.block_state {
             BlockState::Retrying(_) => true,
@@ -94,7 +93,7 @@ impl Write<'_> {
         may_block && self.state.feature_level >= State::HAND_OVERS
     }
 
-    /// Notes what was taken, where [`Write::tracks_delivery`] says so.
+    /// Records a pop. Requires [`Write::tracks_delivery`].
     pub(crate) fn record_delivery(&mut self, popped: Popped) {
         let (ticket, node, incarnation, deadline) = match self.block_state {
             BlockState::Allowed(wait) => {
@@ -119,12 +118,12 @@ impl Write<'_> {
         });
     }
 
-    /// When a key goes, which is there.
+    /// Returns the expiry of an existing key.
     pub(crate) fn expiry_of(&self, key: &[u8]) -> Option<Millis> {
         self.db().expires(key, self.now).flatten()
     }
 
-    /// Puts back what a request has taken, the last of it first.
+    /// Undoes a request's pops in reverse order.
     pub(crate) fn put_back(&mut self, db: DbIndex, popped: &[Popped]) {
         self.db = db;
         for taken in popped.iter().rev() {
@@ -141,7 +140,7 @@ impl Write<'_> {
         }
     }
 
-    /// Whether a key that is to come back would have expired meanwhile.
+    /// Whether a key with this expiry would have expired by now.
     pub(crate) fn is_past(&self, expires: Option<Millis>) -> bool {
         expires.is_some_and(|expires| expires <= self.now)
     }
@@ -220,7 +219,9 @@ pub(super) fn decode(from: &mut &[u8]) -> Option<Popped> {
 }
 
 fn put_len(len: usize, out: &mut Vec<u8>) {
-    out.extend(u32::try_from(len).expect("pending deliveries are bounded by OPEN_BYTES_MAX").to_le_bytes());
+    out.extend(
+        u32::try_from(len).expect("pending deliveries are bounded by PENDING_BYTES_MAX").to_le_bytes(),
+    );
 }
 
 fn put_text(text: &[u8], out: &mut Vec<u8>) {
@@ -246,7 +247,7 @@ fn take_len(from: &mut &[u8]) -> Option<usize> {
     usize::try_from(u32::from_le_bytes(*word)).ok()
 }
 
-/// A length and as many bytes.
+/// Reads a length-prefixed byte string.
 pub(super) fn take_bytes<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
     let len = take_len(from)?;
     let (bytes, rest) = from.split_at_checked(len)?;

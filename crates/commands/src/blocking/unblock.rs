@@ -1,10 +1,7 @@
-//! Serving those who wait, and ending their wait otherwise.
+//! Serves, times out and unblocks blocked clients at apply. [`UnblockSink`] wakes the local ones.
 //!
-//! For: what the apply task does with waiters around a batch's requests. Leaves to others: what a command takes (its
-//! own function), delivering the replies ([`Delivery`]).
-//!
-//! Invariants: a waiter ends once, with one reply or with none. What serving one makes ready is served as well before
-//! [`Service::serve`] returns: `BLMOVE` may feed another waiter.
+//! A blocked request ends exactly once, with one reply or none. Serving a client can make another key ready (`BLMOVE`);
+//! [`Unblocker::serve_ready_keys`] handles that too before it returns.
 
 use std::sync::Arc;
 
@@ -15,67 +12,67 @@ use quorate_resp::{Protocol, Reply};
 use super::{BlockState, BlockType, PendingDelivery, Ticket, Waiter};
 use crate::{Args, Events, State, Write};
 
-/// Where the clients of this node wait for their replies.
+/// Receives the outcomes for this node's blocked clients.
 pub trait UnblockSink {
-    /// The protocol of the client that waits under this ticket; nothing if it is another node's, or gone.
+    /// Returns the blocked client's protocol, or `None` if it is on another node or has disconnected.
     fn protocol(&self, ticket: Ticket) -> Option<Protocol>;
 
-    /// A key that somebody waits for has changed.
+    /// A key with blocked clients has changed.
     fn key_ready(&mut self, db: DbIndex, key: &Arc<[u8]>);
 
-    /// What a wait is about to end with was taken from somewhere, and goes back if its client does not get it.
+    /// The reply that follows carries popped data, which is put back if the client does not receive it.
     fn delivery_pending(&mut self, _delivery: &PendingDelivery) {}
 
-    /// A wait is over.
+    /// A request is no longer blocked.
     fn unblocked(&mut self, ticket: Ticket, waiter: &Waiter, outcome: UnblockOutcome);
 }
 
-/// The reply to a client whose wait another one has ended.
+/// The error reply for `CLIENT UNBLOCK … ERROR`.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
-/// How a wait ended.
+/// How a blocked request ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UnblockOutcome {
-    /// With this reply; empty where nobody waits for it on this node.
+    /// With this reply, which is empty unless the client is on this node.
     Reply(Bytes),
-    /// Without one: nothing was taken, and the client, if there still is one, may wait anew.
+    /// Without a reply. Nothing was popped, so a client that is still connected may block again.
     Lost,
 }
 
-/// Why somebody ends a wait.
+/// The reason for unblocking a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unblock {
-    /// As if its time were up.
+    /// Reply as on a timeout.
     Timeout,
-    /// With an error.
+    /// Reply with an error.
     Error,
-    /// The client is gone.
+    /// The client has disconnected.
     Gone,
 }
 
 impl Unblock {
-    /// All, in the order of their numbers in a batch.
+    /// All variants, in the order of their encoding in a batch.
     pub const ALL: [Unblock; 3] = [Unblock::Timeout, Unblock::Error, Unblock::Gone];
 }
 
-/// Serves waiters at one point of the log.
+/// Serves and unblocks clients at one log position.
 #[derive(Debug)]
 pub struct Unblocker<'a, D> {
     /// The replicated state.
     pub state: &'a mut State,
-    /// Log position stamped on what changes.
+    /// The version given to changed keys.
     pub version: Version,
-    /// The batch's random numbers.
+    /// The batch's random number generator.
     pub rng: &'a mut Rng,
     /// Collects keyspace notifications.
     pub events: &'a mut Events,
-    /// Where the replies go.
+    /// Receives the replies.
     pub sink: &'a mut D,
 }
 
 impl<D: UnblockSink> Unblocker<'_, D> {
-    /// Serves everybody who waits for a key that has changed. To be called after each request, a whole transaction or
-    /// script being one.
+    /// Serves the clients blocked on keys that have changed, like Redis' `handleClientsBlockedOnKeys`. Call it after
+    /// each request; a transaction or script counts as one.
     pub fn serve_ready_keys(&mut self) {
         loop {
             let mut served = None;
@@ -105,11 +102,11 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         }
     }
 
-    /// Whether what is at a key now concerns those who wait for this kind of thing.
+    /// Whether the key's current value can unblock clients of this type.
     fn can_serve(&self, db: DbIndex, key: &[u8], kind: BlockType) -> bool {
         let entry = self.state.keyspace.db(db).get(key, self.state.clock);
         match (kind, entry.map(quorate_keyspace::Entry::value)) {
-            // They are told when their stream is gone.
+            // Stream readers must also learn that their stream is gone.
             (BlockType::Group, _) => true,
             (BlockType::List, Some(value)) => matches!(value, Value::List(_)),
             (BlockType::SortedSet, Some(value)) => matches!(value, Value::SortedSet(_)),
@@ -143,10 +140,10 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         }
     }
 
-    /// Ends the waits whose time is up, and those that time has brought something.
+    /// Retries the requests whose periodic retry is due, then times out those past their deadline.
     pub fn handle_timeouts(&mut self, now: Millis) {
         for ticket in self.state.waiters.take_due_retries(now) {
-            // Nobody's wait ends by what another one is given.
+            // Retrying one request never unblocks another, so every ticket is still valid.
             self.retry(ticket);
         }
         while let Some(ticket) = self.state.waiters.overdue(now) {
@@ -154,7 +151,7 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         }
     }
 
-    /// Ends a wait; false if it was over before.
+    /// Unblocks a client. Returns `false` if it was not blocked.
     pub fn unblock(&mut self, ticket: Ticket, how: Unblock) -> bool {
         let mut reply = self.reply(ticket);
         match how {
@@ -165,7 +162,7 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         self.end(ticket, UnblockOutcome::Reply(reply.take()))
     }
 
-    /// Ends the waits of nodes that are gone or have started again.
+    /// Removes the blocked clients of nodes that are unreachable or have restarted.
     pub fn remove_clients(&mut self, is_gone: impl Fn(&Waiter) -> bool) {
         let gone: Vec<Ticket> = self
             .state
@@ -179,18 +176,18 @@ impl<D: UnblockSink> Unblocker<'_, D> {
         }
     }
 
-    /// The clients of these tickets have got what they were given.
+    /// Completes the pending deliveries that clients have received.
     pub fn ack_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
         tickets.for_each(|ticket| drop(self.state.hand_overs.remove(ticket)));
     }
 
-    /// The node of these clients is there, and about to tell them what they were given.
+    /// Renews pending deliveries: their node is alive and about to send the replies.
     pub fn renew_deliveries(&mut self, tickets: impl Iterator<Item = Ticket>) {
         let now = self.state.clock;
         tickets.for_each(|ticket| self.state.hand_overs.renew(ticket, now));
     }
 
-    /// Puts back what nobody was there to get, the last first. Those that wait for it are to be served after that.
+    /// Puts undelivered data back, newest first. The caller must then serve the ready keys.
     pub fn put_back(&mut self, is_lost: impl Fn(&PendingDelivery) -> bool) {
         let lost = self.state.hand_overs.remove_where(is_lost);
         if lost.is_empty() {
@@ -239,7 +236,7 @@ impl State {
     /// The feature level from which `blocking-pop-delivery` can be changed.
     pub const DELIVERY_CHOICE: u32 = 5;
 
-    /// Ends all pending deliveries, as [`Service::end_unconfirmed`] does.
+    /// Ends all pending deliveries, as [`Unblocker::end_unconfirmed`] does.
     pub(crate) fn put_back_all(&mut self) {
         let lost = self.hand_overs.remove_where(|_| true);
         if self.settings.delivers_at_most_once() {

@@ -1,16 +1,13 @@
-//! The waiters of the replicated state.
-//!
-//! For: keeping them in order of arrival, finding those of a key and those whose time is up, and their bytes in a
-//! snapshot. Leaves to others: running them again (`service`).
+//! The replicated queue of blocked requests, indexed by key and by deadline. The snapshot format:
 //!
 //! ```text
 //! waiter := bytes:u32 (of what follows) ticket:u64 node:u64 incarnation:u64 deadline:i64 (ms; i64::MIN: none)
 //!           db:u8 kind:u8 zero:u16 first_key:u32 keys:u32 arguments:u32 ( bytes:u32 argument )*
 //! ```
 //!
-//! Invariants: the keys' databases know that somebody waits for them, once for each waiter and key; a waiter costs
-//! nothing until one of its keys changes or its time is up. Who waits for time to pass is run again now and then, at
-//! moments that follow from the agreed time alone. A capture takes constant time.
+//! Each waiter registers once per key with its database, and costs nothing until a key changes or its deadline passes.
+//! A request that time alone can satisfy (`XREADGROUP … CLAIM`) is retried periodically, at instants that depend only
+//! on cluster time. A capture takes constant time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,16 +20,16 @@ use super::{BlockType, Ticket};
 use crate::Args;
 use crate::streams::read::claim_min_idle;
 
-/// A request that waits.
+/// A blocked client's request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiter {
     /// The node that has its connection.
     pub node: u64,
-    /// Which of that node's starts it was.
+    /// That node's incarnation.
     pub incarnation: u64,
     /// The connection's database.
     pub db: DbIndex,
-    /// Until when it waits, in agreed time; nothing: forever.
+    /// The timeout in cluster time. `None` blocks forever.
     pub deadline: Option<Millis>,
     pub(crate) kind: BlockType,
     /// Which arguments are keys.
@@ -40,11 +37,11 @@ pub struct Waiter {
     pub(crate) request: Request,
 }
 
-/// Time that passes at least before a waiter is run again for nothing but that.
+/// The minimum interval between periodic retries.
 const RETRY_INTERVAL_MILLIS_MIN: i64 = 100;
 
 impl Waiter {
-    /// After how many milliseconds there may be something for it although no key has changed.
+    /// Returns the retry interval if time alone can satisfy the request.
     fn retry_interval_millis(&self) -> Option<i64> {
         let args: Vec<&[u8]> = self.request.args().collect();
         let idle = (self.kind == BlockType::Group).then(|| claim_min_idle(Args::new(&args))).flatten()?;
@@ -52,7 +49,7 @@ impl Waiter {
     }
 }
 
-/// A waiter in its place.
+/// A waiter with its ticket.
 #[derive(Debug, Clone)]
 pub(crate) struct QueuedWaiter {
     pub(crate) ticket: Ticket,
@@ -61,47 +58,47 @@ pub(crate) struct QueuedWaiter {
 
 impl TreeItem for QueuedWaiter {}
 
-/// All who wait.
+/// All blocked requests.
 #[derive(Debug, Default)]
 pub struct Waiters {
     queue: CowTree<QueuedWaiter>,
-    /// Derived from `standing`, as the next.
+    /// This and the following indexes are derived from `queue`.
     by_key: BTreeSet<(DbIndex, Arc<[u8]>, BlockType, Ticket)>,
     by_deadline: BTreeSet<(Millis, Ticket)>,
-    /// When those who wait for time to pass are run again, and after how many milliseconds each time.
+    /// The next periodic retries. `retries` maps each ticket to its next retry and its interval.
     by_retry: BTreeSet<(Millis, Ticket)>,
     retries: BTreeMap<Ticket, (Millis, i64)>,
 }
 
 impl Waiters {
-    /// How many wait.
+    /// Returns the number of blocked requests.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether nobody waits.
+    /// Whether no request is blocked.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// The waiter of this ticket.
+    /// Looks up a waiter by ticket.
     pub fn get(&self, ticket: Ticket) -> Option<&Arc<Waiter>> {
         let index = self.position(ticket);
         self.queue.get(index).filter(|queued| queued.ticket == ticket).map(|standing| &standing.waiter)
     }
 
-    /// All in their order.
+    /// Iterates in ticket order.
     pub fn iter(&self) -> impl Iterator<Item = (Ticket, &Waiter)> {
         self.queue.iter().map(|queued| (queued.ticket, &*queued.waiter))
     }
 
-    /// When the first of them gives up, or is to be run again.
+    /// Returns the earliest timeout or periodic retry.
     pub fn next_deadline(&self) -> Option<Millis> {
         let first = [&self.by_deadline, &self.by_retry].map(|times| times.first().map(|(time, _)| *time));
         first.into_iter().flatten().min()
     }
 
-    /// Those who are to be run again by now. Each is so once for a call.
+    /// Returns each ticket whose retry is due, once, and schedules its next retry.
     pub(super) fn take_due_retries(&mut self, now: Millis) -> Vec<Ticket> {
         let due = self.by_retry.iter().take_while(|(time, _)| *time <= now).map(|(_, ticket)| *ticket);
         let due: Vec<Ticket> = due.collect();
@@ -128,14 +125,14 @@ impl Waiters {
         self.by_deadline.first().filter(|(deadline, _)| *deadline <= now).map(|(_, ticket)| *ticket)
     }
 
-    /// Adds one who waits from now on, or has done so before.
+    /// Adds a request that has just blocked or comes from a snapshot.
     pub(crate) fn add(&mut self, keyspace: &mut Keyspace, ticket: Ticket, waiter: Waiter, now: Millis) {
         let db = waiter.db;
         let mut is_new = true;
         for i in waiter.keys.clone() {
             let key = keyspace.db_mut(db).await_key(waiter.request.arg(i));
             if !self.by_key.insert((db, Arc::clone(&key), waiter.kind, ticket)) {
-                // The request names it twice.
+                // The request names this key twice.
                 keyspace.db_mut(db).release_key(&key);
             }
         }
@@ -168,7 +165,7 @@ impl Waiters {
         Some(waiter)
     }
 
-    /// The first who waits for such a thing at a key, of those behind `after`.
+    /// Returns the first ticket after `after` that is blocked on this key and type.
     pub(super) fn next(
         &self,
         db: DbIndex,
@@ -204,13 +201,13 @@ impl Waiters {
         self.add(keyspace, Ticket(ticket), waiter, Millis(0));
     }
 
-    /// All of them as they are now, in constant time.
+    /// Captures the queue in constant time.
     pub(crate) fn capture(&self) -> CowTree<QueuedWaiter> {
         self.queue.clone()
     }
 }
 
-/// The bytes of captured waiters.
+/// Encodes a captured queue.
 pub(crate) fn encode(queue: &CowTree<QueuedWaiter>) -> Vec<u8> {
     let mut out = Vec::new();
     for QueuedWaiter { ticket, waiter } in queue.iter() {
@@ -238,7 +235,7 @@ pub(crate) fn encode(queue: &CowTree<QueuedWaiter>) -> Vec<u8> {
     out
 }
 
-/// Reads what [`encode`] wrote; nothing if it is damaged.
+/// Decodes the output of [`encode`]. Returns `None` if it is corrupt.
 pub(crate) fn decode(mut bytes: &[u8], keyspace: &mut Keyspace, now: Millis) -> Option<Waiters> {
     let mut waiters = Waiters::default();
     let mut last = None;
@@ -277,7 +274,7 @@ fn decode_one(mut record: &[u8]) -> Option<(Ticket, Waiter)> {
     }
     let end = first.checked_add(keys).filter(|end| *end <= args.len() && !args.is_empty())?;
     let deadline = (deadline != i64::MIN).then_some(Millis(deadline));
-    // It is going to run again.
+    // The request will be retried, so it must be a valid blocking command.
     crate::resolve(Args::new(&args)).ok().filter(|command| command.waits.is_possible())?;
     let request = Request::from_args(&args);
     let waiter = Waiter { node, incarnation, db, deadline, kind, keys: first..end, request };

@@ -1,13 +1,11 @@
-//! How a row describes its arguments, for `COMMAND DOCS`.
-//!
-//! Leaves to others: checking them, which is each command's own business.
+//! Argument descriptions for `COMMAND DOCS`. They are not used for validation.
 
 /// An argument as `COMMAND DOCS` describes it.
 #[derive(Debug, Clone, Copy)]
 pub struct Argument {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// Its type.
     pub kind: ArgumentKind,
     /// The word that introduces it, if any.
     pub token: Option<&'static str>,
@@ -57,7 +55,7 @@ impl Argument {
         Argument::new(name, ArgumentKind::Key)
     }
 
-    /// A word that stands for itself.
+    /// A pure token, such as `NX`.
     pub const fn word(name: &'static str, token: &'static str) -> Argument {
         Argument::new(name, ArgumentKind::PureToken).token(token)
     }

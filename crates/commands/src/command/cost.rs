@@ -1,9 +1,7 @@
-//! What running a command costs.
+//! The cost model of a command: it chooses the apply thread, prices calls from scripts, and feeds `COMMAND DOCS`.
 //!
-//! For: where a batch is applied (`quorate-node`), what scripts pay (`scripting::cost`), `COMMAND DOCS`.
-//! Invariants: the sentence for people follows from the facts, and no decision goes by it. Nodes of two versions run the
-//! same scripts and have to agree on their cost, so the [`Work`] of a command does not change for as long as there is the
-//! command.
+//! The complexity text is derived from the model, and no decision depends on it. Nodes of different versions must agree
+//! on a script's cost, so a command's [`Work`] must never change.
 
 use quorate_keyspace::DbIndex;
 
@@ -15,76 +13,76 @@ pub type IsShortFn = fn(&State, DbIndex, Args<'_>) -> bool;
 /// What a command costs.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
-    /// How the time that it takes grows.
+    /// The time complexity.
     pub growth: Growth,
-    /// Whether the number of its arguments and the logarithm of what they name bound it, so that no value, however
-    /// large, makes it take long.
+    /// Whether the time is bounded by the number of arguments and the logarithm of the values' sizes, so that no value
+    /// can make the command slow.
     pub is_bounded: bool,
-    /// What a script that calls it pays beyond its arguments and its reply.
+    /// The work that a script pays for in addition to the arguments and the reply.
     pub work: Work,
-    /// Decides in place of `is_bounded`, for a command of which only rare requests take long.
+    /// Overrides `is_bounded` per request, for commands that are only rarely slow.
     pub short_if: Option<IsShortFn>,
 }
 
-/// How the time that a command takes grows, and with what. Names are plurals, such as "members of the set".
+/// A time complexity. The strings are plurals that name the variable, such as "members of the set".
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Growth {
-    /// With nothing.
+    /// O(1).
     Constant,
-    /// With the number of these among the arguments.
+    /// Linear in a number of arguments.
     Given(&'static str),
-    /// With the number of these, of which there are few however much is stored.
+    /// Linear in a number that stays small however much is stored.
     Few(&'static str),
-    /// With the number of these, which the number of arguments does not bound.
+    /// Linear in a number that the arguments do not bound.
     Found(&'static str),
-    /// With the logarithm of the number of these.
+    /// Logarithmic.
     Log(&'static str),
-    /// With each of these.
+    /// The sum of the parts.
     Sum(&'static [Growth]),
-    /// With each of these for each of the others.
+    /// The product of the parts.
     Product(&'static [Growth]),
-    /// As a program of the user's does.
+    /// Depends on a user's script.
     Program(&'static str),
 }
 
-/// What a command passes over.
+/// The data that a command scans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// No more than its arguments, its reply, and what it removes account for.
+    /// Nothing beyond its arguments, its reply and the data that it removes.
     Accounted,
-    /// The values of its keys, whatever it answers.
+    /// The values of all its keys, regardless of the reply.
     Values,
     /// The smallest of its values, once for each of them.
     SmallestValue,
     /// The values of its keys, to sort them.
     Sorting,
-    /// Each byte of one value with each of another.
+    /// Every pair of bytes from two values.
     Pairs,
-    /// As many elements as its `COUNT` says.
+    /// `COUNT` elements.
     Iteration,
     /// All keys of the database.
     Database,
-    /// Always the same, and much.
+    /// A large constant amount.
     Constant,
 }
 
 impl Cost {
-    /// Of a command whose time grows so, and that passes over no more than it accounts for.
+    /// Creates a cost with this complexity and [`Work::Accounted`].
     pub const fn of(growth: Growth) -> Cost {
         Cost { growth, is_bounded: growth.is_bounded(), work: Work::Accounted, short_if: None }
     }
 
-    /// The same, with work that does not show.
+    /// Sets the work that the arguments and the reply do not account for.
     pub const fn with(self, work: Work) -> Cost {
         Cost { work, ..self }
     }
 
-    /// The same, of a command whose requests are short exactly if this function says so.
+    /// Sets the function that decides whether a request is short.
     pub const fn short_if(self, is_short: IsShortFn) -> Cost {
         Cost { short_if: Some(is_short), ..self }
     }
 
-    /// The same for people: big-O notation and a few words.
+    /// Formats the complexity in big-O notation.
     pub fn complexity(&self) -> String {
         if let Growth::Program(program) = self.growth {
             return format!("Depends on the {program}");
@@ -105,7 +103,7 @@ impl Cost {
     }
 }
 
-/// What formulas call the first, the second and so on.
+/// The variable names in formulas.
 const LETTERS: [char; 4] = ['N', 'M', 'K', 'L'];
 
 impl Growth {
@@ -126,7 +124,7 @@ impl Growth {
         }
     }
 
-    /// The formula, with a letter for each thing that it counts.
+    /// Formats the formula, and appends its variables to `counted`.
     fn formula(self, counted: &mut Vec<&'static str>) -> String {
         let mut letter = |what| {
             let known = counted.iter().position(|known| *known == what);

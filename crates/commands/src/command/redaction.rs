@@ -1,32 +1,30 @@
-//! Arguments that are shown to nobody but the command: passwords, and what tells of users.
+//! Redaction of credentials in `SLOWLOG` and `MONITOR`.
 //!
-//! For: `SLOWLOG` and `MONITOR`. Leaves to others: not showing commands of administrators at all (`MONITOR`).
-//! Invariant: what Redis shows as `(redacted)` is hidden here, in whatever case and order it is sent.
+//! Every argument that Redis shows as `(redacted)` is redacted here, in any case and order of options.
 
 use crate::Args;
 use crate::key_search::options_of_migrate;
 use crate::settings::is_secret;
 
-/// What is shown in the place of a hidden argument.
 const REDACTED: &[u8] = b"(redacted)";
 
-/// Which arguments of a command are hidden.
+/// The arguments of a command that are redacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redaction {
     /// None.
     None,
     /// All from this one on.
     From(usize),
-    /// The user and the password behind the word `AUTH`.
+    /// The user name and password after `AUTH`.
     Credentials,
-    /// The values of settings that are secrets.
+    /// The values of secret settings.
     Secrets,
-    /// The credentials for the server that `MIGRATE` moves keys to.
+    /// The credentials for the target of `MIGRATE`.
     MigrateAuth,
 }
 
 impl Redaction {
-    /// The arguments as others may see them.
+    /// Returns the arguments with secrets redacted.
     pub fn apply<'a>(self, args: Args<'a>) -> Vec<&'a [u8]> {
         let mut redacted = args.from(0).to_vec();
         match self {

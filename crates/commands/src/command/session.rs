@@ -1,15 +1,11 @@
-//! What a connection goes by before a command runs: facts of a row that Redis' flags do not tell.
-//!
-//! Leaves to others: what is done about them (the sessions of `quorate-node`; `scripting`).
-//! Invariant: a command that says nothing of these is as most are.
+//! Command properties that sessions need and that Redis' flags do not express.
 
 use quorate_keyspace::{DbIndex, Millis};
 use quorate_resp::Reply;
 
 use crate::{Args, Error};
 
-/// Commands that are answered in their place, without waiting for what precedes them: their reply depends on the connection
-/// alone.
+/// Session commands whose reply depends only on the connection, so they run without waiting for earlier requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "each variant is the command of that name; its row documents it")]
 pub enum ImmediateCommand {
@@ -35,38 +31,38 @@ pub enum ImmediateCommand {
     Unwatch,
 }
 
-/// What an open transaction does with a command.
+/// A command's behaviour inside `MULTI`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InMulti {
-    /// Queues it, or refuses it if it has the flag `no_multi`.
+    /// It is queued, or rejected if it has the flag `no_multi`.
     Queued,
-    /// Runs it at once.
+    /// It runs at once.
     Runs,
-    /// Runs the queue.
+    /// It executes the queued commands.
     Executes,
-    /// Is dropped by it, which takes no memory.
+    /// It discards the transaction, and needs no memory.
     Discards,
 }
 
-/// Whether a command waits until there is something to answer.
+/// Whether a command can block.
 #[derive(Debug, Clone, Copy)]
 pub enum BlockMode {
-    /// It does not.
+    /// It never blocks.
     Never,
-    /// It does, for as long as it was given.
+    /// It blocks until data arrives or its timeout passes.
     Always,
-    /// Only if its arguments say so by this function.
+    /// It blocks only if this function accepts its arguments.
     IfRequested(fn(Args<'_>) -> bool),
 }
 
 impl BlockMode {
-    /// Whether any request of the command may wait.
+    /// Whether any request of the command can block.
     #[inline]
     pub fn is_possible(self) -> bool {
         !matches!(self, BlockMode::Never)
     }
 
-    /// Whether this very request may wait.
+    /// Whether this request can block.
     #[inline]
     pub fn applies_to(self, args: Args<'_>) -> bool {
         match self {
@@ -77,5 +73,5 @@ impl BlockMode {
     }
 }
 
-/// Runs a command of the session for a script, which has a database and the agreed time, but no connection.
+/// Runs a session command for a script, which has a database and the cluster time but no connection.
 pub type InScriptFn = fn(&mut DbIndex, Millis, Args<'_>, &mut Reply) -> Result<(), Error>;

@@ -1,4 +1,4 @@
-//! What each policy gives up, and what it keeps.
+//! Tests of the eviction policies.
 
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply};
@@ -144,7 +144,7 @@ fn hot_keys_survive() {
         let mut node = node(policy);
         let hot: Vec<String> = (0..20).map(|n| format!("hot:{n}")).collect();
         node.entry(&hot.iter().map(|key| format!("SET {key} x")).collect::<Vec<_>>());
-        // Many times what fits goes by; the hot keys are read all the while.
+        // Write many times the capacity while the hot keys are being read.
         for n in 0..2000 {
             let mut requests = vec![format!("SET cold:{n} x")];
             if n % 10 == 0 {
@@ -164,7 +164,7 @@ fn volatile_ttl_evicts_the_nearest_expiry_first() {
     for n in 0..1000 {
         node.run(&format!("SETEX key:{n} {} x", 100_000 - n * 10));
     }
-    // The latest are those that expire the soonest: each goes with the entry that it came with.
+    // Later keys expire sooner, so each is evicted by the entry that added it.
     assert!(node.has("key:0") && node.has("key:50") && !node.has("key:999"));
 }
 
@@ -184,7 +184,7 @@ fn a_lowered_limit_is_reached_in_slices() {
         }
     }
     assert!(slices > 3 && node.bytes() <= 10_000, "{slices} slices to {} B", node.bytes());
-    // What an entry adds it makes up for, however much it is.
+    // An entry offsets all of its own growth.
     node.state.settings.set(&[(b"maxmemory", b"0")]).expect("a good setting");
     node.entry(&requests);
     node.limit_data(10_000);

@@ -8,7 +8,7 @@ use crate::{Command, commands, settings::settings, state::released::kept};
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// The requests of the golden scripts of these groups, as they are typed; some of each script at a time.
+/// Returns the requests of these groups' golden scripts as seed inputs, a few per input.
 fn golden(groups: &[&str]) -> Vec<Vec<u8>> {
     const REQUESTS_PER_INPUT: usize = 12;
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");

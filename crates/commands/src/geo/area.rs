@@ -1,4 +1,4 @@
-//! The area of a search: what is in it, and which cells cover it.
+//! Search areas: the containment test, and the geohash cells that cover an area.
 
 use super::Point;
 use super::geohash::{Bounds, Cell, STEPS_MAX, WORLD};
@@ -7,7 +7,7 @@ use super::units::{EARTH_RADIUS_METERS, degrees, distance_meters, latitude_meter
 /// Half the earth's circumference at the equator, in Mercator's projection.
 const MERCATOR_MAX_METERS: f64 = 20_037_726.37;
 
-/// A form around a place, in meters.
+/// The shape of a search, in meters.
 #[derive(Debug, Clone)]
 pub(super) enum Shape {
     Circle {
@@ -18,13 +18,13 @@ pub(super) enum Shape {
         width: f64,
         height: f64,
     },
-    /// Between these places, of which each is next to the one before, and the last to the first.
+    /// The vertices in order; the last connects to the first.
     Polygon {
         vertices: Vec<Point>,
     },
 }
 
-/// A form and the place in its middle.
+/// A shape and its center.
 #[derive(Debug, Clone)]
 pub(super) struct Area {
     pub(super) center: Point,
@@ -32,7 +32,7 @@ pub(super) struct Area {
 }
 
 impl Area {
-    /// The area between three places or more. Its middle is theirs, as seen from the middle of the earth.
+    /// Creates a polygon of at least three vertices, centered on their spherical centroid.
     pub(super) fn polygon(vertices: Vec<Point>) -> Area {
         let (mut x, mut y, mut z) = (0.0, 0.0, 0.0);
         for vertex in &vertices {
@@ -48,7 +48,7 @@ impl Area {
         Area { center, shape: Shape::Polygon { vertices } }
     }
 
-    /// How far a place within the area is from its center, in meters; nothing for one that is outside.
+    /// Returns a point's distance from the center in meters, or `None` if it is outside.
     pub(super) fn distance_inside(&self, point: Point) -> Option<f64> {
         match &self.shape {
             Shape::Circle { radius } => {
@@ -67,8 +67,8 @@ impl Area {
         }
     }
 
-    /// Cells that cover the area: the one of the center, and those around it that are of use. In the order in which
-    /// Redis looks at them, which unsorted replies show.
+    /// Returns the center's cell and the neighbours needed to cover the area. The order is Redis', which unsorted
+    /// replies expose.
     pub(super) fn cells(&self) -> Vec<Cell> {
         let bounds = self.bounds();
         let mut steps = self.estimated_steps();
@@ -78,7 +78,7 @@ impl Area {
             cell = WORLD.cell(self.center, steps);
         }
         let inner = cell.bounds();
-        // Where the cell reaches beyond the area nothing is behind it.
+        // Skip a neighbour if the center cell already extends past the area on that side.
         let useful = |east: i8, north: i8| {
             steps < 2
                 || !(north < 0 && inner.min.latitude < bounds.min.latitude
@@ -90,7 +90,7 @@ impl Area {
         let mut last = None;
         for (east, north) in [(0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)] {
             let neighbour = cell.neighbour(east, north);
-            // Around the whole earth neighbours are the same cell.
+            // With very large cells, neighbours wrap around to the same cell.
             if useful(east, north) && last != Some(neighbour) {
                 cells.push(neighbour);
                 last = Some(neighbour);
@@ -99,7 +99,7 @@ impl Area {
         cells
     }
 
-    /// How far it goes from its center to the east and west at most, and to the north and south.
+    /// Returns the half-width and half-height in meters.
     fn half_extent(&self) -> (f64, f64) {
         match &self.shape {
             Shape::Circle { radius } => (*radius, *radius),
@@ -115,7 +115,7 @@ impl Area {
         }
     }
 
-    /// The least and greatest longitude and latitude.
+    /// Returns the bounding box.
     fn bounds(&self) -> Bounds {
         let (half_width, half_height) = self.half_extent();
         let Point { longitude, latitude } = self.center;
@@ -129,7 +129,7 @@ impl Area {
         }
     }
 
-    /// So many steps that the cells around the center cover the area, mostly.
+    /// Estimates the geohash precision at which the center cell and its neighbours cover the area.
     fn estimated_steps(&self) -> u32 {
         let mut reach = match self.shape {
             Shape::Circle { radius } => radius,
@@ -159,7 +159,7 @@ impl Area {
     }
 }
 
-/// Whether a place lies between others: a line from it to the east crosses their border an odd number of times.
+/// Point-in-polygon test by ray casting: a ray to the east crosses the border an odd number of times.
 fn polygon_contains(vertices: &[Point], point: Point) -> bool {
     let next = vertices.iter().cycle().skip(1);
     let crossed = vertices.iter().zip(next).filter(|(a, b)| {
@@ -170,7 +170,7 @@ fn polygon_contains(vertices: &[Point], point: Point) -> bool {
     crossed.count() % 2 == 1
 }
 
-/// Whether a cell and its neighbours reach as far as the bounds in every direction.
+/// Whether a cell and its neighbours cover the bounds.
 fn neighbours_cover(cell: Cell, bounds: &Bounds) -> bool {
     cell.neighbour(0, 1).bounds().max.latitude >= bounds.max.latitude
         && cell.neighbour(0, -1).bounds().min.latitude <= bounds.min.latitude

@@ -12,20 +12,20 @@ use super::Point;
 /// Steps of a score.
 pub(super) const STEPS_MAX: u32 = 26;
 
-/// Longitudes and latitudes between bounds.
+/// A bounding box.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
     pub(super) min: Point,
     pub(super) max: Point,
 }
 
-/// What scores cover: the map in Mercator's projection, which ends before the poles.
+/// The range of scores: the Mercator projection, which excludes the poles.
 pub(super) const WORLD: Bounds = Bounds {
     min: Point { longitude: -180.0, latitude: -85.051_128_78 },
     max: Point { longitude: 180.0, latitude: 85.051_128_78 },
 };
 
-/// What standard geohash strings cover.
+/// The range of standard geohash strings.
 const GLOBE: Bounds = Bounds {
     min: Point { longitude: -180.0, latitude: -90.0 },
     max: Point { longitude: 180.0, latitude: 90.0 },
@@ -58,7 +58,7 @@ impl Bounds {
 }
 
 impl Cell {
-    /// The cell that a score stands for. Scores that no place has give places at the edge.
+    /// Decodes a score. Invalid scores map to the edge of the map.
     pub(super) fn of_score(score: f64) -> Cell {
         Cell { bits: score_bits(score), steps: STEPS_MAX }
     }
@@ -68,7 +68,7 @@ impl Cell {
         self.bits << (2 * (STEPS_MAX - self.steps))
     }
 
-    /// The first score behind all places in the cell.
+    /// Returns the exclusive upper bound of the cell's scores.
     pub(super) fn score_end(self) -> u64 {
         Cell { bits: self.bits.wrapping_add(1), ..self }.score()
     }
@@ -97,8 +97,7 @@ impl Cell {
         }
     }
 
-    /// The cell so many cells to the east and to the north, each -1, 0 or 1. The map has no edge here: behind the
-    /// last cell comes the first.
+    /// Returns the adjacent cell; `east` and `north` are -1, 0 or 1. The map wraps around.
     pub(super) fn neighbour(self, east: i8, north: i8) -> Cell {
         let longitude = step_interleaved(self.bits & LONGITUDE_BITS, LONGITUDE_BITS, self.steps, east);
         let latitude = step_interleaved(self.bits & LATITUDE_BITS, LATITUDE_BITS, self.steps, north);
@@ -106,7 +105,7 @@ impl Cell {
     }
 }
 
-/// Adds to a number whose digits are every other bit: ones between them carry over.
+/// Adds ±1 to a number stored in every other bit. Setting the bits in between propagates the carry.
 fn step_interleaved(digits: u64, mask: u64, steps: u32, by: i8) -> u64 {
     let unused = 64 - 2 * steps;
     let between = !mask >> unused;
@@ -133,7 +132,7 @@ fn spread(number: u32) -> u64 {
     bits
 }
 
-/// Takes every other bit, from the last on.
+/// Collects every other bit, starting with the least significant.
 fn gather(bits: u64) -> u32 {
     let mut number = bits & LATITUDE_BITS;
     for (shift, mask) in [
@@ -160,11 +159,11 @@ pub(super) fn text(point: Point) -> [u8; 11] {
     text
 }
 
-/// The bits that a score stands for. One that is no number of 52 bits comes from ZADD; C leaves open what becomes of it,
-/// and this is what a Redis on x86-64 makes of it.
+/// Converts a score to geohash bits. `ZADD` can store scores outside 52 bits, whose conversion is undefined in C; this
+/// matches Redis on x86-64.
 fn score_bits(score: f64) -> u64 {
     const HALF: f64 = (1u64 << 63) as f64;
-    // The processor's conversion has one answer for all that it cannot represent.
+    // x86-64 converts every unrepresentable value to `i64::MIN`.
     let convert = |number: f64| if (-HALF..HALF).contains(&number) { number as i64 } else { i64::MIN };
     if score < HALF { convert(score) as u64 } else { (convert(score - HALF) ^ i64::MIN) as u64 }
 }

@@ -1,8 +1,6 @@
-//! The commands of the geo group.
+//! Geospatial commands. A location is a sorted-set member whose score is a 52-bit geohash.
 //!
-//! For: places on the earth, kept as members of a sorted set whose score is a geohash of 52 bits, and searches
-//! among them. Leaves to others: the sorted set (`quorate-keyspace`), adding to one (`sorted_sets`).
-//! Invariant: sines come from `libm`, not from the platform, as stored distances must be the same on every node.
+//! Trigonometry comes from `libm` rather than the platform, because stored distances must be identical on every node.
 
 mod area;
 mod geohash;
@@ -11,7 +9,7 @@ mod query;
 pub(crate) mod search;
 mod units;
 
-/// A place in degrees.
+/// A location in degrees.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Point {
     longitude: f64,

@@ -1,4 +1,4 @@
-//! Adding places and reading them.
+//! `GEOADD`, `GEOPOS`, `GEOHASH` and `GEODIST`.
 
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
@@ -76,7 +76,7 @@ pub(crate) fn geodist(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
     Ok(())
 }
 
-/// Where a member is.
+/// Returns a member's location.
 pub(super) fn position_of(set: &SortedSetValue, member: &[u8]) -> Option<Point> {
     set.score(member).map(|score| Cell::of_score(score).center())
 }

@@ -1,4 +1,4 @@
-//! What a search asks for, as its arguments say.
+//! Argument parsing for `GEOSEARCH` and `GEORADIUS`.
 
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::parse_f64;
@@ -29,19 +29,19 @@ pub(super) enum Order {
 /// A search.
 #[derive(Debug)]
 pub(super) struct Query<'a> {
-    /// Where to look; nothing where there is nothing to look at, and then not all of it was read.
+    /// The search area. `None` if the key does not exist, in which case some arguments were not parsed.
     pub(super) area: Option<Area>,
     /// The area is a polygon.
     pub(super) by_polygon: bool,
-    /// The length of the unit of distances.
+    /// Meters per distance unit.
     pub(super) unit: f64,
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
     pub(super) with_coord: bool,
     pub(super) order: Order,
-    /// How many places at most; 0: all.
+    /// The maximum number of results, or 0 for all.
     pub(super) count: usize,
-    /// Stop when there are enough, though nearer ones may be left.
+    /// Stop at `count` results, even if nearer ones remain.
     pub(super) any: bool,
     /// Where to store the result.
     pub(super) store: Option<&'a [u8]>,
@@ -50,7 +50,7 @@ pub(super) struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Reads the arguments. `set` is what the search looks through.
+    /// Parses the arguments. `set` is the sorted set to search.
     pub(super) fn parse(
         args: Args<'a>,
         form: Form,
@@ -90,7 +90,7 @@ impl<'a> Query<'a> {
 enum Origin {
     Member,
     LonLat,
-    /// It is in the middle of a polygon.
+    /// The centroid of `BYPOLYGON`.
     Polygon,
 }
 
@@ -105,7 +105,7 @@ struct Parser<'a, 's> {
 }
 
 impl<'a> Parser<'a, '_> {
-    /// Reads what stands in front of the options; where they begin.
+    /// Parses the positional arguments and returns the index of the first option.
     fn positional(&mut self) -> Result<usize, Error> {
         match self.form {
             Form::Georadius { .. } => {
@@ -129,7 +129,7 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    /// Reads the option at argument `i`; where the next one is.
+    /// Parses the option at `i` and returns the index of the next.
     fn option(&mut self, i: usize) -> Result<usize, Error> {
         let Parser { args, form, .. } = *self;
         let left = args.len() - i - 1;
@@ -164,7 +164,7 @@ impl<'a> Parser<'a, '_> {
         Ok(i + 1)
     }
 
-    /// Reads an option of `GEOSEARCH` with `left` arguments behind it.
+    /// Parses a `GEOSEARCH` option that is followed by `left` arguments.
     fn search_option(&mut self, i: usize, left: usize) -> Result<usize, Error> {
         let args = self.args;
         let is = |word: &str| args.is(i, word);
@@ -215,7 +215,7 @@ impl<'a> Parser<'a, '_> {
         Ok(())
     }
 
-    /// A count at argument `i`, and so many places; where the next option is.
+    /// Parses a vertex count at `i` and the vertices. Returns the index of the next option.
     fn polygon(&mut self, i: usize) -> Result<usize, Error> {
         let count = self.args.integer(i).ok().and_then(|count| i32::try_from(count).ok());
         let count = count.ok_or(Error::text("ERR invalid number of vertices"))?;
@@ -256,7 +256,7 @@ impl<'a> Parser<'a, '_> {
         if query.any && query.count == 0 {
             return Err(Error::text("ERR the ANY argument requires COUNT argument"));
         }
-        // The first ones of no order are of no use, but any are.
+        // `COUNT` without `ANY` implies ascending order.
         if query.count > 0 && query.order == Order::None && !query.any {
             query.order = Order::Nearest;
         }

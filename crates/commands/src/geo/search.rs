@@ -1,4 +1,4 @@
-//! Searching for places within an area.
+//! `GEOSEARCH`, `GEORADIUS` and their variants.
 
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;
@@ -47,7 +47,7 @@ pub(crate) fn geosearchstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut 
     search_or_store(write, args, Form::Geosearchstore, reply)
 }
 
-/// A place that was found.
+/// A search result.
 struct Found<'a> {
     member: &'a [u8],
     score: f64,
@@ -122,7 +122,7 @@ fn find<'a>(
     Ok(found)
 }
 
-/// Adds the places of a cell that are in the area, until there are enough; how many places it tested.
+/// Appends the cell's members that lie in the area, up to `enough` results. Returns the number tested.
 fn find_in_cell<'a>(
     set: &'a SortedSetValue,
     area: &Area,

@@ -1,4 +1,4 @@
-//! Units of distance, distances on the earth, and how both are written.
+//! Distance units, great-circle distances, and the formatting of both.
 
 use quorate_resp::{Protocol, Reply, parse_f64};
 
@@ -17,7 +17,7 @@ pub(super) fn unit_meters(name: &[u8]) -> Result<f64, Error> {
         .ok_or(Error::text("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
-/// The place that the arguments `i` and the one behind it give.
+/// Parses the longitude and latitude at arguments `i` and `i + 1`.
 pub(super) fn point(args: Args<'_>, i: usize) -> Result<Point, Error> {
     let longitude = parse_f64(&args[i]).ok_or(Error::NotFloat)?;
     let latitude = parse_f64(&args[i + 1]).ok_or(Error::NotFloat)?;
@@ -53,13 +53,13 @@ pub(super) fn degrees(radians: f64) -> f64 {
     radians / (std::f64::consts::PI / 180.0)
 }
 
-/// Writes a distance with four digits behind the point, a bulk string in both versions of the protocol.
+/// Writes a distance with four decimals, as a bulk string in both protocol versions.
 pub(super) fn write_distance(distance: f64, reply: &mut Reply) {
     let scaled = (distance * 10_000.0).round_ties_even() as i64;
     reply.bulk(format!("{}.{:04}", scaled / 10_000, scaled % 10_000).as_bytes());
 }
 
-/// Writes longitude and latitude with up to 17 digits behind the point.
+/// Writes longitude and latitude with up to 17 decimals.
 pub(super) fn write_point(point: Point, reply: &mut Reply) {
     reply.array(2);
     for degrees in [point.longitude, point.latitude] {

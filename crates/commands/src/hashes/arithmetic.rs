@@ -1,4 +1,4 @@
-//! Arithmetic on fields, which go on to expire when they would have.
+//! `HINCRBY` and `HINCRBYFLOAT`. Both keep the field's expiry.
 
 use quorate_resp::Reply;
 

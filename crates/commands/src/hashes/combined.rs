@@ -1,4 +1,4 @@
-//! Reading or setting fields together with their expiry, or with their removal.
+//! `HGETDEL`, `HGETEX` and `HSETEX`.
 
 use quorate_keyspace::Millis;
 use quorate_resp::Reply;
@@ -52,7 +52,7 @@ pub(crate) fn hgetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     Ok(())
 }
 
-/// Replies fields and removes them, one after the other: one that is named again is not there any more.
+/// Replies with each field and deletes it, so a repeated field yields null.
 fn get_and_delete(
     write: &mut Write<'_>,
     key: &[u8],
@@ -111,15 +111,15 @@ pub(crate) fn hsetex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     Ok(())
 }
 
-/// When fields that are set expire.
+/// The expiry of the fields that `HSETEX` sets.
 enum Expiry {
     Never,
-    /// When they would have.
+    /// `KEEPTTL`
     Kept,
     At(Millis),
 }
 
-/// What stands before the fields of `HSETEX`, and they.
+/// The parsed arguments of `HSETEX`.
 struct Options<'a> {
     /// Whether the key has to exist, or must not.
     key_exists: Option<bool>,

@@ -1,7 +1,7 @@
-//! When fields expire: setting it, clearing it and asking for it.
+//! Hash field expiry: `HEXPIRE`, `HPERSIST`, `HTTL` and their variants.
 //!
-//! A relative time becomes absolute here, by the agreed time of the batch. Where Redis and Valkey differ, this is Redis:
-//! its texts, its event `hdel` for a field that is given a time in the past. Conditions may be combined as in Valkey.
+//! Relative times are resolved against the batch's cluster time. Error messages and the `hdel` event for a time in the
+//! past follow Redis. Conditions may be combined as in Valkey.
 
 use quorate_keyspace::Millis;
 use quorate_resp::Reply;
@@ -14,15 +14,15 @@ use crate::{Args, Error, EventClass, Read, Write};
 /// The latest time at which a field may expire.
 const EXPIRY_MILLIS_MAX: i64 = (1 << 46) - 1;
 
-/// What is replied of a field that is not there.
+/// Reply: the field does not exist.
 const NO_FIELD: i64 = -2;
-/// What is replied of a field that does not expire.
+/// Reply: the field has no expiry.
 const NO_EXPIRY: i64 = -1;
-/// What is replied of a field whose expiry was not changed, because of a condition.
+/// Reply: the condition was not met.
 const NOT_MET: i64 = 0;
-/// What is replied of a field that has another expiry now, or none.
+/// Reply: the expiry was set or cleared.
 const CHANGED: i64 = 1;
-/// What is replied of a field that was removed, as its time is in the past.
+/// Reply: the field was deleted because the time is in the past.
 const REMOVED: i64 = 2;
 
 /// `HEXPIRE key seconds [NX|XX] [GT|LT] FIELDS numfields field [field ...]`
@@ -133,7 +133,7 @@ fn set_expiries(
     Ok(())
 }
 
-/// The condition, and where the next argument is. Redis takes one word, Valkey also XX beside GT or LT.
+/// Parses the condition and returns the next argument's index. Redis accepts one flag; Valkey also XX with GT or LT.
 fn condition(args: Args<'_>) -> Result<(Condition, usize), Error> {
     let mut condition = Condition::default();
     let mut i = 3;
@@ -150,7 +150,7 @@ fn no_fields() -> Error {
     Error::text("ERR Mandatory argument FIELDS is missing or not at the right position")
 }
 
-/// The fields behind `FIELDS numfields`, which begin at argument `i`.
+/// Parses `FIELDS numfields field …` at argument `i`.
 pub(super) fn fields(args: Args<'_>, i: usize) -> Result<&[&[u8]], Error> {
     parse_fields(args, i, "ERR Number of fields must be a positive integer")
 }
@@ -168,7 +168,7 @@ fn parse_fields<'a>(args: Args<'a>, i: usize, wrong_number: &'static str) -> Res
     Ok(fields)
 }
 
-/// When a field expires that is given this time; it may be in the past.
+/// Parses a field's expiry into an absolute time, which may be in the past.
 pub(super) fn absolute(time: &[u8], unit: Unit, now: Millis, name: &'static str) -> Result<Millis, Error> {
     let time = parse_integer(time).ok_or(Error::NotInteger)?;
     if time < 0 {
@@ -179,31 +179,30 @@ pub(super) fn absolute(time: &[u8], unit: Unit, now: Millis, name: &'static str)
     at.filter(|at| *at <= EXPIRY_MILLIS_MAX).map(Millis).ok_or(Error::InvalidExpire(name))
 }
 
-/// What became of a field that was to get another expiry.
+/// The result of changing one field's expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// There is no such field.
     Missing,
-    /// It stays as it is.
     Unchanged,
     Changed,
     /// Its time is in the past.
     Removed,
 }
 
-/// What became of all of them.
+/// The results for all fields of a request.
 #[derive(Debug)]
 pub(super) struct ExpiryChanges {
     pub(super) outcomes: Vec<Outcome>,
     /// Whether a field was changed or removed.
     pub(super) any: bool,
-    /// Whether the last field went.
+    /// Whether the last field was deleted.
     pub(super) is_emptied: bool,
 }
 
 impl Write<'_> {
-    /// Gives fields of the hash at a key, one after the other, the expiry that `wanted` makes of their own, where it makes
-    /// one. The key counts as changed only if one of them is.
+    /// Updates the expiry of each field in turn. `wanted` maps the current expiry to the new one, or to `None` for no
+    /// change. The key counts as changed only if a field does.
     pub(super) fn update_field_expiries(
         &mut self,
         key: &[u8],
@@ -227,7 +226,7 @@ impl Write<'_> {
         let mut entry = self.get_mut(key).expect("the hash was found");
         let hash = hash_mut(&mut entry);
         for (field, outcome) in fields.iter().zip(&mut changed.outcomes) {
-            // A field may be named again, and is then what it was made before.
+            // A repeated field sees the result of its earlier occurrence.
             let old = hash.at(now).expires(field);
             *outcome = match old.map(&wanted) {
                 None => Outcome::Missing,
@@ -246,7 +245,7 @@ impl Write<'_> {
         changed
     }
 
-    /// Says what became of fields that were given a time, and removes the key with the last of them.
+    /// Emits the notification for changed expiries, and deletes the key if no field is left.
     pub(super) fn notify_field_expiries(&mut self, key: &[u8], changed: &ExpiryChanges, expires: Millis) {
         if changed.any {
             let event = if expires <= self.now { "hdel" } else { "hexpire" };

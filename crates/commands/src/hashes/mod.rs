@@ -1,10 +1,7 @@
-//! The commands of the hash group.
+//! Hash commands, as of Redis 8.2.
 //!
-//! For: every hash command of Redis 8.2. Leaves to others: the two encodings and when one becomes the other
-//! (`quorate-keyspace`); their limits are settings.
-//! Invariants: all checks come before the first change (see the crate's head); a hash without fields does not
-//! exist; a command that changes no field leaves the key's version as it was; what has expired is not there, though it may be
-//! stored.
+//! All checks precede the first change. An empty hash does not exist, and a command that changes no field leaves the
+//! key's version unchanged. Expired fields are invisible even while they are still stored.
 
 pub(crate) mod arithmetic;
 pub(crate) mod combined;
@@ -18,12 +15,12 @@ use quorate_keyspace::{Entry, HashLimits, HashValue, LiveHash, Millis};
 
 use crate::{Error, EventClass, Read, Write};
 
-/// The hash of an entry at a time, or the wrong type.
+/// Returns an entry's hash as of `now`, or `WRONGTYPE`.
 fn as_hash(entry: &Entry, now: Millis) -> Result<LiveHash<'_>, Error> {
     entry.value().as_hash().map(|hash| hash.at(now)).ok_or(Error::WrongType)
 }
 
-/// The hash of an entry that was found to be one.
+/// Returns the hash of an entry whose type has been checked.
 fn hash_mut(entry: &mut Entry) -> &mut HashValue {
     entry.value_mut().as_hash_mut().expect("the type was checked")
 }
@@ -41,8 +38,8 @@ impl Write<'_> {
         self.get(key).map(|entry| as_hash(entry, self.now)).transpose()
     }
 
-    /// Removes those of these fields that have expired and are still stored, with the event: a command that sets or removes
-    /// fields is to find them as readers do.
+    /// Deletes those of `fields` that have expired but are still stored, and emits `hexpired`. A write then sees the
+    /// fields as readers do.
     fn expire_fields_if_needed<'f>(&mut self, key: &[u8], fields: impl Iterator<Item = &'f [u8]>) {
         let now = self.now;
         let Some(entry) = self.get(key).filter(|entry| entry.has_expiring_fields()) else { return };
@@ -63,7 +60,7 @@ impl Write<'_> {
         self.notify(EventClass::Hash, "hexpired", key);
     }
 
-    /// When a hash leaves the compact encoding.
+    /// Returns the limits of the listpack encoding.
     fn hash_limits(&self) -> HashLimits {
         let settings = &self.state.settings;
         HashLimits {

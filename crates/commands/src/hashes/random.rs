@@ -1,4 +1,4 @@
-//! Picking fields at random.
+//! `HRANDFIELD`.
 
 use quorate_keyspace::HashRanks;
 use quorate_resp::{Protocol, Reply};
@@ -74,7 +74,7 @@ impl Output {
             reply.bulk(field);
             return;
         }
-        // RESP3 has a pair each, RESP2 one flat array.
+        // RESP3 nests each pair; RESP2 has one flat array.
         if reply.protocol() == Protocol::Resp3 {
             reply.array(2);
         }

@@ -1,4 +1,4 @@
-//! Walking over a hash step by step.
+//! `HSCAN`.
 
 use quorate_resp::Reply;
 
@@ -8,11 +8,11 @@ use crate::{Args, Error, Read};
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 ///
-/// A compact hash is shown whole, whatever COUNT says.
+/// A listpack hash is returned whole, regardless of `COUNT`.
 pub(crate) fn hscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let cursor = parse_cursor(&args[2])?;
     let Some(hash) = read.hash(&args[1])? else {
-        // Redis looks at the options of an existing key only.
+        // Redis parses the options only if the key exists.
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };

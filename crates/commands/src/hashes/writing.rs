@@ -57,7 +57,7 @@ pub(crate) fn hdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// Sets the pairs of a request; how many fields are new.
+/// Sets a request's field-value pairs and returns the number of new fields.
 fn set_pairs(write: &mut Write<'_>, args: Args<'_>, name: &'static str) -> Result<i64, Error> {
     let pairs = args.from(2);
     if !pairs.len().is_multiple_of(2) {
@@ -70,8 +70,8 @@ fn set_pairs(write: &mut Write<'_>, args: Args<'_>, name: &'static str) -> Resul
 }
 
 impl Write<'_> {
-    /// Sets fields of the hash at a key, which is created if need be; how many are new. One that expires does so no more,
-    /// unless it `keeps` its expiry.
+    /// Sets fields, creating the hash if needed, and returns the number of new ones. Clears their expiry unless
+    /// `keep_ttl`.
     pub(super) fn set_fields<'p>(
         &mut self,
         key: &[u8],

@@ -1,4 +1,4 @@
-//! Looking inside, as tests of clients and of Redis do.
+//! `PFDEBUG` and `PFSELFTEST`, which the test suites of Redis and its clients use.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use crate::{Args, Error, Read, Write};
 
 /// Elements that `PFSELFTEST` adds; Redis adds a thousand times as many.
 const SELFTEST_ELEMENTS: u64 = 10_000;
-/// Errors beyond this many standard deviations do not happen.
+/// The largest accepted error, in standard deviations.
 const SELFTEST_DEVIATIONS_MAX: f64 = 6.0;
 
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`
@@ -79,7 +79,7 @@ pub(crate) fn pfselftest(read: &Read<'_>, _args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// Whether both encodings agree, and are near enough.
+/// Checks that both encodings agree and that the error is within bounds.
 fn check(elements: u64, small: &mut Sketch<Vec<u8>>, dense: &mut Sketch<Vec<u8>>) -> Result<(), Error> {
     small.invalidate_cache();
     dense.invalidate_cache();

@@ -1,8 +1,8 @@
-//! Registers of six bits each, from the least significant bit of the first byte on.
+//! The dense encoding: six bits per register, starting at the least significant bit of the first byte.
 
 use super::estimate::REGISTERS;
 
-/// All registers.
+/// The size of all registers.
 pub(super) const BYTES: usize = REGISTERS * 6 / 8;
 const MASK: u16 = 0x3f;
 

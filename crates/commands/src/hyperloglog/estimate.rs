@@ -1,7 +1,7 @@
-//! From elements to registers, and from registers to an estimate.
+//! Element hashing and cardinality estimation.
 //!
-//! The hash is MurmurHash64A under a seed of Redis' own. The estimate is that of Otmar Ertl, "New cardinality
-//! estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), from how many registers have which value.
+//! The hash is MurmurHash64A with Redis' seed. The estimator uses the histogram of register values, after Otmar Ertl,
+//! "New cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284).
 
 /// Bits of a hash that choose a register.
 const INDEX_BITS: u32 = 14;
@@ -15,7 +15,7 @@ const SEED: u64 = 0xadc8_3b19;
 /// 0.5 / ln 2
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
-/// The register that an element falls to, and the value that it asks for.
+/// Returns an element's register index and run length, like Redis' `hllPatLen`.
 pub(super) fn observe(element: &[u8]) -> (usize, u8) {
     let hash = murmur64a(element, SEED);
     let index = hash & (REGISTERS as u64 - 1);
@@ -43,7 +43,7 @@ fn murmur64a(data: &[u8], seed: u64) -> u64 {
     hash ^ hash >> R
 }
 
-/// How many registers have which value. Values up to 63 may come from a client.
+/// The number of registers with each value. A client can store values up to 63.
 pub(super) struct Histogram([u32; 64]);
 
 impl Default for Histogram {
@@ -53,7 +53,7 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// Notes so many registers of one value.
+    /// Counts `registers` registers with this value.
     pub(super) fn add(&mut self, registers: usize, value: u8) {
         self.0[usize::from(value)] += registers as u32;
     }

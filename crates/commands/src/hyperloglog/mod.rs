@@ -1,9 +1,7 @@
-//! The commands of the HyperLogLog group.
+//! HyperLogLog commands. The strings have Redis' dense and sparse formats, so values are portable.
 //!
-//! For: estimating how many different elements were added, in strings of Redis' own format, dense and sparse, so
-//! that values move between Redis and here. Leaves to others: strings (`quorate-keyspace`).
-//! Invariants: every byte of such a string may come from a client and is checked when it is read; reading does not
-//! change it, so a count is not kept in it as Redis does, but one that came with it is believed.
+//! A client can write any bytes, so they are validated on every read. Unlike in Redis, `PFCOUNT` does not write the
+//! cached cardinality, but it trusts a valid one.
 
 mod debugging;
 mod dense;
@@ -35,7 +33,7 @@ pub(crate) fn pfadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
             true
         }
         Some(sketch) if sketch.encoding() == Encoding::Dense => {
-            // These are large: they are changed in place, and only if an element is news.
+            // Dense sketches are large, so edit in place, and only if a register changes.
             let changed = args.from(2).iter().any(|element| sketch.would_change(element));
             if changed {
                 write.edit_sketch(key, |sketch| {
@@ -120,7 +118,7 @@ pub(crate) fn pfmerge(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     Ok(())
 }
 
-/// What an entry holds as a sketch, or the wrong type.
+/// Returns an entry's sketch, or `WRONGTYPE`.
 fn sketch_of(entry: &Entry) -> Result<Sketch<&[u8]>, Error> {
     let bytes: &[u8] = match as_string(entry)? {
         StringValue::Int(_) => b"",
@@ -140,7 +138,7 @@ impl Write<'_> {
         self.set(key, Value::String(StringValue::Raw(sketch.into_bytes().into())), None);
     }
 
-    /// Changes the sketch at a key where it is, which must be one.
+    /// Edits an existing sketch in place.
     fn edit_sketch(&mut self, key: &[u8], edit: impl FnOnce(&mut Sketch<Vec<u8>>)) {
         let all = 0..usize::MAX;
         self.edit_string(key, &[all], |string| {

@@ -28,14 +28,14 @@ pub(super) enum Encoding {
     Sparse,
 }
 
-/// A string that is a HyperLogLog as far as its header and length tell.
+/// A string with a valid HyperLogLog header and length.
 #[derive(Debug, Clone)]
 pub(super) struct Sketch<B> {
     bytes: B,
     encoding: Encoding,
 }
 
-/// What is said of registers that make no sense.
+/// The error for invalid register data.
 pub(super) fn corrupted() -> Error {
     Error::text("INVALIDOBJ Corrupted HLL object detected")
 }
@@ -68,7 +68,7 @@ impl<B: AsRef<[u8]>> Sketch<B> {
         Sketch { bytes: self.bytes.as_ref().to_vec(), encoding: self.encoding }
     }
 
-    /// What is behind the header.
+    /// Returns the bytes after the header.
     pub(super) fn body(&self) -> &[u8] {
         &self.bytes.as_ref()[HEADER_BYTES..]
     }
@@ -79,7 +79,7 @@ impl<B: AsRef<[u8]>> Sketch<B> {
         dense::get(self.body(), index) < longest
     }
 
-    /// The estimate that is in the header, or that of the registers.
+    /// Returns the cached cardinality, or estimates it from the registers.
     pub(super) fn count(&self) -> Result<u64, Error> {
         let header = self.bytes.as_ref();
         if header[COUNT_TOP_AT] & COUNT_UNKNOWN == 0 {
@@ -105,7 +105,7 @@ impl<B: AsRef<[u8]>> Sketch<B> {
 }
 
 impl Sketch<Vec<u8>> {
-    /// No elements, sparse.
+    /// Creates an empty sparse sketch.
     pub(super) fn new() -> Sketch<Vec<u8>> {
         let mut bytes = MAGIC.to_vec();
         bytes.push(1);
@@ -114,13 +114,13 @@ impl Sketch<Vec<u8>> {
         Sketch { bytes, encoding: Encoding::Sparse }
     }
 
-    /// Adds an element; whether a register changed. A sparse sketch that would become longer than this becomes dense.
+    /// Adds an element and returns whether a register changed. Converts to dense beyond `sparse_bytes_max`.
     pub(super) fn add(&mut self, element: &[u8], sparse_bytes_max: usize) -> Result<bool, Error> {
         let (index, longest) = observe(element);
         self.raise(index, longest, sparse_bytes_max)
     }
 
-    /// Raises a register to a value; whether it was lower.
+    /// Raises a register to `longest` and returns whether it was lower.
     pub(super) fn raise(
         &mut self,
         index: usize,
@@ -160,13 +160,13 @@ impl Sketch<Vec<u8>> {
         Ok(())
     }
 
-    /// Notes that the count in the header is that of other registers.
+    /// Marks the cached cardinality as stale.
     pub(super) fn invalidate_cache(&mut self) {
         self.bytes[COUNT_TOP_AT] |= COUNT_UNKNOWN;
     }
 }
 
-/// Registers of several sketches together: the highest value of each.
+/// The union of several sketches: the maximum of each register.
 pub(super) struct Registers(Box<[u8; REGISTERS]>);
 
 impl Default for Registers {
@@ -192,7 +192,7 @@ impl Registers {
         histogram.count()
     }
 
-    /// The registers that are not zero, with their places.
+    /// Iterates over the index and value of each non-zero register.
     pub(super) fn non_zero(&self) -> impl Iterator<Item = (usize, u8)> {
         self.0.iter().copied().enumerate().filter(|(_, longest)| *longest > 0)
     }

@@ -19,29 +19,29 @@ pub(super) const EMPTY: [u8; 2] = [0x7f, 0xff];
 const VALUE_MAX: u8 = 32;
 const VALUES_MAX: usize = 4;
 const SHORT_ZEROS_MAX: usize = 64;
-/// How many runs are looked at for neighbours that can be joined.
+/// The number of runs examined for merging after an update.
 const JOINED_RUNS_MAX: usize = 5;
 
-/// What became of a register.
+/// The result of raising a register.
 pub(super) enum Raised {
-    /// It was as high already.
+    /// The register was at least as high already.
     No,
     Yes,
-    /// It would be, in a dense sketch: nothing was done.
+    /// The update needs the dense encoding. Nothing was changed.
     TooLong,
 }
 
 /// One run.
 #[derive(Clone, Copy)]
 struct Run {
-    /// Bytes that it takes.
+    /// The encoded size.
     bytes: usize,
     length: usize,
     /// 0 for zeros.
     value: u8,
 }
 
-/// The run at a place, which must be there. A last byte that is missing reads as zero, as it does in Redis.
+/// Decodes the run at `at`, which must be in bounds. A missing second byte reads as zero, as in Redis.
 fn run_at(bytes: &[u8], at: usize) -> Run {
     let first = bytes[at];
     let low = usize::from(first & 0x3f);
@@ -68,7 +68,7 @@ fn push_run(out: &mut Vec<u8>, value: u8, length: usize) {
     }
 }
 
-/// Visits the runs in order; an error if they are not as many registers as there are.
+/// Visits the runs in order. Fails unless they cover exactly all registers.
 pub(super) fn runs(body: &[u8], mut visit: impl FnMut(usize, u8)) -> Result<(), Error> {
     let (mut at, mut covered) = (0, 0);
     while at < body.len() {
@@ -83,7 +83,7 @@ pub(super) fn runs(body: &[u8], mut visit: impl FnMut(usize, u8)) -> Result<(), 
     if covered == REGISTERS { Ok(()) } else { Err(corrupted()) }
 }
 
-/// Raises a register of a sketch, whose header counts for its length.
+/// Raises a register. `bytes` includes the header, which counts towards `sparse_bytes_max`.
 pub(super) fn raise(
     bytes: &mut Vec<u8>,
     index: usize,
@@ -123,7 +123,7 @@ pub(super) fn raise(
     Ok(Raised::Yes)
 }
 
-/// Joins neighbouring runs of one value, from a run on.
+/// Merges adjacent runs of equal value, starting at `at`.
 fn join(bytes: &mut Vec<u8>, mut at: usize) {
     for _ in 0..JOINED_RUNS_MAX {
         if at >= bytes.len() {

@@ -1,11 +1,11 @@
-//! Whole databases.
+//! `DBSIZE`, `FLUSHDB`, `FLUSHALL` and `SWAPDB`.
 
 use quorate_resp::Reply;
 
 use super::int;
 use crate::{Args, Error, EventClass, Read, Write};
 
-/// Expired keys that SWAPDB removes first. Beyond them WATCH may take a missing key for one that has come or gone.
+/// The most expired keys that `SWAPDB` removes first. Beyond that, `WATCH` may see an expired key as modified.
 const SWAPDB_EXPIRE_MAX: usize = 512;
 
 /// `DBSIZE`
@@ -53,7 +53,7 @@ pub(crate) fn swapdb(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     Ok(())
 }
 
-/// Either way of freeing memory may be asked for; what was removed is always freed elsewhere.
+/// Accepts `ASYNC` and `SYNC`. Removed data is always freed in the background.
 fn check_flush_options(args: Args<'_>) -> Result<(), Error> {
     match args.len() {
         1 => Ok(()),

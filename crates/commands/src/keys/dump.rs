@@ -1,4 +1,4 @@
-//! Values in and out in Redis' own format: `DUMP` and `RESTORE`.
+//! `DUMP` and `RESTORE`.
 
 use quorate_keyspace::{AccessClock, Millis};
 use quorate_resp::Reply;
@@ -21,7 +21,7 @@ pub(crate) fn dump(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
     Ok(())
 }
 
-/// What stands behind the payload.
+/// The options of `RESTORE`.
 #[derive(Debug, Default)]
 struct Options {
     replace: bool,
@@ -79,7 +79,7 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     };
     let shape = LoadOptions { seed: write.state.keyspace.seed(), settings: &write.state.settings };
     let version_max = rdb::version_max(write.state);
-    // The value is built beside the strings that it is unpacked from.
+    // The value and the decompressed strings that it is built from are in memory together.
     let bytes_max = write.state.growth_bytes_max().min(write.state.buffer_bytes_max());
     let value = rdb::restore_up_to(version_max, bytes_max, &args[3], shape).map_err(|error| match error {
         rdb::Error::TooLarge => Error::MemoryCeiling,

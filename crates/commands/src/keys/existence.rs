@@ -6,7 +6,7 @@ use crate::{Args, Error, EventClass, Read, Write};
 
 /// `DEL key [key ...]` and `UNLINK key [key ...]`
 ///
-/// They are one: a large value is never freed on the apply task.
+/// The two are identical, because large values are never freed on the apply task.
 pub(crate) fn del(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let mut removed = 0;
     for key in args.from(1) {
@@ -30,7 +30,7 @@ pub(crate) fn exists(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resu
 
 /// `TOUCH key [key ...]`
 ///
-/// It goes through the log, so that the keys count as used on every node. They do not count as changed.
+/// Runs through the log, so that every node records the access. The keys do not count as modified.
 pub(crate) fn touch(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (now, version) = (write.now, write.version);
     let db = write.db_mut();

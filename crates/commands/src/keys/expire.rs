@@ -1,6 +1,4 @@
-//! Setting and clearing the expiry of keys.
-//!
-//! A relative time becomes absolute here, by the agreed time of the batch.
+//! `EXPIRE`, `PERSIST` and their variants. Relative times are resolved against the batch's cluster time.
 
 use quorate_keyspace::Millis;
 use quorate_resp::Reply;
@@ -42,14 +40,14 @@ pub(crate) fn persist(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
     Ok(())
 }
 
-/// How a command's time argument is meant.
+/// The origin and unit of a time argument.
 struct Time {
     base: Millis,
     unit_millis: i64,
 }
 
 impl Time {
-    /// The absolute expiry, which may lie in the past, or nothing if it does not fit.
+    /// Returns the absolute expiry, which may be in the past, or `None` on overflow.
     fn absolute(&self, time: i64) -> Option<Millis> {
         let millis = time.checked_mul(self.unit_millis)?;
         Some(Millis(millis.checked_add(self.base.0)?))
@@ -65,7 +63,7 @@ fn condition(args: Args<'_>) -> Result<Condition, Error> {
 }
 
 fn unsupported_option(option: &[u8]) -> Error {
-    // As C prints it: up to a NUL; and an error reply is one line.
+    // Redis prints the option as a C string, and an error reply must be one line.
     let printed = option.split(|byte| *byte == 0).next().unwrap_or_default();
     let printed = String::from_utf8_lossy(printed);
     let text = format!("Unsupported option {printed}");

@@ -1,8 +1,4 @@
-//! The commands of the keys group: what can be done with a key whatever its value is.
-//!
-//! For: existence, names, expiry, walks over a database, whole databases.
-//! Leaves to others: the value's own commands, and SELECT, which belongs to the connection.
-//! Invariant: all checks come before the first change; see the crate's head.
+//! Generic key commands, which work on values of any type. All checks precede the first change.
 
 pub(crate) mod database;
 pub(crate) mod dump;

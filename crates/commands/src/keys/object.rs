@@ -1,4 +1,4 @@
-//! How values are kept: `OBJECT` and its subcommands.
+//! `OBJECT` and its subcommands.
 
 use quorate_keyspace::{Entry, StringValue, Value};
 use quorate_resp::Reply;
@@ -26,7 +26,7 @@ pub(crate) fn object_refcount(read: &Read<'_>, args: Args<'_>, reply: &mut Reply
 
 /// `OBJECT IDLETIME key`
 ///
-/// A read counts as a use once the log tells of it: see [`crate::eviction`].
+/// A read counts as an access only once it is logged: see [`crate::eviction`].
 pub(crate) fn object_idletime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let Some(entry) = read.get(&args[2]) else {
         reply.null();
@@ -86,8 +86,8 @@ pub(crate) fn object_help(_: &Read<'_>, _: Args<'_>, reply: &mut Reply) -> Resul
     Ok(())
 }
 
-/// Redis shares the integers below 10000 and gives them the largest count that there is, unless it needs an
-/// access time per value.
+/// Redis shares the integers below 10000 and reports the maximum count for them, unless eviction needs per-value access
+/// data.
 fn reference_count(read: &Read<'_>, entry: &Entry) -> i64 {
     const SHARED: std::ops::Range<i64> = 0..10_000;
     const SHARED_COUNT: i64 = i32::MAX as i64;

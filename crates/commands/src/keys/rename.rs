@@ -1,4 +1,4 @@
-//! Moving and copying whole keys: to another name, to another database.
+//! `RENAME`, `RENAMENX`, `MOVE` and `COPY`.
 
 use quorate_keyspace::{DbIndex, Millis, StringValue, Value};
 use quorate_resp::Reply;
@@ -80,7 +80,7 @@ fn same_object() -> Error {
     Error::text("ERR source and destination objects are the same")
 }
 
-/// True if the key was renamed; false if it has that name already or the name may not be taken.
+/// Returns `false` if both names are equal, or if `to` exists and `replace` is not set.
 fn rename_key(write: &mut Write<'_>, from: &[u8], to: &[u8], replace: bool) -> Result<bool, Error> {
     if write.get(from).is_none() {
         return Err(Error::NoSuchKey);
@@ -108,7 +108,7 @@ fn exists(write: &Write<'_>, db: DbIndex, key: &[u8]) -> bool {
     write.state.keyspace.db(db).contains(key, write.now)
 }
 
-/// Stores a value with this expiry. What is there goes first, so that the key counts as new, as in Redis.
+/// Stores a value with this expiry. Deletes an existing key first, so that the key counts as new, as in Redis.
 fn put(write: &mut Write<'_>, db: DbIndex, key: &[u8], value: Value, expires: Option<Millis>) {
     let selected = std::mem::replace(&mut write.db, db);
     write.remove(key);

@@ -1,4 +1,4 @@
-//! Finding keys: all that match, step by step, or one at random.
+//! `KEYS`, `SCAN` and `RANDOMKEY`.
 
 use quorate_resp::Reply;
 

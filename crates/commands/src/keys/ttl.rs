@@ -28,7 +28,7 @@ pub(crate) fn pexpiretime(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// The key's expiry in milliseconds, relative to now or absolute; else what is replied instead.
+/// Returns the TTL or the absolute expiry in milliseconds. `Err` holds the reply for a missing key or expiry.
 fn expiry(read: &Read<'_>, args: Args<'_>, relative: bool) -> Result<i64, i64> {
     const NO_KEY: i64 = -2;
     const NO_EXPIRY: i64 = -1;

@@ -1,6 +1,4 @@
-//! Taking elements, or waiting for them.
-//!
-//! Each command runs as its counterpart that does not wait; where that finds nothing, the request becomes a waiter.
+//! Blocking list commands. Each runs like its non-blocking form, and blocks if it finds no element.
 
 use std::ops::Range;
 
@@ -82,10 +80,10 @@ fn move_or_block(
     move_element(write, (&args[1], from), (&args[2], to), reply)
 }
 
-/// What nobody was there to get.
+/// Undoing pops that were not delivered.
 impl Write<'_> {
-    /// Puts elements back to the end that they were taken from, in their old order. Where the key holds something else by
-    /// now, they are as gone as if they had been there when it was overwritten.
+    /// Pushes elements back onto the end that they were popped from, in their original order. If the key now holds
+    /// another type, they are dropped, as the overwrite would have dropped them.
     pub(crate) fn put_back_elements(
         &mut self,
         key: &[u8],
@@ -107,8 +105,8 @@ impl Write<'_> {
         }
     }
 
-    /// Moves an element back to the list that it came from, if it is still where it was moved to: who has taken it from
-    /// there sees to it.
+    /// Moves an element back to its source if it is still in the destination. Otherwise the client that removed it owns
+    /// it.
     pub(crate) fn move_back(
         &mut self,
         (from, from_end): (&[u8], End),

@@ -77,7 +77,7 @@ pub(crate) fn ltrim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     let len = list.len();
     let (start, end) = range(start, last, len);
     let limit = write.list_limit();
-    // What is trimmed to nothing goes with its key; what stays whole counts as changed, as in Redis.
+    // Trimming everything deletes the key. Trimming nothing still counts as a change, as in Redis.
     if start < end {
         args.charge_trim(len - (end - start));
         let mut entry = write.get_mut(key).expect("the list was found");

@@ -1,9 +1,7 @@
-//! The commands of the list group.
+//! List commands, as of Redis 7.2.
 //!
-//! For: the list commands of Redis 7.2. Leaves to others: serving those who wait (`crate::blocking`); the two encodings
-//! and when one becomes the other (`quorate-keyspace`); their limit is a setting.
-//! Invariants: all checks come before the first change (see the crate's head); a list without elements does not
-//! exist; a command that changes no element leaves the key's version as it was.
+//! All checks precede the first change. An empty list does not exist, and a command that changes no element leaves the
+//! key's version unchanged.
 
 pub(crate) mod blocking;
 pub(crate) mod changing;
@@ -16,12 +14,12 @@ use quorate_keyspace::{End, Entry, Item, ListLimit, ListValue};
 
 use crate::{Args, Error, Read, Write};
 
-/// The list of an entry, or the wrong type.
+/// Returns an entry's list, or `WRONGTYPE`.
 fn as_list(entry: &Entry) -> Result<&ListValue, Error> {
     entry.value().as_list().ok_or(Error::WrongType)
 }
 
-/// The list of an entry that was found to be one.
+/// Returns the list of an entry whose type has been checked.
 fn list_mut(entry: &mut Entry) -> &mut ListValue {
     entry.value_mut().as_list_mut().expect("the type was checked")
 }
@@ -39,7 +37,7 @@ impl Write<'_> {
         self.get(key).map(as_list).transpose()
     }
 
-    /// How large a list in one piece may be.
+    /// Returns the size limit of one listpack.
     pub(crate) fn list_limit(&self) -> ListLimit {
         ListLimit::from_setting(self.state.settings.list_max_listpack_size())
     }
@@ -52,7 +50,7 @@ fn items_from(list: &ListValue, end: End) -> impl Iterator<Item = Item<'_>> {
     forward.into_iter().flatten().chain(backward.into_iter().flatten())
 }
 
-/// Argument `i`, which says `LEFT` or `RIGHT`.
+/// Parses argument `i` as `LEFT` or `RIGHT`.
 fn end(args: Args<'_>, i: usize) -> Result<End, Error> {
     if args.is(i, "LEFT") {
         Ok(End::Head)
@@ -79,8 +77,7 @@ fn pop_event(end: End) -> &'static str {
     }
 }
 
-/// The elements that a range of indexes means, which count from the end if negative: from the first up to the
-/// second number.
+/// Converts inclusive indexes, negative from the end, to a half-open range within `len`.
 fn range(start: i64, last: i64, len: usize) -> (usize, usize) {
     let len = len as i64;
     let start = if start < 0 { start.saturating_add(len).max(0) } else { start };
@@ -88,7 +85,7 @@ fn range(start: i64, last: i64, len: usize) -> (usize, usize) {
     if start > last || start >= len { (0, 0) } else { (start as usize, last as usize + 1) }
 }
 
-/// The index that a number means, which counts from the end if negative.
+/// Converts an index, negative from the end, to a position within `len`.
 fn index(number: i64, len: usize) -> Option<usize> {
     let index = if number < 0 { number.checked_add(len as i64)? } else { number };
     usize::try_from(index).ok().filter(|index| *index < len)

@@ -34,7 +34,7 @@ pub(super) fn move_element(
         let mut entry = write.get_mut(source).expect("the list was found");
         list_mut(&mut entry).pop(from).expect("a list has elements")
     };
-    // In Redis' order: the element is at its new place before its old list goes.
+    // As in Redis, push to the destination before an emptied source is deleted.
     write.push_elements(destination, &[&element], to)?;
     write.notify(EventClass::List, pop_event(from), source);
     let limit = write.list_limit();

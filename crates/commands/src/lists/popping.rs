@@ -1,4 +1,4 @@
-//! Taking elements off the ends.
+//! `LPOP`, `RPOP` and `LMPOP`.
 
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ pub(crate) fn lmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// What `LMPOP` and `BLMPOP` are asked for.
+/// The arguments of `LMPOP` and `BLMPOP`.
 pub(super) struct MultiPop {
     /// Which arguments are keys.
     pub(super) keys: Range<usize>,
@@ -38,7 +38,7 @@ pub(super) struct MultiPop {
 }
 
 impl MultiPop {
-    /// Reads the arguments from the number of keys on.
+    /// Parses the arguments starting at `numkeys`.
     pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
         let positive = |i: usize, text: &'static str| {
             args.integer(i).ok().filter(|number| *number > 0).ok_or(Error::text(text))
@@ -59,7 +59,7 @@ impl MultiPop {
     }
 }
 
-/// What is wrong with more options than one.
+/// Returns the error for invalid trailing options.
 fn invalid_options(args: Args<'_>, i: usize) -> Error {
     let count_is_bad =
         args.is(i, "COUNT") && args.len() > i + 1 && !args.integer(i + 1).is_ok_and(|count| count > 0);
@@ -96,7 +96,7 @@ fn pop(
 }
 
 impl Write<'_> {
-    /// Takes elements off the first of several lists that has any; false if none has.
+    /// Pops from the first non-empty list. Returns `false` if there is none.
     pub(super) fn pop_first_list(
         &mut self,
         keys: &[&[u8]],
@@ -115,7 +115,7 @@ impl Write<'_> {
         Ok(false)
     }
 
-    /// Takes an element off the list at a key, which is there.
+    /// Pops one element from an existing list.
     pub(super) fn pop_element(&mut self, key: &[u8], end: End) -> Blob {
         let limit = self.list_limit();
         let expires = self.expiry_of(key);
@@ -137,7 +137,7 @@ impl Write<'_> {
         element
     }
 
-    /// Takes as many elements off the list at a key, which has them, and writes them as an array.
+    /// Pops `count` elements from a list that has at least as many, and writes them as an array.
     fn pop_elements(&mut self, key: &[u8], end: End, count: usize, reply: &mut Reply) {
         reply.array(count);
         if count == 0 {
@@ -162,7 +162,7 @@ impl Write<'_> {
                 End::Head => list.iter_from(0).take(count).for_each(|item| write_item(item, reply)),
                 End::Tail => list.iter_back_from(len).take(count).for_each(|item| write_item(item, reply)),
             }
-            // The last elements go with their key.
+            // If the list is emptied, deleting the key frees the elements.
             if count < len {
                 let (start, stop) = match end {
                     End::Head => (0, count),

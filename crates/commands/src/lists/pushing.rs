@@ -74,8 +74,7 @@ fn push_to_existing(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut
 }
 
 impl Write<'_> {
-    /// Puts elements one after the other at an end of the list at a key, which is created if need be; how many it
-    /// has then.
+    /// Pushes elements one by one, creating the list if needed, and returns its new length.
     pub(super) fn push_elements(&mut self, key: &[u8], elements: &[&[u8]], end: End) -> Result<usize, Error> {
         let limit = self.list_limit();
         let push_to = |list: &mut ListValue| {

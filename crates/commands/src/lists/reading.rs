@@ -15,7 +15,7 @@ pub(crate) fn llen(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
 
 /// `LINDEX key index`
 pub(crate) fn lindex(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
-    // Redis looks at the index of an existing key only.
+    // Redis parses the index only if the key exists.
     let Some(list) = read.list(&args[1])? else {
         reply.null();
         return Ok(());
@@ -61,16 +61,16 @@ pub(crate) fn lpos(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result
     Ok(())
 }
 
-/// What LPOS looks for, and how.
+/// The arguments of `LPOS`.
 struct Search<'a> {
     wanted: Item<'a>,
-    /// From the last element on.
+    /// Search from the tail.
     backward: bool,
-    /// How many matches to pass by.
+    /// The number of matches to skip.
     skipped: usize,
-    /// At most so many matches, as an array; one alone if nothing is said.
+    /// The most matches to return as an array. `None` returns a single match.
     count: Option<usize>,
-    /// Among so many elements.
+    /// The most elements to compare (`MAXLEN`).
     compared_max: usize,
 }
 
@@ -115,7 +115,7 @@ impl<'a> Search<'a> {
         Ok(search)
     }
 
-    /// The indexes of what is found, in the order of the search. Counts the elements that it passes in `compared`.
+    /// Iterates over the matching indexes in search order, and counts comparisons in `compared`.
     fn matches(&self, list: &ListValue, compared: &mut usize) -> impl Iterator<Item = usize> {
         let len = list.len();
         let Search { wanted, backward, skipped, compared_max, .. } = *self;

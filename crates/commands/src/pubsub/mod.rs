@@ -1,8 +1,6 @@
-//! `PUBLISH SPUBLISH` and `PUBSUB`.
+//! `PUBLISH`, `SPUBLISH` and `PUBSUB`.
 //!
-//! For: sending messages at their place of the log, and telling who listens. Leaves to others: subscribing, which
-//! needs a connection, and bringing messages to subscribers (both the node's).
-//! Invariant: replies count the subscribers of the whole cluster at this place of the log.
+//! Replies count the subscribers of the whole cluster at this log position. The node handles subscribing and delivery.
 
 use bytes::Bytes;
 use quorate_resp::Reply;

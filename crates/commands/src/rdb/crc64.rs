@@ -24,7 +24,7 @@ pub fn crc64(bytes: &[u8]) -> u64 {
     crc64_update(0, bytes)
 }
 
-/// The checksum of bytes that follow others, whose checksum is given.
+/// Continues the checksum `crc` over more bytes.
 pub fn crc64_update(crc: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(crc, |crc, byte| crc >> 8 ^ TABLE[usize::from(crc as u8 ^ byte)])
 }

@@ -1,15 +1,14 @@
-//! Hashes of which fields expire.
+//! RDB encodings of hashes with field expiries.
 //!
 //! ```text
-//! 22 := count ( expires:length field value )*              of pre-releases of Redis 7.4; 0: it stays
-//! 23 := listpack:string                                    the same; field, value and time in turn
-//! 24 := first:i64 count ( after:length field value )*      `after` counts from one before `first`, the earliest expiry
+//! 22 := count ( expires:length field value )*              pre-releases of Redis 7.4; 0: no expiry
+//! 23 := listpack:string                                    likewise; triples of field, value and time
+//! 24 := first:i64 count ( after:length field value )*      expiry = first + after - 1; `first` is the earliest
 //! 25 := first:i64 listpack:string
-//! 22 := count ( field value expires:i64 )*                 of Valkey 9; -1: it stays
+//! 22 := count ( field value expires:i64 )*                 Valkey 9; -1: no expiry
 //! ```
 //!
-//! For: reading all of them, and writing type 24, of which Redis makes a listpack where it has one. Leaves to others: the
-//! hash that comes of it. Invariant: a field that has expired is read as any other; the hash knows how to hide it.
+//! All are read; only type 24 is written. Expired fields are loaded like any other, and the hash hides them.
 
 use quorate_keyspace::{HashValue, Millis};
 
@@ -19,7 +18,7 @@ use super::{Dialect, Error, Reader, Source, packed};
 
 const CORRUPT: Error = Error::Corrupt("a hash with field expiration");
 
-/// Takes a field with its value, and when it expires, if ever.
+/// A callback that receives a field, its value and its expiry.
 type Insert<'i> = &'i mut dyn FnMut(&[u8], &[u8], Option<Millis>) -> Result<(), Error>;
 
 /// Gives each field of a value of one of these types to `insert`.
@@ -47,7 +46,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>, insert: Insert<'_>) -> Res
     Ok(())
 }
 
-/// When a field expires, as [`HASH_METADATA`] or the form before it says; nothing where that is no time.
+/// Decodes a field's expiry in [`HASH_METADATA`] or its pre-release form. The outer `None` means overflow.
 pub fn expiry(kind: u8, first: i64, after: u64) -> Option<Option<Millis>> {
     let after = i64::try_from(after).ok()?;
     match after {
@@ -57,10 +56,10 @@ pub fn expiry(kind: u8, first: i64, after: u64) -> Option<Option<Millis>> {
     }
 }
 
-/// Gives each field of a listpack with expiries to `insert`.
+/// Passes each field of a listpack with expiries to `insert`.
 ///
 /// # Errors
-/// The bytes are none, or `insert` fails.
+/// The listpack is corrupt, or `insert` fails.
 pub fn records(bytes: &[u8], insert: Insert<'_>) -> Result<(), Error> {
     let mut record: Vec<Vec<u8>> = Vec::with_capacity(2);
     packed::listpack(bytes, &mut |element| {

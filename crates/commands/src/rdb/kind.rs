@@ -1,4 +1,4 @@
-//! The types of values, as a byte before each tells them.
+//! The RDB type bytes (`RDB_TYPE_*` in Redis).
 
 /// A string.
 pub const STRING: u8 = 0;
@@ -39,7 +39,7 @@ pub const SET_LISTPACK: u8 = 20;
 /// A stream of Redis 7.2.
 pub const STREAM_3: u8 = 21;
 
-/// The last type that Redis and Valkey share; later ones are of one of them, or mean something else in each.
+/// The last type that Redis and Valkey share. Later numbers exist in only one, or differ in meaning.
 pub const SHARED_MAX: u8 = STREAM_3;
 
 /// A hash with expiries of a pre-release of Redis 7.4. Valkey 9 has its own hash with expiries under this number.

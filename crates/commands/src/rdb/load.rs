@@ -1,4 +1,4 @@
-//! Reading values, whatever encoding they have.
+//! Loads RDB values of every encoding.
 
 use quorate_keyspace::{
     End, HashLimits, HashValue, ListLimit, ListValue, Millis, SetLimits, SetValue, SortedSetLimits,
@@ -20,7 +20,7 @@ pub fn load(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result
             sorted_set(kind, reader, shape)
         }
         STREAM | STREAM_2 | STREAM_3 => streams::load(kind, reader).map(Value::stream),
-        // From here on a number means something else in each.
+        // The remaining types differ between Redis and Valkey.
         HASH_METADATA_PRE_GA if reader.dialect() != Dialect::Shared => hash(kind, reader, shape),
         HASH_LISTPACK_EX_PRE_GA..=HASH_LISTPACK_EX if reader.dialect() == Dialect::Redis => {
             hash(kind, reader, shape)
@@ -117,7 +117,7 @@ fn hash(kind: u8, reader: &mut Reader<'_>, shape: LoadOptions<'_>) -> Result<Val
     } else {
         pairs(kind, reader, insert)?;
     }
-    // Once the hash has the form that it stays in.
+    // Set the expiries after the hash has its final encoding.
     for (field, at) in expiring {
         hash.set_expires(&field, Some(at));
         budget.check(hash.heap_bytes())?;
@@ -169,11 +169,10 @@ fn pairs(
     if first.is_some() { Err(Error::Corrupt("a list of pairs")) } else { Ok(()) }
 }
 
-/// Visits what a run of bytes is made of: the string in which a value of this type is kept, or a node of a list.
-/// Pairs come as two visits.
+/// Visits the elements of a packed encoding: a whole value of this type, or one list node. A pair takes two visits.
 ///
 /// # Errors
-/// The bytes are no such run, or the type has none.
+/// The bytes are corrupt, or the type has no packed encoding.
 pub fn visit(kind: u8, bytes: &[u8], visit: &mut dyn FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
     elements(kind, bytes, visit)
 }

@@ -6,9 +6,9 @@
 //! 111ooooo  llllllll oooooooo as before, l+9 bytes
 //! ```
 
-/// The bytes that were compressed, of which there are `len`. `None`: damage.
+/// Decompresses to exactly `len` bytes. Returns `None` if the input is corrupt.
 pub(super) fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
-    // A reference of three bytes stands for 264 at most, so a length from elsewhere cannot ask for much more room.
+    // A reference expands to at most 264 bytes, which bounds the allocation for an untrusted `len`.
     if len / LONGEST_REFERENCE > input.len() {
         return None;
     }
@@ -30,7 +30,7 @@ pub(super) fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
             input = rest;
             let back = (usize::from(control & 0x1f) << 8 | usize::from(low)) + 1;
             let start = out.len().checked_sub(back)?;
-            // What is copied may be what was just written.
+            // The source may overlap the bytes being written.
             for at in start..start + count {
                 out.push(out[at]);
             }

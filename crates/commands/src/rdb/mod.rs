@@ -1,34 +1,32 @@
-//! Values in Redis' own format: what `DUMP` writes and `RESTORE` reads, and what an RDB file holds for each key.
+//! The RDB value format, used by `DUMP`, `RESTORE` and RDB files.
 //!
-//! For: reading every encoding of values that Redis 2.8 to 7.2 has written, and of later ones what has a counterpart here;
-//! writing what Redis 7.0 and later read.
-//! Leaves to others: reading the frame of an RDB file (databases, expiries, its own header), and modules' values, which are
-//! refused. Called by: the commands; an importer of files can use [`Reader`] and [`load`] alike.
+//! Reads every encoding of Redis 2.8 to 7.2, and later ones that have an equivalent here. Module values are rejected.
+//! Importers parse the file structure themselves, and use [`Reader`] and [`load`] for the values.
 //!
 //! ```text
 //! payload := type:u8 value version:u16le crc64:u64le      the checksum of all before it
 //! ```
 //!
-//! | type | value | since |
-//! |---|---|---|
-//! | 0 | string | 1.0 |
-//! | 1, 2 | list, set: count and elements | 1.0 |
-//! | 3, 5 | sorted set: count, member and score in turn, as text or as a double | 1.2, 4.0 |
-//! | 10, 14, 18 | list: ziplist in a string; ziplists; listpacks and single elements | 2.0, 3.2, 7.0 |
-//! | 11, 20 | set in a string: intset, listpack | 2.2, 7.2 |
-//! | 12, 17 | sorted set in a string: ziplist, listpack | 2.4, 7.0 |
-//! | 4 | hash: count, field and value in turn | 2.0 |
-//! | 9, 13, 16 | hash in a string: zipmap, ziplist, listpack | 2.2, 2.6, 7.0 |
-//! | 22 to 25 | hash of which fields expire, see `rdb/field_expiry.rs` | 7.4 |
-//! | 29, 31 | hash: the names of its fields, then its values, see `rdb/templates.rs` | 8.10 |
-//! | 15, 19, 21, 26, 27 | stream, see `rdb/streams.rs` | 5.0, 7.0, 7.2, 8.6, 8.8 |
+//! ```text
+//! type                value                                                     since Redis
+//! 0                   string                                                    1.0
+//! 1, 2                list, set: count and elements                             1.0
+//! 3, 5                sorted set: count, members with text or binary scores     1.2, 4.0
+//! 10, 14, 18          list: a ziplist; ziplists; listpacks and plain elements   2.0, 3.2, 7.0
+//! 11, 20              set: intset, listpack                                     2.2, 7.2
+//! 12, 17              sorted set: ziplist, listpack                             2.4, 7.0
+//! 4                   hash: count, fields and values                            2.0
+//! 9, 13, 16           hash: zipmap, ziplist, listpack                           2.2, 2.6, 7.0
+//! 22 to 25            hash with field expiries (field_expiry.rs)                7.4
+//! 29, 31              hash: field names, then values (templates.rs)             8.10
+//! 15, 19, 21, 26, 27  stream (streams.rs)                                       5.0, 7.0, 7.2, 8.6, 8.8
+//! ```
 //!
-//! Redis and Valkey share the types up to 21. What a later number means depends on whose version the payload has
-//! ([`Maker`]).
+//! Redis and Valkey share the types up to 21. The payload's version decides what later numbers mean ([`Dialect`]).
 //!
-//! Invariants: bytes are never trusted and never make a panic; nothing is allocated by an announced length alone.
-//! What is written is of version 10, that of Redis 7.0, or of 9 for an older one, and not compressed; where fields of a hash expire, of version 12,
-//! that of Redis 7.4; where a stream knows its producers' messages, of version 13, that of Redis 8.6.
+//! Input is untrusted: it never causes a panic, and a declared length alone never causes an allocation. Output is
+//! uncompressed and has version 10 (Redis 7.0), 9 for older targets, 12 (Redis 7.4) for hashes with field expiries, or
+//! 13 (Redis 8.6) for streams with idempotent producers.
 
 mod crc64;
 mod field_expiry;
@@ -54,32 +52,32 @@ pub use self::source::{Malformed, Source};
 pub use self::streams::RELEASED_CONSUMER;
 use crate::{Settings, State};
 
-/// The newest version of values that Redis and Valkey share, that of Redis 7.2.
+/// The newest RDB version that Redis and Valkey share, that of Redis 7.2.
 pub const VERSION_SHARED: u16 = 11;
-/// The first version of Valkey's own.
+/// The first Valkey-specific version.
 const VERSION_VALKEY: u16 = 80;
-/// The version of values that Redis 5.0 to 6.2 read.
+/// The version that Redis 5.0 to 6.2 read.
 const VERSION_LEGACY: u16 = 9;
 /// The version that is written, that of Redis 7.0.
 const VERSION: u16 = 10;
-/// The version that is written where fields of a hash expire, that of Redis 7.4.
+/// The version for hashes with field expiries, that of Redis 7.4.
 const VERSION_EXPIRIES: u16 = 12;
-/// The version that is written where a stream knows its producers' messages, that of Redis 8.6.
+/// The version for streams with idempotent producers, that of Redis 8.6.
 const VERSION_PRODUCERS: u16 = 13;
 
-/// Why bytes are no value.
+/// An error in decoding a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A payload of a newer version, or with another checksum.
+    /// The payload's version is too new, or its checksum is wrong.
     #[error("payload version or checksum are wrong")]
     Payload,
-    /// They end too soon.
+    /// The input ends too early.
     #[error("the value is truncated")]
     Truncated,
-    /// Something that Redis does not write.
+    /// The named structure is invalid.
     #[error("{0} is corrupt")]
     Corrupt(&'static str),
-    /// A type that is not read: a module's, or one that does not exist.
+    /// A module type or an unknown type.
     #[error("unsupported RDB value type {0}")]
     Type(u8),
     /// The value needs more memory than the reader allows.
@@ -87,10 +85,10 @@ pub enum Error {
     TooLarge,
 }
 
-/// Whose types a payload or a file has, beyond those that Redis and Valkey share.
+/// The server whose extended types a payload or file uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// It has none.
+    /// Only the types that Redis and Valkey share.
     Shared,
     /// Those of Redis 7.4 and later.
     Redis,
@@ -99,7 +97,7 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// The maker of a version. Valkey leaves those up to 79 to Redis.
+    /// Returns the dialect of an RDB version. Valkey leaves versions up to 79 to Redis.
     pub fn of(version: u16) -> Dialect {
         match version {
             0..=VERSION_SHARED => Dialect::Shared,
@@ -109,16 +107,16 @@ impl Dialect {
     }
 }
 
-/// What decides how a value is kept once it is read.
+/// The parameters that decide a loaded value's in-memory encoding.
 #[derive(Debug, Clone, Copy)]
 pub struct LoadOptions<'a> {
     /// The keyspace's seed.
     pub seed: Seed,
-    /// The limits of compact forms.
+    /// The limits of the compact encodings.
     pub settings: &'a Settings,
 }
 
-/// The payload of a value, as `DUMP` replies it: all that there is of it.
+/// Serialises a value without loss, as `DUMP` does.
 pub fn dump(value: &Value) -> Vec<u8> {
     match value {
         Value::Stream(stream) if stream.producers().is_some() => {
@@ -128,7 +126,7 @@ pub fn dump(value: &Value) -> Vec<u8> {
     }
 }
 
-/// As [`dump`], with the expiries of fields or without; streams as Redis 7.0 knows them.
+/// Like [`dump`], with or without field expiries, and with streams in the format of Redis 7.0.
 pub fn dump_with(value: &Value, expiries: FieldExpiries) -> Vec<u8> {
     let mut payload = Vec::new();
     save::value(value, expiries, &mut payload);
@@ -136,7 +134,7 @@ pub fn dump_with(value: &Value, expiries: FieldExpiries) -> Vec<u8> {
     seal_as(version, payload)
 }
 
-/// As [`dump`], for a Redis 5.0 to 6.2. What those have no form for is written as for later ones.
+/// Like [`dump`], for Redis 5.0 to 6.2. Hashes with field expiries keep the newer format.
 pub fn dump_legacy(value: &Value) -> Vec<u8> {
     if FieldExpiries::Kept.expiring_hash(value).is_some() {
         return dump(value);
@@ -149,7 +147,7 @@ pub fn dump_legacy(value: &Value) -> Vec<u8> {
     seal_as(VERSION_LEGACY, payload)
 }
 
-/// A payload with version and checksum behind it.
+/// Appends the version and the checksum.
 pub(crate) fn seal(payload: Vec<u8>) -> Vec<u8> {
     seal_as(VERSION, payload)
 }
@@ -161,7 +159,7 @@ fn seal_as(version: u16, mut payload: Vec<u8>) -> Vec<u8> {
     payload
 }
 
-/// The value of a payload, as `RESTORE` is given it.
+/// Decodes a `DUMP` payload.
 pub fn restore(payload: &[u8], shape: LoadOptions<'_>) -> Result<Value, Error> {
     restore_up_to(u16::MAX, usize::MAX, payload, shape)
 }
@@ -178,13 +176,13 @@ pub(crate) fn restore_up_to(
     load(kind, &mut reader, shape)
 }
 
-/// The newest version that every node of the cluster restores. It is the types in a payload that are known or not; but one
-/// that an older node refuses for its version has to be refused by all.
+/// Returns the newest payload version that every node accepts. Only the types really matter, but a payload that an
+/// older node rejects for its version must be rejected by all.
 pub(crate) fn version_max(state: &State) -> u16 {
     if state.feature_level < State::NEWER_PAYLOADS { VERSION_SHARED } else { u16::MAX }
 }
 
-/// What stands before version and checksum, if both are right.
+/// Verifies the version and the checksum, and returns a reader for the body.
 pub(crate) fn verify_payload(version_max: u16, payload: &[u8]) -> Option<Reader<'_>> {
     let (rest, checksum) = payload.split_last_chunk::<8>()?;
     let (value, version) = rest.split_last_chunk::<2>()?;

@@ -16,7 +16,7 @@ use quorate_keyspace::redis_listpack;
 
 use super::Error;
 
-/// Takes the elements of a run, in order.
+/// A callback that receives the elements in order.
 pub(super) type Visit<'v> = &'v mut dyn FnMut(&[u8]) -> Result<(), Error>;
 
 /// The elements of a listpack.
@@ -48,7 +48,7 @@ pub(super) fn ziplist(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
         ziplist_text(&mut rest, visit)?;
         seen += 1;
     }
-    // A count of 65535 says that nobody counted.
+    // A count of 65535 means that the count is unknown.
     let counted = count == u16::MAX || u32::from(count) == seen;
     if counted && rest.bytes.is_empty() { Ok(()) } else { rest.corrupt() }
 }
@@ -127,7 +127,7 @@ pub(super) fn intset(bytes: &[u8], visit: Visit<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// What is left of a run, and its name for errors.
+/// The unread input, and the encoding's name for errors.
 struct Cursor<'a> {
     bytes: &'a [u8],
     what: &'static str,
@@ -172,7 +172,7 @@ mod tests {
         result.ok().map(|()| texts.join(","))
     }
 
-    /// Whatever byte is changed or missing, there is an answer.
+    /// Checks that no changed byte causes a panic and that every truncation is rejected.
     fn mutate(read: fn(&[u8], Visit<'_>) -> Result<(), Error>, bytes: &[u8]) {
         for at in 0..bytes.len() {
             for byte in [0, 1, 0x3f, 0x7f, 0x80, 0xc0, 0xf0, 0xfe, 0xff] {

@@ -1,21 +1,20 @@
-//! A payload in memory as a source of bytes. Nothing in the bytes is trusted.
+//! A [`Source`] over an untrusted payload in memory.
 
 use std::borrow::Cow;
 
 use super::source::{Malformed, Source};
 use super::{Dialect, Error, VERSION_SHARED};
 
-/// Most bytes that the compressed strings of a payload become together: as many as an argument may have, and so a payload
-/// that is not compressed. A few bytes could ask for 88 times their number else, and for strings of 4 GiB, which no value
-/// holds.
+/// The limit on a payload's decompressed strings in total, equal to the size limit of an argument. Otherwise input
+/// could expand 88-fold, and to 4 GiB strings that no value can hold.
 const DECOMPRESSED_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
-/// What is left of a payload.
+/// A cursor over a payload.
 #[derive(Debug, Clone, Copy)]
 pub struct Reader<'a> {
     rest: &'a [u8],
     version: u16,
-    /// How much more may come from compressed strings.
+    /// The remaining allowance for decompressed bytes.
     decompressed_bytes_left: u64,
     budget: Budget,
     /// Whether a compressed string was rejected because of the budget.
@@ -33,7 +32,7 @@ impl Budget {
 }
 
 impl<'a> Reader<'a> {
-    /// A reader of these bytes, with no type that Redis and Valkey do not share.
+    /// Creates a reader for the types that Redis and Valkey share.
     pub fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader::of_version(bytes, VERSION_SHARED)
     }
@@ -59,12 +58,12 @@ impl<'a> Reader<'a> {
         self.budget
     }
 
-    /// Whose types they are.
+    /// Returns the dialect of the payload's version.
     pub fn dialect(&self) -> Dialect {
         Dialect::of(self.version)
     }
 
-    /// What was not yet read.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -147,7 +146,7 @@ mod tests {
 
     #[test]
     fn decompressed_size_is_bounded() {
-        // One byte, and so many references to it, each of which stands for 264 more.
+        // One literal byte, then `references` back-references of 264 bytes each.
         let packed = |references: usize| {
             let packed = [&b"\x00x"[..], &b"\xe0\xff\x00".repeat(references)].concat();
             let (len, whole) = (packed.len() as u32, 1 + 264 * references as u64);
@@ -158,7 +157,7 @@ mod tests {
         let mut reader = Reader::new(&small);
         assert_eq!(reader.string().as_deref(), Ok(&[b'x'; 529][..]));
         assert_eq!(reader.decompressed_bytes_left, DECOMPRESSED_BYTES_MAX - 529);
-        // The bound is that of all together.
+        // The limit applies to all strings together.
         let mut reader = Reader { decompressed_bytes_left: 528, ..Reader::new(&small) };
         assert_eq!(reader.string(), Err(Error::Corrupt("a compressed string")));
         let large = packed(1 + DECOMPRESSED_BYTES_MAX as usize / 264);

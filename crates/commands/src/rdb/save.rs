@@ -11,17 +11,17 @@ pub(super) fn value(value: &Value, expiries: FieldExpiries, out: &mut Vec<u8>) {
     body(value, expiries, out);
 }
 
-/// Whether the expiries of a hash's fields are written with it. Redis reads such a hash since 7.4.
+/// Whether a hash's field expiries are written. Redis reads them since 7.4.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FieldExpiries {
-    /// They are.
+    /// Write them.
     Kept,
-    /// They are left out, and told in another way or not at all.
+    /// Omit them. The caller may send them separately.
     Dropped,
 }
 
 impl FieldExpiries {
-    /// The hash, if its expiries are written.
+    /// Returns the hash if it has field expiries to write.
     pub(super) fn expiring_hash(self, value: &Value) -> Option<&HashValue> {
         value.as_hash().filter(|hash| self == FieldExpiries::Kept && hash.first_expiry().is_some())
     }
@@ -82,7 +82,7 @@ fn hash(hash: &HashValue, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a length, a count, or a number that is kept as one.
+/// Appends a number in the RDB length encoding.
 pub fn length(length: u64, out: &mut Vec<u8>) {
     match length {
         0..=0x3f => out.push(length as u8),
@@ -98,9 +98,9 @@ pub fn length(length: u64, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a string; as a number where it is the text of a small one.
+/// Appends a string, integer-encoded if possible.
 pub fn string(bytes: &[u8], out: &mut Vec<u8>) {
-    // No number that has an encoding is longer.
+    // The length of the longest 32-bit integer.
     const TEXT_BYTES_MAX: usize = 11;
     let number = if bytes.len() <= TEXT_BYTES_MAX { crate::args::parse_integer(bytes) } else { None };
     match number {

@@ -1,20 +1,17 @@
-//! Lengths, strings and old numbers as RDB has them, from whatever gives the bytes: a payload in memory, or a file that
-//! arrives in pieces.
+//! Decodes RDB lengths, strings and text doubles from any byte source: a payload in memory, or a streamed file.
 //!
 //! ```text
 //! length := 00llllll | 01llllll llllllll | 0x80 u32be | 0x81 u64be
 //! string := length bytes… | 0xC0 i8 | 0xC1 i16le | 0xC2 i32le | 0xC3 packed:length whole:length lzf…
 //! ```
 //!
-//! For: saying this once. Leaves to its implementers where bytes come from, how a string is held, and how an error says
-//! what is wrong. Invariant: nothing in the bytes is trusted; how much a length may ask for is the implementer's
-//! to bound, in [`Source::take`] and [`Source::unpacks`].
+//! Input is untrusted. Implementations must bound allocations in [`Source::take`] and [`Source::allow_decompression`].
 
 use std::ops::Deref;
 
 use super::lzf::decompress;
 
-/// A length, or how a string is kept that has none.
+/// A plain length, or a special string encoding.
 enum Length {
     Of(u64),
     Encoded(u8),
@@ -25,58 +22,58 @@ const INT16: u8 = 1;
 const INT32: u8 = 2;
 const LZF: u8 = 3;
 
-/// What is wrong with the bytes, where they are not merely cut off.
+/// A kind of corruption other than truncation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Malformed {
-    /// No length begins with this byte.
+    /// An invalid first byte of a length.
     Length,
-    /// A length is expected, and something begins that only a string can be.
+    /// A string encoding where a length is expected.
     NotALength,
-    /// No string is kept in this way.
+    /// An unknown string encoding.
     Encoding(u8),
-    /// A compressed string does not become what it says.
+    /// A compressed string that is invalid or too large.
     Compressed,
-    /// A text is no number.
+    /// An invalid number.
     Number,
 }
 
 /// A source of bytes.
 pub trait Source {
-    /// Why it cannot go on.
+    /// The error type.
     type Error;
-    /// How it gives a string.
+    /// The type of returned strings.
     type Bytes: Deref<Target = [u8]> + From<Vec<u8>>;
 
-    /// So many bytes.
+    /// Reads `N` bytes.
     ///
     /// # Errors
-    /// The source ends before, or fails.
+    /// The source ends early or fails.
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Self::Error>;
 
-    /// As many bytes as a length says.
+    /// Reads `len` bytes.
     ///
     /// # Errors
-    /// As of [`Source::array`]; or it is more than the source takes.
+    /// As for [`Source::array`], or `len` exceeds the source's limit.
     fn take(&mut self, len: u64) -> Result<Self::Bytes, Self::Error>;
 
-    /// Whether it takes so many bytes from a compressed string, which may have said anything.
+    /// Whether a string may be decompressed to this untrusted length.
     fn allow_decompression(&mut self, len: u64) -> bool;
 
-    /// What it says of bytes that are wrong.
+    /// Creates the error for malformed input.
     fn malformed(&self, wrong: Malformed) -> Self::Error;
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
-    /// As of [`Source::array`].
+    /// As for [`Source::array`].
     fn byte(&mut self) -> Result<u8, Self::Error> {
         self.array().map(|[byte]| byte)
     }
 
-    /// A length, a count, or a number kept as one.
+    /// Reads a length-encoded number.
     ///
     /// # Errors
-    /// As of [`Source::array`]; or there is none.
+    /// As for [`Source::array`], or the length is malformed.
     fn length(&mut self) -> Result<u64, Self::Error> {
         match any_length(self)? {
             Length::Of(length) => Ok(length),
@@ -84,10 +81,10 @@ pub trait Source {
         }
     }
 
-    /// A string, however it is kept.
+    /// Reads a string in any encoding.
     ///
     /// # Errors
-    /// As of [`Source::take`]; or there is none.
+    /// As for [`Source::take`], or the string is malformed.
     fn string(&mut self) -> Result<Self::Bytes, Self::Error> {
         let number = match any_length(self)? {
             Length::Of(length) => return self.take(length),
@@ -106,10 +103,10 @@ pub trait Source {
         Ok(itoa::Buffer::new().format(number).as_bytes().to_vec().into())
     }
 
-    /// How many bytes a string takes from here on, its head, which is read, left out.
+    /// Reads a string's header and returns the size of its encoded body.
     ///
     /// # Errors
-    /// As of [`Source::array`]; or there is none.
+    /// As for [`Source::array`], or the header is malformed.
     fn string_bytes(&mut self) -> Result<u64, Self::Error> {
         match any_length(self)? {
             Length::Of(len) => Ok(len),
@@ -124,10 +121,10 @@ pub trait Source {
         }
     }
 
-    /// A double as text, as Redis wrote it before 4.0.
+    /// Reads a double stored as text, as Redis wrote it before 4.0.
     ///
     /// # Errors
-    /// As of [`Source::take`]; or the text is no number.
+    /// As for [`Source::take`], or the text is not a number.
     fn text_double(&mut self) -> Result<f64, Self::Error> {
         match self.byte()? {
             255 => Ok(f64::NEG_INFINITY),

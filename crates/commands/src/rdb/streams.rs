@@ -24,10 +24,10 @@ use super::kind::{STREAM, STREAM_3, STREAM_4, STREAM_5};
 use super::save::{length, string};
 use super::{Error, Reader, Source};
 
-/// `entries_read` of a group that has lost count.
+/// The encoding of an unknown `entries_read`.
 const UNKNOWN: u64 = u64::MAX;
 
-/// The consumer that is given what no consumer has: it stays pending, and `XCLAIM` and `XAUTOCLAIM` find it.
+/// The consumer that is assigned ownerless pending entries, so that `XCLAIM` and `XAUTOCLAIM` can find them.
 pub const RELEASED_CONSUMER: &[u8] = b"";
 
 const CORRUPT: Error = Error::Corrupt("a stream");
@@ -63,7 +63,7 @@ pub(super) fn load(kind: u8, reader: &mut Reader<'_>) -> Result<StreamValue, Err
     Ok(stream)
 }
 
-/// Reads what producers have sent. Redis writes it of every stream; where there is nothing, nothing is kept.
+/// Reads the state of idempotent producers. Redis writes it for every stream; an empty one is not kept.
 fn producers(stream: &mut StreamValue, reader: &mut Reader<'_>) -> Result<(), Error> {
     let memory = ProducerRetention { seconds: reader.length()?, messages_max: reader.length()? };
     let mut known = Vec::new();
@@ -125,7 +125,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
     let released = if kind >= STREAM_5 { reader.length()? } else { 0 };
     for i in 0..released {
         if i == 0 {
-            // One of that name may be there.
+            // The consumer may exist already.
             group.add_consumer(Consumer::new(RELEASED_CONSUMER, Millis(0), None));
         }
         let id = StreamId::from_bytes(reader.array()?);
@@ -135,7 +135,7 @@ fn group(kind: u8, reader: &mut Reader<'_>, entries: &StreamEntries) -> Result<G
     if unowned.is_empty() { Ok(group) } else { Err(CORRUPT) }
 }
 
-/// A stream as a payload begins with it, of one of the types 15, 19 and 26.
+/// Encodes a stream after its type byte, which is 15, 19 or 26.
 pub(super) fn dump(stream: &StreamValue, kind: u8) -> Vec<u8> {
     let mut payload = vec![kind];
     save(stream, kind, &mut payload);

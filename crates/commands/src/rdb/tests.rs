@@ -1,4 +1,4 @@
-//! Values there and back, older encodings, and damage.
+//! Round trips, older encodings and corrupt input.
 
 use proptest::prelude::*;
 use quorate_keyspace::{
@@ -102,7 +102,7 @@ proptest! {
             prop_assert_eq!(again.encoding_name(), value.encoding_name());
             prop_assert_eq!(again.heap_bytes(), value.heap_bytes());
             prop_assert_eq!(dump(&again), payload);
-            // What an older Redis is given has the same elements.
+            // The legacy format has the same elements.
             let older = restore(&dump_legacy(&value), load_options(&settings)).expect("what was dumped is restored");
             prop_assert_eq!((older.encoding_name(), older.heap_bytes()), (value.encoding_name(), value.heap_bytes()));
         }
@@ -234,7 +234,7 @@ fn errors_name_their_cause() {
     let mut damaged = payload.clone();
     damaged[2] ^= 1;
     assert_eq!(restore(&damaged, load_options(&settings)).err(), Some(Error::Payload));
-    // A newer version is refused where an older node of the cluster would refuse it.
+    // A newer version is rejected while an older node of the cluster would reject it.
     let mut newer = payload[..payload.len() - 10].to_vec();
     newer.extend((VERSION_SHARED + 1).to_le_bytes());
     newer.extend(crc64(&newer).to_le_bytes());
@@ -313,7 +313,7 @@ fn producer_state_is_dumped_with_its_stream() {
     assert_eq!(dump(&again), payload);
     let producers = again.as_stream().and_then(StreamValue::producers).expect("they are kept");
     assert_eq!(producers.find(b"p", b"m", Millis(8)), Some(StreamId::new(7, 0)));
-    // Servers that do not know it are given what they know.
+    // Older formats omit it.
     for older in [dump_with(&value, FieldExpiries::Kept), dump_legacy(&value)] {
         let again = restore(&older, load_options(&settings)).expect("what was dumped is restored");
         assert!(again.as_stream().is_some_and(|stream| stream.producers().is_none()), "type {}", older[0]);

@@ -40,7 +40,7 @@ impl Checkpoint {
     }
 }
 
-/// What an aborted script leaves behind.
+/// The effect that an aborted script had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     None,

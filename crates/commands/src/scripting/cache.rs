@@ -10,7 +10,7 @@ use crate::{Args, Error, Read, State, Write};
 /// Scripts up to this length are kept even beyond the memory ceiling.
 const SHORT_SCRIPT_BYTES_MAX: usize = 1024;
 
-/// A script's facts, once it is known to compile.
+/// Checks that a script compiles, and parses its flags.
 pub(super) fn compile(state: &State, sha: &str, code: &[u8]) -> Result<Script, Error> {
     if code.len() > SCRIPT_BYTES_MAX {
         return Err(Error::text(format!("ERR Script is longer than {SCRIPT_BYTES_MAX} bytes")));
@@ -21,7 +21,7 @@ pub(super) fn compile(state: &State, sha: &str, code: &[u8]) -> Result<Script, E
     Ok(Script { code: code.into(), flags })
 }
 
-/// Keeps a script for `EVALSHA`.
+/// Compiles a script and caches it for `EVALSHA`.
 pub(super) fn compile_and_cache(state: &mut State, sha: &str, code: &[u8]) -> Result<Arc<Script>, Error> {
     let script = Arc::new(compile(state, sha, code)?);
     // A short script may be the one that frees memory.
@@ -71,7 +71,7 @@ pub(crate) fn flush(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// `SCRIPT KILL`, `FUNCTION KILL`: a script runs within one step of the log, so none is ever seen running.
+/// `SCRIPT KILL`, `FUNCTION KILL`: a script runs within one log entry, so no other command sees it running.
 pub(crate) fn kill(_: &Read<'_>, _: Args<'_>, _: &mut Reply) -> Result<(), Error> {
     Err(Error::text("NOTBUSY No scripts in execution right now."))
 }
@@ -83,7 +83,7 @@ pub(crate) fn debug(_: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(
         return Ok(());
     }
     if args.is(2, "yes") || args.is(2, "sync") {
-        // A debugger would hold up every node.
+        // A debugger would stall every node.
         return Err(Error::text("ERR SCRIPT DEBUG is not supported by Quorate"));
     }
     Err(Error::text("ERR Use SCRIPT DEBUG YES/SYNC/NO"))

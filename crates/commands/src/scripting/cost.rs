@@ -13,17 +13,17 @@ use quorate_keyspace::{Db, Millis, Value};
 
 use crate::{Args, Command, KeyPosition, State, Work, keys};
 
-/// Bytes of a string that are passed over in a step, and of anything else.
+/// Bytes processed per step, for strings and for other values.
 pub(super) const STRING_BYTES_PER_STEP: usize = 256;
 pub(super) const ELEMENT_BYTES_PER_STEP: usize = 64;
 /// Pairs of bytes that `LCS` compares in a step.
 const PAIRS_PER_STEP: usize = 64;
-/// How many elements an iteration looks at when it does not say.
+/// The default `COUNT` of a scan.
 const COUNT_DEFAULT: usize = 10;
-/// Steps of what is always much.
+/// The steps of [`Work::Constant`].
 const CONSTANT_STEPS: usize = 20_000;
 
-/// How much longer sorting takes than passing over the same elements.
+/// The cost of sorting relative to scanning the same elements.
 pub(crate) const SORT_COST_FACTOR: usize = 8;
 
 /// The steps of a command about to run.
@@ -63,7 +63,7 @@ fn steps(db: &Db, now: Millis, command: &Command, args: Args<'_>) -> usize {
     }
 }
 
-/// The steps of passing over a whole value.
+/// Returns the steps for scanning a whole value.
 pub(crate) fn value_steps(value: &Value) -> usize {
     match value {
         Value::String(string) => string.len() / STRING_BYTES_PER_STEP,

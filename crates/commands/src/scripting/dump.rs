@@ -7,7 +7,7 @@
 use crate::rdb::Source as _;
 use crate::{Error, rdb};
 
-/// An RDB file's mark of a library.
+/// The RDB opcode of a function library.
 const FUNCTION_2: u8 = 245;
 
 pub(crate) fn write<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {

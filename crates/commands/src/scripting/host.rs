@@ -1,9 +1,7 @@
-//! The commands that a script calls.
+//! `redis.call`: resolves, checks and runs the commands that a script calls.
 //!
-//! For: finding them, refusing what a script may not do, running them in the script's own context.
-//! Leaves to others: replies as Lua sees them (`quorate-script`), what the answering node is told (`tally`).
-//! Invariants: no answer depends on the node. What a script has written depends on no text that a later version may
-//! change: after the answers that follow from the program's own table it may not write.
+//! No reply may depend on the node. Replies derived from the command table (`COMMAND`, `HELP`, `LOLWUT`) can differ
+//! between versions, so a script may not write after it has seen one.
 
 use quorate_keyspace::{DbIndex, Millis, Rng};
 use quorate_resp::{Reply, Value};
@@ -18,15 +16,15 @@ use crate::{
     AclDenied, Args, BlockMode, Command, Error, Flag, Read, Route, State, User, Write, lookup, resolve,
 };
 
-/// What a script may do besides reading, by what it declares and by the memory limit when it begins.
+/// What a script may do besides reading, given its flags and the memory use at its start.
 #[derive(Debug, Clone, Copy)]
 struct Permissions {
     writes: bool,
-    /// Until its first write: then the rest follows, whatever it takes.
+    /// `denyoom` commands are allowed. Always true after the first write, so that the script can complete.
     may_add: bool,
-    /// Whether it is the memory ceiling, and not `maxmemory`, that forbids it.
+    /// The memory ceiling, not `maxmemory`, is what forbids them.
     is_at_ceiling: bool,
-    /// It knows what the program says of itself, and a node of another version says something else.
+    /// The script has seen a reply that differs between versions.
     is_version_dependent: bool,
 }
 
@@ -39,19 +37,19 @@ impl Permissions {
     }
 }
 
-/// A script that may write.
+/// The host of a script that may write.
 pub(super) struct WriteHost<'w, 'a> {
     write: &'w mut Write<'a>,
     rules: Permissions,
-    /// Where the next request's random numbers begin, if what the script draws may differ between versions.
+    /// The generator state to restore at the end, if the script's draws may differ between versions.
     rng_after: Option<Rng>,
     stats: ScriptStats<'a>,
     replies: Replies,
-    /// What the data took when the script began.
+    /// The memory use at the script's start.
     before_bytes: usize,
     /// The connection's database, which `SELECT` changes only for the script.
     db: DbIndex,
-    /// Where an abort goes back to, from [`State::SCRIPT_ROLLBACK`] on.
+    /// The rollback point for an abort, from [`State::SCRIPT_ROLLBACK`] on.
     checkpoint: Option<Checkpoint>,
     has_written: bool,
     /// The error of a command that hit one of Quorate's own limits after the script had written.
@@ -61,8 +59,7 @@ pub(super) struct WriteHost<'w, 'a> {
 }
 
 impl<'w, 'a> WriteHost<'w, 'a> {
-    /// # Errors
-    /// The memory limit is reached, and the script declares itself, but not that it may run all the same.
+    /// Fails with `OOM` at the memory limit if the script declares flags without `allow-oom` or `no-writes`.
     pub(super) fn new(write: &'w mut Write<'a>, declared: Option<Flags>) -> Result<WriteHost<'w, 'a>, Error> {
         let has = |flag| declared.is_some_and(|flags| flags.has(flag));
         let writes = !has(ScriptFlag::NoWrites);
@@ -139,7 +136,7 @@ impl Drop for WriteHost<'_, '_> {
     }
 }
 
-/// A script that only reads.
+/// The host of a read-only script.
 pub(super) struct ReadHost<'a> {
     read: Read<'a>,
     stats: ScriptStats<'a>,
@@ -329,7 +326,7 @@ const NOT_IN_SCRIPTS: &str = "ERR This Redis command is not allowed from script"
 const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 const VERSION_DEPENDENT: &str = "ERR Write commands are not allowed after COMMAND, HELP or LOLWUT in a script: versions of Quorate answer them differently";
 
-/// What a command costs before it runs; one that cannot be run costs nothing.
+/// Returns the steps charged before a command runs. An invalid command costs nothing.
 fn steps(state: &State, db: DbIndex, now: Millis, args: &[Vec<u8>]) -> usize {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let args = Args::new(&slices);
@@ -337,12 +334,12 @@ fn steps(state: &State, db: DbIndex, now: Millis, args: &[Vec<u8>]) -> usize {
     resolve(args).map_or(0, |command| cost::upfront_steps(state.feature_level, db, now, command, args))
 }
 
-/// What a command costs after it has run.
+/// Returns the steps charged after a command has run.
 fn steps_done(state: &State, meter: &Meter) -> usize {
     if state.feature_level >= State::SCRIPT_ROLLBACK { meter.steps() } else { 0 }
 }
 
-/// The command that a script asks for, if a script may ask for it now; else why not, and the command if there is one.
+/// Resolves a command and checks that the script may call it now. An error includes the command, if it exists.
 fn callable(
     args: Args<'_>,
     rules: Permissions,
@@ -381,7 +378,7 @@ fn callable(
     Ok(command)
 }
 
-/// What else of the session there is needs a connection, which a script has not.
+/// Runs a session command for a script. Those that need a connection are rejected.
 fn run_session_command(
     state: &State,
     command: &Command,
@@ -402,12 +399,12 @@ fn run_session_command(
     Ok(())
 }
 
-/// Whether a script's user may run a command. Nobody to ask about: one who may run everything.
+/// Checks the ACL of the script's user. `None` is an unrestricted user.
 fn permitted(state: &State, user: Option<&User>, command: &Command, args: Args<'_>) -> Result<(), AclDenied> {
     user.map_or(Ok(()), |user| user.check_at(state.feature_level, command, args))
 }
 
-/// Whether there is such a command, and the script's user may run it.
+/// Whether the script's user may run the command, or `None` if it does not exist.
 fn may_call(state: &State, user: Option<&User>, args: &[Vec<u8>]) -> Option<bool> {
     let slices: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let args = Args::new(&slices);

@@ -33,11 +33,11 @@ pub(crate) fn load(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// A library, once its code has run.
+/// Validates a library by running its code.
 fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
     let first_line = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     if state.feature_level < State::NEWER_COMMANDS && first_line.last().is_some_and(u8::is_ascii_whitespace) {
-        // An older node of the cluster refuses a space at the end of the line.
+        // An older node rejects trailing whitespace on the first line.
         return Err(failed("Invalid library metadata"));
     }
     if code.len() > SCRIPT_BYTES_MAX {
@@ -46,7 +46,7 @@ fn load_library(state: &State, code: &[u8]) -> Result<Library, Error> {
     quorate_script::load_library(super::runtime(state.feature_level), code).map_err(failed)
 }
 
-/// Adds a library; on an error `scripts` is of no use any more.
+/// Adds a library. After an error, `scripts` must be discarded.
 fn add(scripts: &mut Scripts, library: Library, replace: bool) -> Result<(), Error> {
     if scripts.library(library.name.as_bytes()).is_some() {
         if !replace {
@@ -197,7 +197,7 @@ pub(crate) fn restore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         write.state.scripts = restored;
     } else {
         let mut joined = write.state.scripts.clone();
-        // All that are replaced go first: their functions may come back in other libraries.
+        // Remove all replaced libraries first: their functions may reappear in other libraries.
         for library in restored.libraries() {
             if joined.library(library.name.as_bytes()).is_some() {
                 if !replace {

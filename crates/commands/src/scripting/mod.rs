@@ -1,8 +1,7 @@
-//! Scripts and functions: `EVAL`, `FCALL`, and the commands that load and list them.
+//! Scripts and functions: `EVAL`, `FCALL`, `SCRIPT` and `FUNCTION`. Lua itself is in `quorate-script`.
 //!
-//! For: arguments, who may run what, and Redis' errors. Leaves to others: Lua (`quorate-script`), what is loaded
-//! (`state::scripts`). Invariants: what a script does follows from the log. A script that fails with its own error keeps its
-//! writes, as in Redis. A script that Quorate aborts has no effect ([`abort`]).
+//! A script's effects depend only on the log. As in Redis, a script that fails with its own error keeps its writes. A
+//! script that Quorate aborts has no effect ([`abort`]).
 
 mod abort;
 mod cache;
@@ -35,7 +34,7 @@ use self::abort::Effect;
 use self::host::{ReadHost, WriteHost};
 use crate::{Args, Error, Read, State, Write};
 
-/// How much a script may do where a node of an older program applies the same log: all must end it at the same place.
+/// The limits below [`State::LONGER_SCRIPTS`]. They match older nodes, so that all abort a script at the same point.
 const LEGACY_LIMITS: Limits =
     Limits { steps_max: 50_000_000, memory_bytes_max: 256 * 1024 * 1024, command_steps: 200, ..Limits::RUN };
 
@@ -126,7 +125,7 @@ pub(crate) fn eval_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
     let sha = quorate_script::sha1_hex(&args[1]);
     let script = match read.state.scripts.script(&sha) {
         Some(script) => script,
-        // A read leaves no trace: the script is not kept.
+        // A read cannot change the state, so the script is not cached.
         None => Arc::new(cache::compile(read.state, &sha, &args[1])?),
     };
     let call = Call { sha: &sha, code: &script.code, keys, args: rest, limits: limits(read.state) };
@@ -160,8 +159,8 @@ pub(crate) fn fcall_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Re
     run_reading(read, call, Some(&name), Some(flags), reply)
 }
 
-/// Whether a request runs a script or a function that says that it writes nothing, known by its text, digest or name:
-/// none of those can be taken for another.
+/// Whether a request runs a script or function flagged `no-writes`. Argument 1 may be source code, a SHA-1 or a
+/// function name; these cannot be confused.
 pub fn declares_no_writes(state: &State, args: Args<'_>) -> bool {
     let Some(what) = args.get(1) else { return false };
     let cached = || digest(what).ok().and_then(|sha| state.scripts.script(&sha).map(|script| script.flags));
@@ -178,7 +177,7 @@ pub fn declares_no_writes(state: &State, args: Args<'_>) -> bool {
 /// The keys of a script's call, and its other arguments.
 type KeysAndArguments<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 
-/// Keys and arguments of a request, as argument 2 counts the keys.
+/// Splits a request into keys and arguments by `numkeys`.
 fn keys_and_arguments<'a>(args: Args<'a>) -> Result<KeysAndArguments<'a>, Error> {
     split(args, args.integer(2)?)
 }
@@ -197,7 +196,7 @@ fn split<'a>(args: Args<'a>, keys: i64) -> Result<KeysAndArguments<'a>, Error> {
     }
 }
 
-/// A digest as given, in lower case.
+/// Validates the length of a SHA-1 argument and lower-cases it.
 fn digest(given: &[u8]) -> Result<String, Error> {
     let text = std::str::from_utf8(given).ok().filter(|text| text.len() == 40);
     text.map(str::to_ascii_lowercase).ok_or_else(no_script)

@@ -10,19 +10,19 @@ use quorate_resp::{Protocol, Reply, Value};
 use crate::key_search::all_keys;
 use crate::{Args, Command, Error, Flag, State};
 
-/// What a decoded element takes beside its bytes.
+/// The overhead of a decoded element.
 const ELEMENT_BYTES: usize = 56;
-/// What a kept reply or a notification takes beside its contents.
+/// The overhead of a retained reply or a notification.
 const RECORD_BYTES: usize = 64;
 /// Longer replies are not copied out of the buffer.
 const COPIED_BYTES_MAX: usize = 16 << 10;
 
-/// The buffer for a script's commands, with the account of its run.
+/// The reply buffer for a script's commands, and the script's memory accounting.
 pub(super) struct Replies {
     reply: Reply,
     keeps_replies: bool,
     retained_bytes: usize,
-    /// What the Lua heap and the arguments of the current command count as.
+    /// The accounted size of the Lua heap and the current command's arguments.
     pub(super) heap_bytes: usize,
 }
 
@@ -47,7 +47,7 @@ impl Replies {
         self.retained_bytes
     }
 
-    /// All that the script occupies outside the keyspace.
+    /// Returns the script's total memory outside the keyspace.
     pub(super) fn occupied_bytes(&self) -> usize {
         self.retained_bytes.saturating_add(self.heap_bytes)
     }
@@ -110,7 +110,7 @@ fn decode(bytes: Bytes) -> Value {
     let mut bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     match Value::decode(&mut bytes) {
         Ok(Some(value)) => value,
-        // A reply beyond the limits of decoding, as of depth; none of our commands writes one.
+        // The reply exceeds a decoder limit such as depth. No command writes such a reply.
         _ => Value::Error(Bytes::from_static(b"ERR reply is too large for a script")),
     }
 }

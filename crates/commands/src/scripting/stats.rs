@@ -1,7 +1,6 @@
-//! What the node that answers is told of a script's run.
+//! Reports a script's commands, errors and log lines to the local node.
 //!
-//! For: its counters of commands and errors, and its log. Leaves to others: all that matters to the data.
-//! Invariant: an error that a command answers is counted when it does, and not again as the script's reply.
+//! A command's error is counted when it occurs, and not again if the script returns it.
 
 use bytes::Bytes;
 use quorate_keyspace::DbIndex;
@@ -31,20 +30,20 @@ impl<'a> ScriptStats<'a> {
         node.before_call(db, command, args);
         let (mut run, mut answer) = (Some(run), None);
         node.call(command, &mut || {
-            let value = run.take().expect("a node runs what it counts once")();
+            let value = run.take().expect("the node runs the command at most once")();
             let called =
                 if matches!(value, Value::Error(_)) { CallOutcome::Failed } else { CallOutcome::Done };
             answer = Some(value);
             called
         });
-        let answer = answer.expect("a node runs what it counts");
+        let answer = answer.expect("the node runs the command");
         if let Value::Error(text) = &answer {
             node.count_error(text);
         }
         answer
     }
 
-    /// Counts a command that is not run.
+    /// Counts a rejected command and returns its error reply.
     pub(super) fn rejected(&self, command: Option<&'static Command>, error: &Error) -> Value {
         let text = Bytes::from(error.to_string());
         if let Some(node) = self.node {
@@ -78,7 +77,7 @@ impl<'a> ScriptStats<'a> {
         }
     }
 
-    /// The script's reply is an error that was counted.
+    /// Reports that the script's reply is an error that was already counted.
     pub(super) fn error_propagated(&self) {
         if let Some(node) = self.node {
             node.error_propagated();

@@ -1,6 +1,6 @@
-//! Intersection, union and difference, shown, counted or stored.
+//! `SINTER`, `SUNION`, `SDIFF` and their variants.
 //!
-//! A missing key is an empty set; every key that exists must hold a set, whatever the others are.
+//! A missing key is an empty set. Every existing key must hold a set, even if the result does not depend on it.
 
 use quorate_keyspace::{Item, Seed, SetEncoding, SetLimits, SetValue, Value};
 use quorate_resp::Reply;
@@ -66,7 +66,7 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
     let sets = operands(&write.as_read(), args.from(2))?;
     let mut result = SetValue::new();
     if let Some(sets) = by_size(&sets) {
-        // As Redis: what the smallest set is tells what the result is likely to be.
+        // Like Redis, choose the result's initial encoding from the smallest set.
         if sets[0].encoding() != SetEncoding::Intset {
             result = SetValue::with_first(b"", 1, limits, seed);
         }
@@ -84,7 +84,7 @@ pub(crate) fn sinterstore(write: &mut Write<'_>, args: Args<'_>, reply: &mut Rep
 /// `SUNION key [key ...]`
 pub(crate) fn sunion(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let sets = operands(read, args.from(1))?;
-    // The encoding does not show: begin with the most that there is.
+    // The encoding is not observable here, so start from the largest set.
     let largest = sets.iter().flatten().max_by_key(|set| set.len());
     let result = largest.map_or_else(SetValue::new, |set| SetValue::clone(set));
     let limits = SetLimits { ints_max: result.len(), ..SetLimits::default() };
@@ -154,14 +154,14 @@ fn operands<'a>(read: &Read<'a>, keys: &[&[u8]]) -> Result<Vec<Option<&'a SetVal
     keys.iter().map(|key| read.set(key)).collect()
 }
 
-/// The sets, each once and the smallest first; nothing if one is empty.
+/// Returns the distinct sets, smallest first, or `None` if one is missing.
 fn by_size<'a>(sets: &[Option<&'a SetValue>]) -> Option<Vec<&'a SetValue>> {
     let mut sets = distinct(sets.iter().copied().collect::<Option<Vec<_>>>()?);
     sets.sort_by_key(|set| set.len());
     Some(sets)
 }
 
-/// Visits what all sets have in common, as long as the visitor wants to go on.
+/// Visits the common members until `visit` returns `false`.
 fn intersect(args: Args<'_>, sets: &[&SetValue], mut visit: impl FnMut(Item<'_>) -> bool) {
     let (smallest, others) = sets.split_first().expect("commands have at least one key");
     let mut visited = 0;
@@ -200,8 +200,8 @@ fn union(
     Ok(to)
 }
 
-/// True if a difference is found by asking for each member of the first set whether another has it; otherwise the
-/// others' members are removed one by one. Redis' estimate of what is less work.
+/// Whether to compute a difference by probing the other sets for each member of the first, rather than by removing
+/// their members. Uses Redis' cost estimate.
 fn should_probe(sets: &[Option<&SetValue>]) -> bool {
     let first = sets[0].map_or(0, SetValue::len);
     let others = sets.iter().flatten();
@@ -210,7 +210,7 @@ fn should_probe(sets: &[Option<&SetValue>]) -> bool {
     probing <= removing
 }
 
-/// Visits what the first set has and the others lack.
+/// Visits the members of the first set that no other set has.
 fn subtract(args: Args<'_>, sets: &[Option<&SetValue>], visit: impl FnMut(Item<'_>)) {
     let Some((Some(first), others)) = sets.split_first() else { return };
     let mut others = distinct(others.iter().copied().flatten());
@@ -238,7 +238,7 @@ fn remove_others(args: Args<'_>, mut from: SetValue, sets: &[Option<&SetValue>])
     from
 }
 
-/// Puts a result in the place of what is at the destination; an empty one leaves nothing there.
+/// Replaces the destination with the result, or deletes it if the result is empty.
 fn store(write: &mut Write<'_>, key: &[u8], result: SetValue, event: &'static str, reply: &mut Reply) {
     reply.count(result.len());
     if !result.is_empty() {

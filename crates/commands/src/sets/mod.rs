@@ -1,9 +1,7 @@
-//! The commands of the set group.
+//! Set commands, as of Redis 7.2.
 //!
-//! For: every set command of Redis 7.2. Leaves to others: the three encodings and when one becomes another
-//! (`quorate-keyspace`); their limits are settings.
-//! Invariants: all checks come before the first change (see the crate's head); a set without members does not
-//! exist; a command that changes no member leaves the key's version as it was.
+//! All checks precede the first change. An empty set does not exist, and a command that changes no member leaves the
+//! key's version unchanged.
 
 pub(crate) mod algebra;
 pub(crate) mod random;
@@ -15,12 +13,12 @@ use quorate_keyspace::{Entry, SetLimits, SetValue};
 
 use crate::{Error, Read, Write};
 
-/// The set of an entry, or the wrong type.
+/// Returns an entry's set, or `WRONGTYPE`.
 fn as_set(entry: &Entry) -> Result<&SetValue, Error> {
     entry.value().as_set().ok_or(Error::WrongType)
 }
 
-/// The set of an entry that was found to be one.
+/// Returns the set of an entry whose type has been checked.
 fn set_mut(entry: &mut Entry) -> &mut SetValue {
     entry.value_mut().as_set_mut().expect("the type was checked")
 }
@@ -38,7 +36,7 @@ impl Write<'_> {
         self.get(key).map(as_set).transpose()
     }
 
-    /// When a set leaves a compact encoding.
+    /// Returns the limits of the intset and listpack encodings.
     fn set_limits(&self) -> SetLimits {
         let settings = &self.state.settings;
         SetLimits {

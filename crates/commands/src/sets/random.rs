@@ -1,4 +1,4 @@
-//! Picking members at random, to show them or to take them away.
+//! `SRANDMEMBER` and `SPOP`.
 
 use quorate_keyspace::{Item, Scope, SetValue};
 use quorate_resp::Reply;

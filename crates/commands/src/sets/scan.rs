@@ -1,4 +1,4 @@
-//! Walking over a set step by step.
+//! `SSCAN`.
 
 use quorate_resp::Reply;
 
@@ -7,11 +7,11 @@ use crate::{Args, Error, Read};
 
 /// `SSCAN key cursor [MATCH pattern] [COUNT count]`
 ///
-/// A compact set is shown whole, whatever COUNT says.
+/// An intset or listpack is returned whole, regardless of `COUNT`.
 pub(crate) fn sscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let cursor = parse_cursor(&args[2])?;
     let Some(set) = read.set(&args[1])? else {
-        // Redis looks at the options of an existing key only.
+        // Redis parses the options only if the key exists.
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };

@@ -23,7 +23,7 @@ pub(crate) fn srem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
 /// `SMOVE source destination member`
 pub(crate) fn smove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (from, to, member) = (&args[1], &args[2], args.at(3));
-    // Redis does not look at the destination where there is no source.
+    // Redis checks the destination's type only if the source exists.
     let Some(source) = write.set_at(from)? else {
         reply.integer(0);
         return Ok(());
@@ -39,7 +39,7 @@ pub(crate) fn smove(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
 }
 
 impl Write<'_> {
-    /// Adds members to the set at a key, which is created if need be; how many are new.
+    /// Adds members, creating the set if needed, and returns the number of new ones.
     fn add_to_set(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize, Error> {
         let (limits, seed) = (self.set_limits(), self.state.keyspace.seed());
         let add_to =
@@ -65,7 +65,7 @@ impl Write<'_> {
         Ok(added)
     }
 
-    /// Removes members of the set at a key, and the key with the last one; how many were there.
+    /// Removes members and returns how many existed. Deletes the key if it becomes empty.
     fn remove_from_set(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize, Error> {
         let hits = self.set_at(key)?.is_some_and(|set| members.iter().any(|member| set.contains(member)));
         if !hits {

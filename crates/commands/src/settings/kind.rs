@@ -1,6 +1,6 @@
-//! Kinds of settings: how Redis reads, checks and writes a value of each.
+//! Setting types: parsing, validation and formatting, as in Redis.
 //!
-//! Invariant: what [`Kind::render`] writes, [`Kind::parse`] reads back as the same value; snapshots rely on it.
+//! [`Kind::parse`] reads the output of [`Kind::render`] back to the same value. Snapshots rely on that.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use quorate_resp::parse_i64;
 
 use crate::EventClasses;
 
-/// Longest value of a setting that is a text.
+/// The maximum length of a setting's value.
 pub const TEXT_BYTES_MAX: usize = 4 * 1024;
 
 /// The kind of a setting, with its limits.
@@ -24,7 +24,7 @@ pub enum Kind {
     Memory(i64, i64),
     /// Bytes, or a share of the memory limit as `5%`.
     MemoryOrPercent,
-    /// One of some words.
+    /// One of a fixed list of words.
     Choice(&'static [&'static str]),
     /// Any text.
     Text,
@@ -45,7 +45,7 @@ pub enum Kind {
 pub enum Value {
     /// A switch.
     Switch(bool),
-    /// An integer, a number of bytes, or the place of a choice among its words.
+    /// An integer, a byte count, or the index of a choice.
     Number(i64),
     /// A share in percent.
     Percent(i64),
@@ -57,14 +57,14 @@ pub enum Value {
     OutputLimits(OutputLimits),
 }
 
-/// When a client that does not read its replies is disconnected.
+/// The output buffer limits at which a client is disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct OutputLimit {
-    /// At once beyond this; 0: never.
+    /// Disconnect at once above this size. 0: no limit.
     pub hard_bytes: i64,
-    /// After a while beyond this; 0: never.
+    /// Disconnect after `soft_seconds` above this size. 0: no limit.
     pub soft_bytes: i64,
-    /// How long beyond the soft limit.
+    /// How long a client may exceed the soft limit.
     pub soft_seconds: i64,
 }
 
@@ -77,7 +77,7 @@ const CLIENT_CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
 type Reason = Cow<'static, str>;
 
 impl Kind {
-    /// Reads a value; says why it cannot, in Redis' words. `current` is what partial values change.
+    /// Parses a value, with Redis' error messages. A partial value modifies `current`.
     pub fn parse(self, text: &[u8], current: Option<&Value>) -> Result<Value, Reason> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(format!("argument must not be longer than {TEXT_BYTES_MAX} bytes").into());
@@ -163,7 +163,7 @@ fn within(number: i64, min: i64, max: i64) -> Result<i64, Reason> {
     }
 }
 
-/// Reads bytes with a unit; nothing for negative numbers and unknown units.
+/// Parses a byte count with an optional unit. Rejects negative numbers and unknown units.
 pub(crate) fn parse_memory(text: &[u8]) -> Option<i64> {
     let digits_len = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let (digits, unit) = text.split_at(digits_len);
@@ -191,7 +191,7 @@ fn parse_memory_or_percent(text: &[u8]) -> Result<Value, Reason> {
     number.ok_or_else(|| "argument must be a memory or percent value".into())
 }
 
-/// Kept as text, each number as it is shown.
+/// Parses percentiles and stores them as normalised text.
 fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
     let mut shown = Vec::new();
     for word in text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()) {
@@ -204,7 +204,7 @@ fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
         shown.push(digits.trim_end_matches('0').trim_end_matches('.').to_owned());
     }
     let shown = shown.join(" ");
-    // A snapshot has the text as it is shown, which may be longer than what was sent.
+    // Snapshots hold the normalised text, which may be longer than the input.
     if shown.len() > TEXT_BYTES_MAX {
         return Err(
             format!("argument must not be longer than {TEXT_BYTES_MAX} bytes after normalization").into()
@@ -213,7 +213,7 @@ fn parse_percentiles(text: &[u8]) -> Result<Value, Reason> {
     Ok(Value::Text(shown.into()))
 }
 
-/// Kept as text once it is checked.
+/// Validates save points and stores them as text.
 fn parse_save_points(text: &[u8]) -> Result<Value, Reason> {
     let invalid = "Invalid save parameters";
     let text = std::str::from_utf8(text).map_err(|_| invalid)?;
@@ -288,7 +288,7 @@ mod tests {
         }
     }
 
-    /// Each of these is a few bytes, and eight once it is shown.
+    /// Each value takes four bytes as input and eight once normalised.
     #[test]
     fn percentiles_too_long_after_normalisation_are_rejected() {
         let words = |count: usize| vec!["1e-6"; count].join(" ");

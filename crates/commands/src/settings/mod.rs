@@ -1,10 +1,8 @@
-//! Settings: one table row each, those of the cluster replicated.
+//! The settings of `CONFIG GET` and `CONFIG SET`, with Redis' names, units, checks and errors.
 //!
-//! For: what `CONFIG SET` changes and `CONFIG GET` shows, with Redis' names, units, checks and error texts; the
-//! values that commands and the node go by. Leaves to others: reading a node's own settings from file,
-//! environment and flags (the server), and acting on a change (what uses the setting).
-//! Invariants: a change of several settings happens whole or not at all; secrets are shown to those alone who ask for
-//! them by name, as in Redis, and never in `Debug`; a clone is cheap and keeps its values, so that a snapshot can be taken at any moment.
+//! Cluster settings are replicated; the server fills in the node-local ones. A change of several settings is atomic,
+//! and a clone is a cheap snapshot. As in Redis, secrets are shown only when requested by exact name, and never in
+//! `Debug`.
 
 mod cluster;
 mod gated;
@@ -19,31 +17,31 @@ pub(crate) use self::gated::check_level;
 pub use self::kind::{Kind, OutputLimit, OutputLimits, TEXT_BYTES_MAX, Value};
 use crate::{Error, EventClasses, glob};
 
-/// One row: everything that the program knows of a setting.
+/// One row of the settings table.
 #[derive(Debug, Clone, Copy)]
 pub struct Setting {
     /// Redis' name.
     pub name: &'static str,
     /// An older name.
     pub alias: Option<&'static str>,
-    /// Whose setting it is.
+    /// Whether it is cluster-wide or node-local.
     pub scope: Scope,
-    /// What values it takes.
+    /// Its type and bounds.
     pub kind: Kind,
-    /// Its value if nothing is said.
+    /// The default value.
     pub default: &'static str,
     /// One or two sentences.
     pub doc: &'static str,
-    /// True if it changes what Quorate does; otherwise it is kept because clients and tools ask for it.
+    /// Whether it has an effect. If not, it exists only for compatibility with clients and tools.
     pub used: bool,
 }
 
-/// Whose setting it is.
+/// The scope of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// The same on all nodes, replicated, changed by `CONFIG SET`.
     Cluster,
-    /// A node's own, fixed while it runs, but for [those that it can change](is_node_local).
+    /// Local to a node. Fixed at run time, except for those that [`is_node_local`] accepts.
     Node,
 }
 
@@ -83,7 +81,7 @@ impl Setting {
     }
 }
 
-/// All rows: the cluster's, then a node's own.
+/// All rows: the cluster's, then the node-local ones.
 static SETTINGS: [Setting; CLUSTER_LEN + node::SETTINGS.len()] = {
     let mut all = [cluster::SETTINGS[0]; CLUSTER_LEN + node::SETTINGS.len()];
     let mut i = 1;
@@ -111,12 +109,12 @@ pub fn is_secret(name: &[u8]) -> bool {
     SettingId::find(name).is_some_and(|id| matches!(id.row().kind, Kind::Secret))
 }
 
-/// Whether `CONFIG SET` of that name is for the node that is asked, and not for the cluster.
+/// Whether `CONFIG SET` of this name changes only the node that receives it.
 pub fn is_node_local(name: &[u8]) -> bool {
     SettingId::find(name) == Some(LOGLEVEL)
 }
 
-/// The place of a setting in the table, found at compile time.
+/// A setting's index in the table, resolved at compile time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SettingId(usize);
 
@@ -180,10 +178,11 @@ const MAXMEMORY_SAMPLES: SettingId = SettingId::of("maxmemory-samples");
 const LFU_LOG_FACTOR: SettingId = SettingId::of("lfu-log-factor");
 const LFU_DECAY_TIME: SettingId = SettingId::of("lfu-decay-time");
 
-/// Samples for one eviction, whatever the setting says: apply waits for them.
+/// The cap on `maxmemory-samples`, because sampling stalls apply.
 const SAMPLES_MAX: usize = 64;
 
-/// The values of all settings, of one scope: the cluster's in the replicated state, a node's own beside it.
+/// The values of all settings. The replicated state holds one instance for the cluster scope, and each node another for
+/// its own.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Settings {
     values: Arc<Vec<Value>>,
@@ -237,9 +236,8 @@ impl Settings {
         Ok(())
     }
 
-    /// The settings that match any of the patterns, each name once, as `CONFIG GET` shows them. A name without
-    /// wildcards is shown as it was asked for; secrets are shown by their names alone. A node's own settings come from
-    /// `node`.
+    /// Returns the settings that match any pattern, once each, for `CONFIG GET`. A name without wildcards is echoed as
+    /// given, and only such a name matches a secret. Node-local values come from `node`.
     pub fn get(&self, node: &Settings, patterns: &[&[u8]]) -> Vec<(String, String)> {
         let mut found: Vec<(String, String)> = Vec::new();
         let mut show = |name: String, id: SettingId| {
@@ -267,7 +265,7 @@ impl Settings {
         found
     }
 
-    /// The settings of a scope that differ from their defaults, as text; secrets are blotted out.
+    /// Returns the settings of a scope that differ from their defaults, with secrets redacted.
     fn changed(&self, scope: Scope) -> impl Iterator<Item = (&'static str, String)> {
         self.changed_with_secrets(scope).map(|(setting, value)| match setting.kind {
             Kind::Secret => (setting.name, "(secret)".to_owned()),
@@ -275,8 +273,8 @@ impl Settings {
         })
     }
 
-    /// The settings of a scope that differ from their defaults, as text that [`Settings::set`] reads; for
-    /// snapshots, never for people.
+    /// Returns the non-default settings of a scope as text that [`Settings::set`] accepts. For snapshots, not for
+    /// display.
     pub(crate) fn changed_with_secrets(
         &self,
         scope: Scope,
@@ -293,10 +291,10 @@ impl Settings {
         &self.values[id.0]
     }
 
-    /// The value of a setting that is a number: an integer, bytes, or the place of a choice among its words.
+    /// Returns a numeric setting: an integer, a byte count, or the index of a choice.
     ///
     /// # Panics
-    /// The setting is of another kind.
+    /// If the setting has another type.
     pub fn number(&self, id: SettingId) -> i64 {
         match self.value(id) {
             Value::Number(number) => *number,
@@ -339,12 +337,12 @@ impl Settings {
         }
     }
 
-    /// Which messages are written to the log, as one of Redis' words.
+    /// The log level, under Redis' name.
     pub fn loglevel(&self) -> &'static str {
         self.choice(LOGLEVEL)
     }
 
-    /// What to remove at the memory limit.
+    /// The eviction policy.
     pub fn maxmemory_policy(&self) -> &'static str {
         self.choice(MAXMEMORY_POLICY)
     }
@@ -354,42 +352,42 @@ impl Settings {
         self.size(PROTO_MAX_BULK_LEN)
     }
 
-    /// Most fields of a hash in the compact form.
+    /// The most fields in a listpack hash.
     pub fn hash_max_listpack_entries(&self) -> usize {
         self.size(HASH_MAX_LISTPACK_ENTRIES)
     }
 
-    /// Longest field or value of a hash in the compact form, in bytes.
+    /// The longest field or value in a listpack hash, in bytes.
     pub fn hash_max_listpack_value(&self) -> usize {
         self.size(HASH_MAX_LISTPACK_VALUE)
     }
 
-    /// Size of a list in one piece: elements, or a class of bytes if negative.
+    /// The size of one listpack of a list: elements, or a size class if negative.
     pub fn list_max_listpack_size(&self) -> i64 {
         self.number(LIST_MAX_LISTPACK_SIZE)
     }
 
-    /// Most members of a set of integers in the compact form. Redis' intset has no room for more than 2^30.
+    /// The most members in an intset. Redis caps it at 2^30.
     pub fn set_max_intset_entries(&self) -> usize {
         self.size(SET_MAX_INTSET_ENTRIES).min(1 << 30)
     }
 
-    /// Most members of a set in the compact form.
+    /// The most members in a listpack set.
     pub fn set_max_listpack_entries(&self) -> usize {
         self.size(SET_MAX_LISTPACK_ENTRIES)
     }
 
-    /// Longest member of a set in the compact form, in bytes.
+    /// The longest member in a listpack set, in bytes.
     pub fn set_max_listpack_value(&self) -> usize {
         self.size(SET_MAX_LISTPACK_VALUE)
     }
 
-    /// Most members of a sorted set in the compact form.
+    /// The most members in a listpack sorted set.
     pub fn zset_max_listpack_entries(&self) -> usize {
         self.size(ZSET_MAX_LISTPACK_ENTRIES)
     }
 
-    /// Longest member of a sorted set in the compact form, in bytes.
+    /// The longest member in a listpack sorted set, in bytes.
     pub fn zset_max_listpack_value(&self) -> usize {
         self.size(ZSET_MAX_LISTPACK_VALUE)
     }
@@ -399,7 +397,7 @@ impl Settings {
         self.size(HLL_SPARSE_MAX_BYTES)
     }
 
-    /// Bytes from which a stream's node takes no entry; 0: no limit.
+    /// The maximum size of a stream node in bytes; 0: no limit.
     pub fn stream_node_max_bytes(&self) -> usize {
         self.size(STREAM_NODE_MAX_BYTES)
     }
@@ -414,17 +412,17 @@ impl Settings {
         self.size(MAXMEMORY)
     }
 
-    /// Keys to look at for each that is evicted.
+    /// The keys sampled per eviction.
     pub fn maxmemory_samples(&self) -> usize {
         self.size(MAXMEMORY_SAMPLES).min(SAMPLES_MAX)
     }
 
-    /// How many uses of a key it takes to raise its counter.
+    /// The logarithmic factor of the LFU counter.
     pub fn lfu_log_factor(&self) -> u32 {
         u32::try_from(self.number(LFU_LOG_FACTOR)).unwrap_or(u32::MAX)
     }
 
-    /// Minutes after which the counter of an unused key sinks by one; 0: never.
+    /// Minutes after which an idle key's LFU counter decays by one; 0: never.
     pub fn lfu_decay_time(&self) -> u32 {
         u32::try_from(self.number(LFU_DECAY_TIME)).unwrap_or(u32::MAX)
     }
@@ -437,7 +435,7 @@ impl Settings {
         }
     }
 
-    /// A number that its kind keeps from being negative.
+    /// Returns a setting whose type rules out negative values.
     fn size(&self, id: SettingId) -> usize {
         usize::try_from(self.number(id)).unwrap_or(usize::MAX)
     }

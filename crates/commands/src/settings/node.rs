@@ -1,7 +1,4 @@
-//! Rows of the settings table: a node's own.
-//!
-//! For: one row per setting that clients and tools of Redis ask for. Leaves to others: what a setting does.
-//! Invariants: names and aliases are unique; a default is what its kind reads.
+//! The node-local settings. Names and aliases must be unique, and defaults valid.
 
 use super::Scope::Node;
 use super::Setting;

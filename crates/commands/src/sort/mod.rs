@@ -1,9 +1,6 @@
 //! `SORT` and `SORT_RO`.
 //!
-//! For: reading their options, and what becomes of the result. Leaves to others: the order (`order`), and the keys
-//! that a pattern names (`pattern`).
-//! Invariants: elements that compare equal stay in the order in which their key has them, on every node alike, and
-//! texts are compared byte by byte whatever the node's locale is.
+//! The sort is stable and compares bytes regardless of locale, so the result is the same on every node.
 
 mod order;
 mod pattern;
@@ -30,7 +27,7 @@ pub(crate) fn sort(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     write.state.check_growth(result.iter().map(stored_bytes).sum())?;
     reply.count(result.len());
     if !result.is_empty() {
-        // What is not there is stored as an empty text.
+        // A missing value is stored as an empty string.
         let elements = result.iter().map(|element| element.as_deref().unwrap_or_default());
         let list = ListValue::from_elements(elements, write.list_limit());
         write.set(destination, Value::list(list), None);
@@ -48,7 +45,7 @@ pub(crate) fn sort_ro(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Res
     Ok(())
 }
 
-/// Where a request's destination is: behind the last STORE.
+/// Finds the key after the last `STORE`.
 pub(crate) fn destination(args: Args<'_>) -> Option<KeyPosition> {
     let mut found = None;
     let mut i = 2;
@@ -73,16 +70,16 @@ fn write_result(result: &[Option<Blob>], reply: &mut Reply) {
     }
 }
 
-/// Most bytes that patterns find for one request. A thousand elements may all lead to the same long text, of which each
-/// has a copy.
+/// The most bytes that `BY` and `GET` patterns may fetch. Many elements can resolve to the same large value, and each
+/// gets a copy.
 const FOUND_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// What an element takes in a list beside its bytes, at most.
+/// The maximum overhead of a list element.
 const LIST_ELEMENT_BYTES: usize = 8;
-/// What an element takes while it is sorted, beside its bytes: its place, its weight, and the sort's own buffer.
+/// The overhead of an element while sorting: its slot, its weight and the sort buffer.
 const SORTED_ELEMENT_BYTES: usize = 64;
 
-/// The bytes that patterns have found so far.
+/// Accounts for the bytes that patterns fetch.
 struct LookupBudget<'a> {
     args: Args<'a>,
     bytes: usize,
@@ -116,7 +113,7 @@ impl<'a> LookupBudget<'a> {
     }
 }
 
-/// What a request asks for.
+/// The parsed options.
 struct Options<'a> {
     by: By<'a>,
     offset: i64,
@@ -129,20 +126,20 @@ struct Options<'a> {
     args: Args<'a>,
 }
 
-/// What elements are compared by.
+/// The sort key.
 #[derive(Clone, Copy)]
 enum By<'a> {
-    /// Themselves.
+    /// The element itself.
     Element,
-    /// What the pattern finds for each.
+    /// The value that a pattern looks up.
     Pattern(Pattern<'a>),
-    /// Nothing: they stay as they are.
+    /// No sorting.
     Nothing,
 }
 
 impl<'a> Options<'a> {
     fn parse(args: Args<'a>, may_store: bool, user: Option<&User>, level: u32) -> Result<Options<'a>, Error> {
-        // Which keys patterns lead to is not known before.
+        // The keys that patterns resolve to are not known in advance, so the user must be allowed to read all keys.
         let may_look_up = match (user, lookup(args.at(0))) {
             (Some(user), Some(command)) => user.may_read_all(level, command, args),
             _ => user.is_none(),
@@ -183,7 +180,7 @@ impl<'a> Options<'a> {
                     return denied("BY");
                 }
                 options.by = By::Pattern(pattern);
-                // One constant pattern is enough, whatever else there is.
+                // Any constant `BY` pattern disables sorting.
                 unsorted |= !pattern.varies();
                 i += 1;
             } else if args.is(i, "GET") && left >= 1 {
@@ -203,7 +200,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// The elements in their order, or what GET finds for each.
+    /// Returns the sorted elements, or the `GET` values for each.
     fn run(&self, read: &Read<'_>, key: &[u8]) -> Result<Vec<Option<Blob>>, Error> {
         let elements = self.elements(read, key)?;
         if self.get.is_empty() {
@@ -227,7 +224,7 @@ impl<'a> Options<'a> {
         let sorts_for_script =
             self.args.is_from_script() && read.state.feature_level >= State::NEWER_COMMANDS;
         let (by, alpha) = match self.by {
-            // What is stored must not be in a set's own order, and scripts rely on one that never changes.
+            // Stored results must not depend on a set's internal order, and scripts rely on a stable one.
             By::Nothing if is_set && (self.store.is_some() || sorts_for_script) => (By::Element, true),
             by => (by, self.alpha),
         };
@@ -261,7 +258,7 @@ impl<'a> Options<'a> {
         Ok(elements)
     }
 
-    /// From which element to which, of so many.
+    /// Applies `LIMIT` to `len` elements and returns the start and end index.
     fn bounds(&self, len: usize) -> (usize, usize) {
         let start = usize::try_from(self.offset).unwrap_or(0).min(len);
         match usize::try_from(self.count) {

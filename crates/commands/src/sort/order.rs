@@ -1,4 +1,4 @@
-//! The elements of a key, and their orders.
+//! Element extraction and comparison for `SORT`.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use quorate_resp::parse_f64;
 
 use crate::Error;
 
-/// How many elements a key has, if it is of a type that has.
+/// Returns the length of a list, set or sorted set.
 pub(super) fn len(value: &Value) -> Result<usize, Error> {
     match value {
         Value::List(list) => Ok(list.len()),
@@ -18,7 +18,7 @@ pub(super) fn len(value: &Value) -> Result<usize, Error> {
     }
 }
 
-/// A range of the elements of such a key as it has them; in reverse if it has an order of its own.
+/// Returns a range of elements in the value's own order. Sets ignore `reverse`.
 pub(super) fn native(value: &Value, range: Range<usize>, reverse: bool) -> Vec<Blob> {
     let count = range.len();
     match value {
@@ -40,12 +40,12 @@ pub(super) fn native(value: &Value, range: Range<usize>, reverse: bool) -> Vec<B
     }
 }
 
-/// Sorts by the elements' own texts.
+/// Sorts lexicographically.
 pub(super) fn by_itself(elements: &mut [Blob], descending: bool) {
     elements.sort_by(|a, b| directed(a.cmp(b), descending));
 }
 
-/// Sorts by a text found for each element; those for which there is none come first.
+/// Sorts by a looked-up string. Elements without one sort lowest.
 pub(super) fn by_text(
     elements: &mut Vec<Blob>,
     descending: bool,
@@ -60,7 +60,7 @@ pub(super) fn by_text(
     Ok(())
 }
 
-/// Sorts by a number found for each element, 0 where there is none, and then by the elements' own texts.
+/// Sorts by a looked-up number, 0 if missing. Ties are broken lexicographically.
 pub(super) fn by_number(
     elements: &mut Vec<Blob>,
     descending: bool,
@@ -88,8 +88,7 @@ fn directed(order: Ordering, descending: bool) -> Ordering {
     if descending { order.reverse() } else { order }
 }
 
-/// A number as C's `strtod` reads a whole text: nothing is 0, space in front does not matter, and what is behind a
-/// NUL is not seen.
+/// Parses a whole string like C's `strtod`: empty is 0, leading whitespace is skipped, and a NUL ends it.
 fn number(text: &[u8]) -> Option<f64> {
     let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
     if text.is_empty() {

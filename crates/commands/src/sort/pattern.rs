@@ -1,4 +1,4 @@
-//! Patterns of BY and GET: a key's name, or a hash's and its field's, with a place for an element.
+//! `BY` and `GET` patterns: a key name, optionally with a hash field, in which `*` stands for the element.
 
 use quorate_keyspace::Blob;
 
@@ -9,9 +9,9 @@ use crate::Read;
 pub(super) enum Pattern<'a> {
     /// `#`: the element.
     Element,
-    /// A text without a place for the element; it names nothing.
+    /// A pattern without `*`, which matches nothing.
     Constant,
-    /// The string at a key whose name is the element between these.
+    /// The string at the key `before + element + after`.
     Key { before: &'a [u8], after: &'a [u8] },
     /// A field of the hash at such a key.
     Field { before: &'a [u8], after: &'a [u8], field: &'a [u8] },
@@ -22,7 +22,7 @@ impl<'a> Pattern<'a> {
         if text == b"#" {
             return Pattern::Element;
         }
-        // As C's functions, Redis sees no star and no arrow behind a NUL.
+        // Redis uses C string functions, which ignore `*` and `->` after a NUL.
         let seen = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
         let Some(star) = memchr::memchr(b'*', seen) else { return Pattern::Constant };
         let before = &text[..star];
@@ -35,12 +35,12 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// Whether elements can be sorted by it. `#`, which GET knows, is a constant to BY.
+    /// Whether the pattern can be sorted by. `BY` treats `#` as a constant.
     pub(super) fn varies(self) -> bool {
         matches!(self, Pattern::Key { .. } | Pattern::Field { .. })
     }
 
-    /// What it finds for an element.
+    /// Looks up the value for an element.
     pub(super) fn look_up(self, read: &Read<'_>, element: &Blob) -> Option<Blob> {
         match self {
             Pattern::Element => Some(element.clone()),

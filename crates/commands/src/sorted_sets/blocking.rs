@@ -1,4 +1,4 @@
-//! Taking members, or waiting for them; see [`crate::blocking`].
+//! `BZPOPMIN`, `BZPOPMAX` and `BZMPOP`; see [`crate::blocking`].
 
 use std::ops::Range;
 
@@ -55,7 +55,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
 }
 
 impl Write<'_> {
-    /// Puts members back that nobody was there to get. One that has come again meanwhile keeps its new score.
+    /// Puts undelivered members back. A member that has been added again keeps its new score.
     pub(crate) fn put_back_members(
         &mut self,
         key: &[u8],

@@ -1,4 +1,4 @@
-//! Ranges of scores and ranges of names, as arguments and as ranks.
+//! Score ranges and lexicographic ranges: parsing, and conversion to ranks.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -15,7 +15,7 @@ pub(crate) struct ScoreRange {
     max: Bound<f64>,
 }
 
-/// Names between two bounds; meant for members that share one score.
+/// A lexicographic range, meant for members with equal scores.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LexRange<'a> {
     min: LexBound<'a>,
@@ -38,7 +38,7 @@ enum LexBound<'a> {
 }
 
 impl ScoreRange {
-    /// Reads both bounds: a number, behind `(` if the bound itself is left out.
+    /// Parses both bounds. A leading `(` makes a bound exclusive.
     pub(crate) fn parse(min: &[u8], max: &[u8]) -> Result<ScoreRange, Error> {
         let bound = |text| score_bound(text).ok_or(Error::text("ERR min or max is not a float"));
         Ok(ScoreRange { min: bound(min)?, max: bound(max)? })
@@ -70,8 +70,8 @@ impl ScoreRange {
     }
 }
 
-/// Redis reads these with C's `strtod` and looks only at what is left: space in front is passed over, nothing is
-/// 0, and what is too large for a double is infinite.
+/// Redis calls `strtod` and checks only the remainder: leading whitespace is skipped, empty is 0, and overflow is
+/// infinite.
 fn score_bound(text: &[u8]) -> Option<Bound<f64>> {
     let (exclusive, text) = match text {
         [b'(', text @ ..] => (true, text),
@@ -91,13 +91,13 @@ fn score_bound(text: &[u8]) -> Option<Bound<f64>> {
 }
 
 impl<'a> LexRange<'a> {
-    /// Reads both bounds: `-`, `+`, or a name behind `[`, or `(` if it is left out itself.
+    /// Parses both bounds: `-`, `+`, `[name` (inclusive) or `(name` (exclusive).
     pub(crate) fn parse(min: &'a [u8], max: &'a [u8]) -> Result<LexRange<'a>, Error> {
         let bound = |text| lex_bound(text).ok_or(Error::text("ERR min or max not valid string range item"));
         Ok(LexRange { min: bound(min)?, max: bound(max)? })
     }
 
-    /// The ranks of the members in the range. `backwards` says from where the caller will walk.
+    /// Returns the ranks in the range. `backwards` is the caller's iteration direction.
     pub(crate) fn ranks(&self, set: &SortedSetValue, backwards: bool) -> Range<usize> {
         if set.encoding() == SortedSetEncoding::Listpack {
             return self.ranks_by_scan(set, backwards);
@@ -107,8 +107,8 @@ impl<'a> LexRange<'a> {
         start..end.max(start)
     }
 
-    /// What Redis finds in a compact set, by a walk from one end. Where scores differ the names are in no order, and
-    /// this makes a difference.
+    /// Scans from one end, as Redis does for a listpack. If scores differ, names are unordered and the direction
+    /// matters.
     fn ranks_by_scan(&self, set: &SortedSetValue, backwards: bool) -> Range<usize> {
         let mut names = set.iter().map(|(name, _)| name);
         let outside = names.clone().next_back().is_none_or(|last| !self.above_min(last))
@@ -157,9 +157,8 @@ impl<'a> LexRange<'a> {
     }
 }
 
-/// The rank up to which names have a property that those in front have. Where scores differ, names are in no order;
-/// this asks for ranks alone then, where [`SortedSetValue::partition_point`] would follow the nodes of a tree, which are
-/// others on a node that began from a snapshot.
+/// Binary search by rank for the first name that fails `has`. If scores differ, names are unordered, and the result of
+/// [`SortedSetValue::partition_point`] would depend on the tree's shape, which differs after a snapshot restore.
 fn first_rank_without(set: &SortedSetValue, has: impl Fn(&[u8]) -> bool) -> usize {
     let mut ranks = 0..set.len();
     while !ranks.is_empty() {

@@ -1,6 +1,4 @@
-//! Unions, intersections and differences of sorted sets, replied, stored or counted.
-//!
-//! Plain sets take part as well; each of their members counts as one with a score of 1.
+//! `ZUNION`, `ZINTER`, `ZDIFF` and their variants. Members of plain sets count with a score of 1.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +60,7 @@ enum Operation {
     Difference,
 }
 
-/// What is done with the result: it decides which options there are.
+/// The use of the result, which decides the valid options.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Reply,
@@ -178,8 +176,8 @@ impl Query {
     }
 }
 
-/// Most members that a request may go through again because it names their key again. Sums of doubles depend on their
-/// order, so that a repeat cannot be reckoned in at once.
+/// The most members that a request may process again because of repeated keys. Floating-point sums depend on their
+/// order, so repeats cannot be folded into a weight.
 const REPEATED_MEMBERS_MAX: usize = 10_000_000;
 
 fn check_repeats(args: Args<'_>, sources: &[Source<'_>], feature_level: u32) -> Result<(), Error> {
@@ -206,7 +204,7 @@ struct Source<'a> {
     weight: f64,
 }
 
-/// What a key holds that is combined.
+/// The value of a source key.
 #[derive(Clone, Copy)]
 enum Contents<'a> {
     None,
@@ -223,7 +221,7 @@ impl<'a> Contents<'a> {
         }
     }
 
-    /// Where it lies, which tells whether two are the same.
+    /// Returns the value's address, which identifies repeated keys.
     fn address(self) -> usize {
         match self {
             Contents::None => 0,
@@ -269,7 +267,6 @@ impl<'a> Contents<'a> {
     }
 }
 
-/// What a member of a plain set counts for.
 const SET_SCORE: f64 = 1.0;
 
 fn text_of(member: Item<'_>) -> Cow<'_, [u8]> {
@@ -390,8 +387,7 @@ fn intersect<'a>(
     smallest.charge(args, visited * sources.len());
 }
 
-/// What the first has and no other: by looking each of its members up in the others, or by taking theirs away,
-/// whichever is less work.
+/// Computes the difference by probing the other sets or by removing their members, whichever is less work.
 fn difference<'a>(args: Args<'_>, sources: &[Source<'a>]) -> Vec<Member<'a>> {
     let Some((first, others)) = sources.split_first() else { return Vec::new() };
     let size = first.contents.len();

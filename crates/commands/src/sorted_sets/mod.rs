@@ -1,9 +1,7 @@
-//! The commands of the sorted-set group.
+//! Sorted set commands, as of Redis 7.2.
 //!
-//! For: every sorted-set command of Redis 7.2. Leaves to others: serving those who wait (`crate::blocking`); the two
-//! encodings, the order, and ranks (`quorate-keyspace`); the encodings' limits are settings.
-//! Invariants: all checks come before the first change (see the crate's head); a sorted set without members does
-//! not exist; a command that changes no member leaves the key's version as it was.
+//! All checks precede the first change. An empty sorted set does not exist, and a command that changes no member leaves
+//! the key's version unchanged.
 
 pub(crate) mod blocking;
 pub(crate) mod bounds;
@@ -22,12 +20,12 @@ use quorate_keyspace::{Entry, Scope, SortedSetLimits, SortedSetValue, Value};
 use crate::blocking::Popped;
 use crate::{Error, EventClass, Read, Write};
 
-/// The sorted set of an entry, or the wrong type.
+/// Returns an entry's sorted set, or `WRONGTYPE`.
 fn as_sorted_set(entry: &Entry) -> Result<&SortedSetValue, Error> {
     entry.value().as_sorted_set().ok_or(Error::WrongType)
 }
 
-/// The sorted set of an entry that was found to be one.
+/// Returns the sorted set of an entry whose type has been checked.
 fn sorted_set_mut(entry: &mut Entry) -> &mut SortedSetValue {
     entry.value_mut().as_sorted_set_mut().expect("the type was checked")
 }
@@ -45,7 +43,7 @@ impl Write<'_> {
         self.get(key).map(as_sorted_set).transpose()
     }
 
-    /// A sorted set of these members, in the encoding that they ask for.
+    /// Builds a sorted set from these members.
     pub(crate) fn new_sorted_set<M: AsRef<[u8]>>(
         &self,
         members: impl IntoIterator<Item = (M, f64)>,
@@ -77,8 +75,7 @@ impl Write<'_> {
         Ok(set)
     }
 
-    /// Stores the result of a command in place of whatever the key holds; an empty one removes the key. Returns
-    /// how many members there are.
+    /// Replaces the key with a result, or deletes it if the result is empty. Returns the number of members.
     pub(crate) fn store_sorted_set(&mut self, key: &[u8], set: SortedSetValue, event: &'static str) -> i64 {
         let members = set.len();
         if members > 0 {
@@ -108,7 +105,7 @@ impl Write<'_> {
         self.notify(EventClass::Generic, "del", key);
     }
 
-    /// Notes members that are about to be taken, where they may have to go back.
+    /// Records members that are about to be popped as a pending delivery, if needed.
     fn record_popped_ranks(&mut self, key: &[u8], ranks: std::ops::Range<usize>) {
         if self.tracks_delivery()
             && let Ok(Some(set)) = self.sorted_set(key)
@@ -119,7 +116,7 @@ impl Write<'_> {
         }
     }
 
-    /// When a sorted set leaves the compact encoding.
+    /// Returns the limits of the listpack encoding.
     fn sorted_set_limits(&self) -> SortedSetLimits {
         let settings = &self.state.settings;
         SortedSetLimits {

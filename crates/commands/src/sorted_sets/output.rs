@@ -1,4 +1,4 @@
-//! How members are replied, with or without their scores.
+//! Reply encoding of members, with or without scores.
 
 use quorate_resp::{Protocol, Reply};
 

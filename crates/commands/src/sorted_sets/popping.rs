@@ -1,4 +1,4 @@
-//! Taking the members with the lowest or highest scores.
+//! `ZPOPMIN`, `ZPOPMAX` and `ZMPOP`.
 
 use std::ops::Range;
 
@@ -34,7 +34,7 @@ pub(crate) fn zmpop(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// What `ZMPOP` and `BZMPOP` are asked for.
+/// The arguments of `ZMPOP` and `BZMPOP`.
 pub(super) struct MultiPop {
     /// Which arguments are keys.
     pub(super) keys: Range<usize>,
@@ -43,7 +43,7 @@ pub(super) struct MultiPop {
 }
 
 impl MultiPop {
-    /// Reads the arguments from the number of keys on.
+    /// Parses the arguments starting at `numkeys`.
     pub(super) fn parse(args: Args<'_>, at: usize) -> Result<MultiPop, Error> {
         let positive =
             |i: usize| parse_integer(&args[i]).and_then(|n| usize::try_from(n).ok()).filter(|n| *n > 0);
@@ -66,7 +66,7 @@ impl MultiPop {
         Ok(MultiPop { keys: at + 1..end_at, end, count: count.unwrap_or(1) })
     }
 
-    /// Takes members of the first of the sorted sets that there is; false if there is none.
+    /// Pops from the first existing sorted set. Returns `false` if there is none.
     pub(super) fn pop_first(
         &self,
         write: &mut Write<'_>,
@@ -107,7 +107,7 @@ fn pop(write: &mut Write<'_>, args: Args<'_>, end: End, reply: &mut Reply) -> Re
     };
     let ranks = end.ranks(set, count.unwrap_or(1));
     write.check_pop(key, ranks.len(), set.len())?;
-    // A count asks for pairs, which RESP2 has not.
+    // With a count, RESP3 nests each pair.
     let pairs = count.is_some() && reply.protocol() == Protocol::Resp3;
     reply.array(if pairs { ranks.len() } else { 2 * ranks.len() });
     write_popped(set, ranks.clone(), end, pairs, reply);

@@ -1,4 +1,4 @@
-//! Picking members at random.
+//! `ZRANDMEMBER`.
 
 use quorate_keyspace::SortedSetValue;
 use quorate_resp::Reply;

@@ -1,4 +1,4 @@
-//! Ranges of members: by rank, score or name, forwards or backwards, replied or stored.
+//! `ZRANGE` and its variants: ranges by rank, score or lexicographic order.
 
 use std::ops::Range;
 
@@ -70,7 +70,7 @@ fn reply_range(read: &Read<'_>, args: Args<'_>, form: Form, reply: &mut Reply) -
     Ok(())
 }
 
-/// What the bounds of a range are.
+/// The type of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
     Rank,
@@ -78,7 +78,7 @@ enum By {
     Lex,
 }
 
-/// What a command's name says already; the rest is left to its options.
+/// The options that a command's name implies.
 #[derive(Clone, Copy)]
 struct Form {
     by: Option<By>,
@@ -94,7 +94,7 @@ impl Form {
 }
 
 enum Bounds<'a> {
-    /// First and last, from the end if negative, counted from where the walk begins.
+    /// The first and last index in iteration order. Negative ones count from the end.
     Ranks(i64, i64),
     Scores(ScoreRange),
     Lex(LexRange<'a>),
@@ -112,7 +112,7 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Reads what stands behind the key at argument `key`.
+    /// Parses the arguments after the key at index `key`.
     fn parse(args: Args<'a>, key: usize, form: Form, store: bool) -> Result<Query<'a>, Error> {
         let Form { mut by, mut backwards } = form;
         let (mut with_scores, mut offset, mut limit) = (false, 0, -1);
@@ -165,7 +165,7 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// What LIMIT leaves of a range.
+    /// Applies `LIMIT` to a range.
     fn limited(&self, ranks: Range<usize>) -> Range<usize> {
         let skipped = usize::try_from(self.offset).unwrap_or(usize::MAX).min(ranks.len());
         let taken = usize::try_from(self.limit).unwrap_or(usize::MAX).min(ranks.len() - skipped);
@@ -179,7 +179,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The places from `first` to `last`, which count from the end if negative.
+/// Converts inclusive indexes, negative from the end, to a half-open range within `len`.
 pub(super) fn index_range(first: i64, last: i64, len: usize) -> Range<usize> {
     let len = len as i64;
     let from_end = |index: i64| if index < 0 { index + len } else { index };

@@ -1,4 +1,4 @@
-//! Walking over a sorted set step by step.
+//! `ZSCAN`.
 
 use quorate_resp::{Reply, format_double};
 
@@ -8,11 +8,11 @@ use crate::{Args, Error, Read};
 
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES]`
 ///
-/// A compact sorted set is shown whole, whatever COUNT says.
+/// A listpack is returned whole, regardless of `COUNT`.
 pub(crate) fn zscan(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let cursor = parse_cursor(&args[2])?;
     let Some(set) = read.sorted_set(&args[1])? else {
-        // Redis looks at the options of an existing key only.
+        // Redis parses the options only if the key exists.
         ScanReply::new(reply).finish(0, reply);
         return Ok(());
     };

@@ -42,16 +42,16 @@ pub(crate) fn zrem(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// What `ZADD` is asked to do, and when not.
+/// The options of `ZADD`.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Options {
-    /// New members only.
+    /// `NX`: only add new members.
     pub(crate) new_only: bool,
-    /// Old members only.
+    /// `XX`: only update existing members.
     pub(crate) existing_only: bool,
-    /// Old members only where the score grows.
+    /// `GT`: only raise scores.
     greater: bool,
-    /// Old members only where the score falls.
+    /// `LT`: only lower scores.
     less: bool,
     /// Count changed members, not only new ones.
     pub(crate) changed: bool,
@@ -59,7 +59,7 @@ pub(crate) struct Options {
     increment: bool,
 }
 
-/// What becomes of one member.
+/// The result for one member.
 enum Outcome {
     /// An option forbids it.
     Skipped,
@@ -149,7 +149,7 @@ pub(crate) fn add_scored(
 ) -> Result<(), Error> {
     let set = write.sorted_set(key)?;
     let mut tally = AddStats::default();
-    // What changes nothing leaves the key as it is: the first member that does tells.
+    // A request that changes nothing must not mark the key as modified, so look for the first change.
     let mut changes = false;
     for (given, member) in members {
         tally.count(options.outcome(set.and_then(|set| set.score(member)), *given)?);
@@ -173,17 +173,17 @@ pub(crate) fn add_scored(
     Ok(())
 }
 
-/// What became of all members.
+/// The totals over all members.
 #[derive(Default)]
 struct AddStats {
     added: i64,
     changed: i64,
-    /// Of the last one that no option has kept out.
+    /// The score of the last member that was not skipped.
     score: Option<f64>,
 }
 
 impl AddStats {
-    /// Notes what becomes of a member; its score where it has to be set.
+    /// Counts an outcome, and returns the score to store, if any.
     fn count(&mut self, outcome: Outcome) -> Option<f64> {
         match outcome {
             Outcome::Skipped => None,

@@ -1,31 +1,29 @@
-//! The bytes of a state's snapshot, version 1 to 3: blocks of our own, then those of the keyspace.
+//! The snapshot format of the state, versions 1 to 3: this crate's blocks, then the keyspace's.
 //!
-//! Numbers are little-endian; storage frames and checksums each block and keeps their order.
+//! Numbers are little-endian. Storage frames and checksums each block, and keeps their order.
 //!
 //! ```text
-//! snapshot := head settings* users* scripts* waiters* subscriptions* hand_overs* keyspace
-//! head     := 0x41 "QSTA" version:u16 clock:i64        clock in milliseconds since the Unix epoch
+//! snapshot := header settings* users* scripts* waiters* subscriptions* deliveries* keyspace
+//! header   := 0x41 "QSTA" version:u16 clock:i64     clock in milliseconds since the Unix epoch
 //! settings := 0x42 ( name_bytes:u8 name value_bytes:u16 value )*
-//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script, 2 and 3: a library loaded by runtime V1 or V2
-//!                                                   (3 only from version 3); its code in one block or more,
-//!                                                   of which the last says so; scripts in the order they came
-//! waiters  := 0x44 bytes                              all blocks together: those who wait, in their order; each as in
-//!                                                   `blocking/waiters.rs`
+//! scripts  := 0x43 kind:u8 last:u8 bytes            kind 1: a script; 2, 3: a library loaded by runtime V1, V2
+//!                                                   (3 only from version 3). Code may span blocks; `last` marks
+//!                                                   the final one. Scripts are in load order.
+//! waiters  := 0x44 bytes                            concatenated: the blocked requests, see blocking/waiters.rs
 //! subscriptions := 0x45 ( kind:u8 node:u64 count:u32 name_bytes:u16 name )*
 //!                                                   kind 0: a channel, 1: a pattern, 2: a shard channel
-//! hand_overs := 0x47 bytes                            all blocks together, as in `blocking/deliveries.rs`; only in
-//!                                                   version 2, which is written where there are any
-//! users    := 0x46 ( born:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
-//!                                                   by name, the default user among them; rules are those of ACL LIST,
-//!                                                   a selector between parentheses being one. Left out if the default
-//!                                                   user is the only one and has no other limit than requirepass
-//! keyspace := the blocks of quorate-keyspace; their first bytes are other than ours
+//! deliveries := 0x47 bytes                          concatenated: see blocking/deliveries.rs; from version 2
+//! users    := 0x46 ( created_at:u64 name_bytes:u16 name rules:u16 ( rule_bytes:u16 rule )* )*
+//!                                                   sorted by name, including `default`. Rules are those of ACL LIST;
+//!                                                   a selector is one rule. Omitted if `default` is the only user
+//!                                                   and only requirepass restricts it.
+//! keyspace := the blocks of quorate-keyspace, whose first bytes differ from ours
 //! ```
 //!
-//! Settings at their defaults are left out, values are the text that `CONFIG SET` reads. A setting that we do not
-//! know is an error: what applies a log with it must have it.
+//! The lowest sufficient version is written. Settings at their defaults are omitted, and values are the text that
+//! `CONFIG SET` accepts. An unknown setting is an error, because a node needs it to apply the log.
 //!
-//! Invariant: no bytes from outside make the decoder panic or take more memory than they have.
+//! No input makes the decoder panic or allocate more memory than the input's size.
 
 use std::sync::Arc;
 
@@ -42,11 +40,11 @@ use crate::settings::{Scope, TEXT_BYTES_MAX};
 use crate::{Settings, Users};
 
 const MAGIC: &[u8; 4] = b"QSTA";
-/// The highest version of clock and settings in snapshots that this program writes.
+/// The highest snapshot version that this binary writes.
 pub const VERSION: u16 = 3;
 /// The version without libraries of runtime V2, which 0.2.0 reads.
 const VERSION_WITHOUT_V2_LIBRARIES: u16 = 2;
-/// The version without hand-overs, which older programs read as well.
+/// The version without pending deliveries, which older binaries read too.
 const VERSION_WITHOUT_DELIVERIES: u16 = 1;
 const HEADER: u8 = 0x41;
 const SETTINGS: u8 = 0x42;
@@ -65,10 +63,10 @@ const _: () = assert!(BLOCK_BYTES_FULL + TEXT_BYTES_MAX + 512 < 64 * 1024);
 const _: () = assert!(1 + 12 + RULES_BYTES_MAX + 2 * RULES_MAX <= 64 * 1024);
 const _: () = assert!(1 + 15 + SUBSCRIPTION_BYTES_MAX <= 64 * 1024);
 
-/// Why a snapshot cannot be read.
+/// An error in decoding a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// The first block is not the head of a snapshot.
+    /// The first block is not a snapshot header.
     #[error("not a state snapshot: the header is missing or has a wrong magic number")]
     NoSnapshot,
     /// Written by a later version.
@@ -76,13 +74,13 @@ pub enum DecodeError {
         "the snapshot has format version {found}, but this binary supports up to {VERSION}; upgrade this node"
     )]
     Version {
-        /// The version in the head.
+        /// The version in the header.
         found: u16,
     },
     /// A block ends too early.
     #[error("a settings block in the snapshot is truncated")]
     Truncated,
-    /// A setting that is not there or does not take the value.
+    /// An unknown setting or an invalid value.
     #[error("invalid setting in the snapshot: {0}")]
     Setting(#[source] crate::Error),
     /// A script or library that does not load.
@@ -94,13 +92,13 @@ pub enum DecodeError {
     /// A subscription of an unknown kind.
     #[error("unknown subscription kind {0} in the snapshot")]
     Subscription(u8),
-    /// Waiters that are cut short, or wait for nothing.
+    /// Corrupt blocked clients.
     #[error("cannot decode the blocked clients in the snapshot")]
     Waiters,
-    /// Hand-overs that are cut short, or of nothing.
+    /// Corrupt pending deliveries.
     #[error("cannot decode the pending deliveries in the snapshot")]
     Deliveries,
-    /// The keyspace's blocks.
+    /// A corrupt keyspace.
     #[error("cannot decode the keyspace in the snapshot")]
     Keyspace(#[from] quorate_keyspace::Error),
 }
@@ -132,7 +130,7 @@ impl StateEncoder {
         }
     }
 
-    /// How many keys were begun so far, for progress.
+    /// Returns the number of keys started so far, for progress reports.
     pub fn keys(&self) -> u64 {
         self.keyspace.keys()
     }
@@ -208,7 +206,7 @@ pub(super) fn head_blocks(snapshot: &StateSnapshot) -> Vec<Vec<u8>> {
     blocks
 }
 
-/// The users that there are when the settings alone say who may do what.
+/// Returns the users implied by the settings alone: `default`, with `requirepass`.
 fn implied_users(settings: &Settings) -> Users {
     let mut users = Users::default();
     let password = settings.text(REQUIREPASS);
@@ -242,7 +240,7 @@ fn push_users(blocks: &mut Vec<Vec<u8>>, snapshot: &StateSnapshot) {
     blocks.push(block);
 }
 
-/// A script's code, in as many blocks as it takes.
+/// Appends a script's code as one or more blocks.
 fn push_code(blocks: &mut Vec<Vec<u8>>, kind: u8, code: &[u8]) {
     let (mut rest, mut last) = (code, false);
     while !last {
@@ -260,10 +258,10 @@ pub struct StateDecoder {
     clock: Option<Millis>,
     settings: Settings,
     scripts: Scripts,
-    /// Nothing before the first block of users.
+    /// `None` until the first users block.
     users: Option<Users>,
     subscriptions: Subscriptions,
-    /// The code whose last block has not come yet.
+    /// The code of a script whose last block is still to come.
     code: Vec<u8>,
     waiters: Vec<u8>,
     deliveries: Vec<u8>,
@@ -276,10 +274,10 @@ impl StateDecoder {
         StateDecoder::default()
     }
 
-    /// Takes the next block. After an error the decoder is of no use.
+    /// Decodes the next block. After an error the decoder must be discarded.
     ///
     /// # Errors
-    /// The block is damaged, or of a version that we do not read.
+    /// The block is corrupt or has an unsupported version.
     pub fn push(&mut self, block: &[u8]) -> Result<(), DecodeError> {
         match (self.clock, block.split_first()) {
             (None, Some((&HEADER, head))) => self.clock = Some(read_header(head)?),
@@ -295,10 +293,10 @@ impl StateDecoder {
         Ok(())
     }
 
-    /// The state, once the last block was taken.
+    /// Returns the state after the last block.
     ///
     /// # Errors
-    /// Blocks are missing, or what several of them hold together is damaged.
+    /// Blocks are missing, or data that spans blocks is corrupt.
     pub fn finish(self) -> Result<State, DecodeError> {
         let clock = self.clock.ok_or(DecodeError::NoSnapshot)?;
         if !self.code.is_empty() {
@@ -324,9 +322,8 @@ impl StateDecoder {
         })
     }
 
-    /// As [`finish`](StateDecoder::finish), for another cluster: without the requests that wait and without who listens,
-    /// which both belong to connections of nodes that this state will never meet again. What those may not have got of
-    /// what they were given is back in its place.
+    /// Like [`finish`](StateDecoder::finish), for restoring into another cluster. Drops blocked clients and
+    /// subscriptions, whose connections no longer exist, and ends all pending deliveries as unconfirmed.
     ///
     /// # Errors
     /// As for `finish`.
@@ -434,7 +431,7 @@ fn read_header(head: &[u8]) -> Result<Millis, DecodeError> {
     Ok(Millis(i64::from_le_bytes(clock)))
 }
 
-/// A length in two bytes and as many more, and what follows.
+/// Splits off a byte string with a two-byte length prefix.
 fn split_text(bytes: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     let (len, rest) = bytes.split_first_chunk().ok_or(DecodeError::Truncated)?;
     split(rest, usize::from(u16::from_le_bytes(*len)))
@@ -549,7 +546,7 @@ mod tests {
         assert!(state.settings.set(&[(b"requirepass", &longer)]).is_err());
     }
 
-    /// What was written before there were users, and what a cluster without them still writes.
+    /// The format of snapshots from before ACL users, which a cluster without users still writes.
     #[test]
     fn requirepass_alone_restores_the_default_user() {
         let mut state = State::new(Seed([3; 16]));

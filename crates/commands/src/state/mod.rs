@@ -1,10 +1,8 @@
-//! The replicated state that commands see.
+//! The replicated state that commands operate on, and its snapshots.
 //!
-//! For: holding keyspace, settings, scripts, users, subscriptions, waiters, hand-overs and clock together, capturing them
-//! for a snapshot, and telling two nodes' states apart. Leaves to others: origins and membership (the node's part of the
-//! replicated state); framing and checksums of snapshot blocks (storage).
-//! Invariants: everything here is a function of the log; [`State::digest`] of two nodes agrees at the same index.
-//! Called by: the apply task; the snapshot thread owns a [`StateSnapshot`].
+//! Everything here is a function of the log, so [`State::digest`] agrees between nodes at the same index. The node
+//! replicates origins and membership separately. The apply task owns the [`State`], and the snapshot thread a
+//! [`StateSnapshot`].
 
 mod databases;
 mod format;
@@ -27,7 +25,7 @@ use crate::{Error, MemoryCeiling, Settings, Users};
 
 const REQUIREPASS: SettingId = SettingId::of("requirepass");
 
-/// Keyspace, settings, scripts, users, subscriptions, waiters, hand-overs and clock.
+/// Keyspace, settings, scripts, users, subscriptions, blocked clients, pending deliveries and clock.
 #[derive(Debug)]
 pub struct State {
     /// The databases.
@@ -36,45 +34,45 @@ pub struct State {
     pub settings: Settings,
     /// Scripts and libraries of functions.
     pub scripts: Scripts,
-    /// Who may do what.
+    /// The ACL users.
     pub users: Users,
-    /// Who listens to messages, over all nodes.
+    /// The Pub/Sub subscription counts of all nodes.
     pub subscriptions: Subscriptions,
-    /// Requests that wait.
+    /// The blocked clients.
     pub waiters: Waiters,
-    /// What those who may wait were given, and may not have got.
+    /// The pending deliveries of blocking commands.
     pub hand_overs: PendingDeliveries,
-    /// Agreed time of the last batch.
+    /// The cluster time of the last batch.
     pub clock: Millis,
-    /// The cluster's feature level at the last batch. What a node of an older program would do otherwise waits for its
-    /// level. It is the node's, and no part of a capture: [`State::begin`] says it.
+    /// The cluster's feature level at the last batch. It gates behaviour that older nodes do not share.
+    /// [`State::begin`] sets it, and snapshots omit it.
     pub feature_level: u32,
-    /// How much commands may allocate. Like the feature level it is the node's, and no part of a capture.
+    /// The limits on allocation. The node sets them, and snapshots omit them.
     pub memory: MemoryCeiling,
 }
 
 impl State {
-    /// The feature level from which on hand-overs are noted.
+    /// The feature level from which pending deliveries are recorded.
     pub const HAND_OVERS: u32 = 2;
-    /// The feature level from which on the cursors of `SCAN` and its kind fit into 32 bits.
+    /// The feature level from which `SCAN` cursors fit in 32 bits.
     pub const SHORT_CURSORS: u32 = 2;
-    /// The feature level from which on scripts may do more.
+    /// The feature level from which scripts have higher limits.
     pub const LONGER_SCRIPTS: u32 = 2;
-    /// The feature level from which on commands, and options of them, run that Redis has since 7.4 and Valkey since 9.
+    /// The feature level for the commands and options added since Redis 7.4 and Valkey 9.
     pub const NEWER_COMMANDS: u32 = 3;
-    /// The feature level from which on payloads of `DUMP` are restored that have a newer version than that of Redis 7.2.
+    /// The feature level from which `RESTORE` accepts payloads newer than Redis 7.2.
     pub const NEWER_PAYLOADS: u32 = 3;
-    /// The feature level from which on a script cannot write what only this version of the program answers.
+    /// The feature level from which a script cannot write after a reply that differs between versions.
     pub const SAME_IN_ALL_VERSIONS: u32 = 3;
     /// The feature level from which an aborted script is rolled back, its commands are charged for the work that they do,
     /// and its budget is a setting.
     pub const SCRIPT_ROLLBACK: u32 = 5;
 
-    /// What an empty state counts as, as an empty Redis counts its own tables and buffers: a share of `used_memory`
-    /// and of the memory limit that is the same on every node, and about what it is in Redis.
+    /// The accounted size of an empty state, about that of an empty Redis. It is the same on every node, and counts
+    /// towards `used_memory` and the memory limit.
     pub const BASE_BYTES: usize = 1 << 20;
 
-    /// An empty state, which does all that this program knows until a batch begins.
+    /// Creates an empty state. All features are enabled until the first batch sets the feature level.
     pub fn new(seed: Seed) -> State {
         State {
             keyspace: Keyspace::new(seed),
@@ -106,15 +104,15 @@ impl State {
         Ok(())
     }
 
-    /// Forgets users and passwords: everybody is `default` again, and needs none until `requirepass-file` is applied.
+    /// Deletes all users and passwords. `default` needs no password until `requirepass-file` is applied.
     pub fn forget_users(&mut self) {
         self.users = Users::default();
         self.settings.set(&[(b"first-auth-placed", b"no")]).expect("the setting is a boolean");
         self.set_requirepass("");
     }
 
-    /// Forgets what was configured. The password of `default` is kept: it belongs to the users. So is a raised
-    /// number of databases, which the data may need.
+    /// Resets the settings. Keeps the password of `default`, which belongs to the users, and a raised number of
+    /// databases, which the data may need.
     pub fn forget_settings(&mut self) {
         let password = self.settings.text(REQUIREPASS).to_owned();
         let databases = self.settings.databases().max(quorate_keyspace::DATABASES).to_string();
@@ -128,13 +126,12 @@ impl State {
         assert!(set.is_ok(), "restoring the previous password cannot fail: {set:?}");
     }
 
-    /// What the memory limit is compared with: the data, as accounted, what is on its way to clients, and
-    /// [`State::BASE_BYTES`].
+    /// Returns the memory that counts towards the limit: data, pending deliveries and [`State::BASE_BYTES`].
     pub fn used_bytes(&self) -> usize {
         State::BASE_BYTES + self.keyspace.memory_bytes() + self.hand_overs.bytes()
     }
 
-    /// The state as it is now, in constant time; it stays so while this one changes. Drop it off the apply task.
+    /// Takes a copy-on-write snapshot in constant time. Drop it outside the apply task.
     pub fn capture(&self) -> StateSnapshot {
         StateSnapshot {
             keyspace: self.keyspace.capture(),
@@ -148,10 +145,10 @@ impl State {
         }
     }
 
-    /// The state that the blocks of a [`StateEncoder`] hold.
+    /// Decodes the blocks of a [`StateEncoder`].
     ///
     /// # Errors
-    /// The blocks are damaged, incomplete, or of a version that we do not read.
+    /// The blocks are corrupt, incomplete, or of an unsupported version.
     pub fn decode<B: AsRef<[u8]>>(blocks: impl IntoIterator<Item = B>) -> Result<State, DecodeError> {
         let mut decoder = StateDecoder::new();
         for block in blocks {
@@ -160,7 +157,7 @@ impl State {
         decoder.finish()
     }
 
-    /// A checksum of all of it; it walks everything. See [`StateSnapshot::digest`].
+    /// Computes a checksum over the whole state. See [`StateSnapshot::digest`].
     pub fn digest(&self) -> u64 {
         self.capture().digest()
     }
@@ -180,7 +177,7 @@ pub struct StateSnapshot {
 }
 
 impl StateSnapshot {
-    /// The snapshot as blocks of at most 64 KiB, the last of which says that it is the last.
+    /// Encodes the snapshot as blocks of at most 64 KiB. The last block is marked.
     pub fn encode(self) -> StateEncoder {
         StateEncoder::new(self)
     }
@@ -195,7 +192,8 @@ impl StateSnapshot {
         self.keyspace.is_empty()
     }
 
-    /// A checksum of keys, settings, scripts, users, subscriptions, waiters, hand-overs and clock: equal on nodes that applied the same log, whatever came by snapshot.
+    /// Computes a checksum over the whole snapshot. It is equal on nodes that applied the same log, even if some
+    /// started from a snapshot.
     pub fn digest(&self) -> u64 {
         // Any fixed seed will do: this is a checksum, not a hash table.
         let seed = Seed(*b"quorate settings");

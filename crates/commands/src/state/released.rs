@@ -1,5 +1,4 @@
-//! What stands before the keyspace in a snapshot, as the released version writes it. Keys of every type are in
-//! `tests/behaviour/compat.rs`.
+//! Checks the blocks before the keyspace against the released format. `tests/behaviour/compat.rs` covers the keys.
 
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use super::subscriptions::SubscriptionKind;
 #[path = "../../../../tests/released/kept.rs"]
 pub(crate) mod kept;
 
-/// Something in every block, and a script that takes two.
+/// A state with data in every block type, and a script that spans two blocks.
 fn sample() -> State {
     let mut state = State::new(Seed([3; 16]));
     state.clock = Millis(1_700_000_000_123);

@@ -1,15 +1,14 @@
-//! The scripts and libraries that are loaded, on every node alike.
+//! The replicated script cache and function libraries.
 //!
-//! For: finding them by digest and by function. Leaves to others: running them (`scripting`), their bytes in a snapshot
-//! (`format`). Invariants: scripts are forgotten in the order in which they came, when there are more than
-//! [`SCRIPTS_MAX`] or [`SCRIPTS_BYTES_MAX`]; libraries never; a function's name belongs to one library.
+//! Beyond [`SCRIPTS_MAX`] or [`SCRIPTS_BYTES_MAX`], scripts are evicted oldest first. Libraries are never evicted, and
+//! a function name belongs to one library.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_script::{Flags, Function, Library, sha1_hex};
 
-/// Longest script, and longest library, in bytes. The compiler cannot be interrupted; some code takes it 5 µs a byte.
+/// The maximum size of a script or library. Compilation cannot be interrupted, and can take 5 µs per byte.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
 /// Most scripts that are kept for `EVALSHA`.
 const SCRIPTS_MAX: usize = 20_000;
@@ -18,9 +17,9 @@ const SCRIPTS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Most bytes of all libraries together.
 pub(crate) const LIBRARIES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a script or library takes besides its code, roughly: its digest, twice, and its places.
+/// The approximate overhead of a script or library: two copies of its SHA-1, and its index entries.
 const SCRIPT_OVERHEAD_BYTES: usize = 200;
-/// What a function takes besides its name and code, roughly.
+/// The approximate overhead of a function.
 const FUNCTION_OVERHEAD_BYTES: usize = 150;
 
 /// A script that compiles.
@@ -28,7 +27,7 @@ const FUNCTION_OVERHEAD_BYTES: usize = 150;
 pub(crate) struct Script {
     /// Its code, first line included.
     pub(crate) code: Box<[u8]>,
-    /// What its first line declares; nothing if it has none.
+    /// The flags in its shebang, if it has one.
     pub(crate) flags: Option<Flags>,
 }
 
@@ -39,7 +38,7 @@ pub(crate) struct LoadedLibrary {
     pub(crate) library: Library,
 }
 
-/// Everything that is loaded; cheap to clone.
+/// The cached scripts and loaded libraries. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Scripts {
     scripts: Arc<Cache>,
@@ -57,33 +56,33 @@ struct Cache {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Libraries {
     by_name: BTreeMap<String, Arc<LoadedLibrary>>,
-    /// The library of each function, whose name is in lower case here: calls may have it in any case.
+    /// The library of each function, by lower-case name: calls ignore case.
     functions: BTreeMap<String, String>,
     bytes: usize,
 }
 
 impl Scripts {
-    /// How many scripts are kept.
+    /// Returns the number of cached scripts.
     pub fn scripts_count(&self) -> usize {
         self.scripts.by_sha.len()
     }
 
-    /// What they take, in bytes, with what it takes to find them.
+    /// Returns the memory of the script cache, including overhead.
     pub fn scripts_bytes(&self) -> usize {
         self.scripts.bytes + self.scripts_count() * SCRIPT_OVERHEAD_BYTES
     }
 
-    /// How many libraries there are.
+    /// Returns the number of libraries.
     pub fn libraries_count(&self) -> usize {
         self.libraries.by_name.len()
     }
 
-    /// How many functions they have.
+    /// Returns the number of functions.
     pub fn functions_count(&self) -> usize {
         self.libraries.functions.len()
     }
 
-    /// What the libraries take, in bytes, with what it takes to find their functions.
+    /// Returns the memory of the libraries, including overhead.
     pub fn functions_bytes(&self) -> usize {
         let names: usize = self.libraries.functions.keys().map(String::len).sum();
         self.libraries.bytes
@@ -112,7 +111,7 @@ impl Scripts {
         crate::scripting::dump_libraries(self.library_codes())
     }
 
-    /// Whether both have the very same libraries. Two that were loaded apart count as different.
+    /// Pointer comparison: equal libraries that were loaded separately count as different.
     pub fn has_same_libraries(&self, other: &Scripts) -> bool {
         Arc::ptr_eq(&self.libraries, &other.libraries)
     }
@@ -126,7 +125,7 @@ impl Scripts {
         self.scripts.order.iter().filter_map(|sha| Some(&*self.scripts.by_sha.get(sha)?.code))
     }
 
-    /// Keeps a script that is not there yet, and forgets the oldest where there are too many.
+    /// Caches a new script, and evicts the oldest ones if the cache is full.
     pub(crate) fn cache(&mut self, sha: &str, script: Arc<Script>) {
         let cache = Arc::make_mut(&mut self.scripts);
         cache.bytes += script.code.len();

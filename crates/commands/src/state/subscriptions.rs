@@ -1,12 +1,9 @@
-//! Who listens where, over the whole cluster: how many subscriptions each node has to each channel and pattern.
+//! Replicated Pub/Sub subscription counts, per channel or pattern and per node.
 //!
-//! For: the counts that `PUBLISH` and `PUBSUB` answer, the same on every node at the same entry of the log.
-//! Leaves to others: which connections these are, and bringing them messages (each node for its own).
-//! See `docs/decisions/0013-subscriptions-are-counted-in-the-log.md`.
+//! `PUBLISH` and `PUBSUB` reply from these counts; each node tracks its own connections. See
+//! `docs/decisions/0013-subscriptions-are-counted-in-the-log.md`.
 //!
-//! Invariants: no count is zero; a function of the log alone; [`Subscriptions::clone`] takes the same time however
-//! many there are, and after it a change copies a small part of them.
-//! Called by: the apply task; commands that read.
+//! No stored count is zero. [`Subscriptions::clone`] takes constant time, and a later change copies one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,19 +12,19 @@ use bytes::Bytes;
 
 use crate::glob;
 
-/// Bytes of a channel or pattern to subscribe to.
+/// The maximum length of a channel or pattern in a subscription.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 16 * 1024;
 
-/// Whether a subscription to a pattern is one to this channel. To a channel whose name is too long to subscribe to, none is:
-/// who sends chooses the name, and every pattern is held against it.
+/// Whether a pattern subscription matches a channel. Overlong channel names never match: the publisher chooses the
+/// name, and every pattern is matched against it.
 pub fn pattern_matches(pattern: &[u8], channel: &[u8]) -> bool {
     channel.len() <= SUBSCRIPTION_BYTES_MAX && glob::matches(pattern, channel)
 }
 
-/// Parts of the table of channels; a change copies one of them at most.
+/// The number of copy-on-write partitions of the channel table.
 const PARTITIONS: usize = 64;
 
-/// What a subscription is to.
+/// The type of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SubscriptionKind {
     /// A channel.
@@ -58,12 +55,12 @@ impl SubscriptionKind {
     pub const ALL: [SubscriptionKind; 3] =
         [SubscriptionKind::Channel, SubscriptionKind::Pattern, SubscriptionKind::Shard];
 
-    /// Its place among all kinds.
+    /// Returns the kind's index in [`SubscriptionKind::ALL`].
     pub fn index(self) -> usize {
         self as usize
     }
 
-    /// The kind of that place.
+    /// Returns the kind with this index.
     pub fn from_index(index: u8) -> Option<SubscriptionKind> {
         Self::ALL.get(usize::from(index)).copied()
     }
@@ -72,13 +69,13 @@ impl SubscriptionKind {
 impl Default for Subscriptions {
     fn default() -> Subscriptions {
         let names = |parts| Names { parts: vec![Arc::default(); parts], len: 0 };
-        // Every message is held against every pattern, so those are better all in one place.
+        // Every message is matched against all patterns, so they share one partition.
         Subscriptions { names: [names(PARTITIONS), names(1), names(PARTITIONS)] }
     }
 }
 
 impl Subscriptions {
-    /// Adds to the count of a node's subscriptions to a name, or takes from it.
+    /// Adds `by`, which may be negative, to a node's count for a name.
     pub fn change(&mut self, kind: SubscriptionKind, name: &[u8], node: u64, by: i64) {
         let names = &mut self.names[kind.index()];
         let index = part_of(name, names.parts.len());
@@ -100,7 +97,7 @@ impl Subscriptions {
         }
     }
 
-    /// Takes away all subscriptions of a node; whether it had any.
+    /// Removes all subscriptions of a node, and returns whether it had any.
     pub fn remove_node(&mut self, node: u64) -> bool {
         let mut any = false;
         for kind in SubscriptionKind::ALL {
@@ -113,7 +110,7 @@ impl Subscriptions {
         any
     }
 
-    /// Takes away the subscriptions of all nodes that are no members any more.
+    /// Removes the subscriptions of nodes that are no longer members.
     pub fn retain(&mut self, is_member: impl Fn(u64) -> bool) {
         let gone: BTreeSet<u64> =
             self.rows().map(|(_, _, node, _)| node).filter(|node| !is_member(*node)).collect();
@@ -122,7 +119,7 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a node has any.
+    /// Whether a node has subscriptions.
     pub fn has(&self, node: u64) -> bool {
         SubscriptionKind::ALL.into_iter().any(|kind| self.of_node(kind, node).next().is_some())
     }
@@ -132,7 +129,7 @@ impl Subscriptions {
         self.all(kind).filter_map(move |(name, counts)| counts.get(&node).map(|count| (name, *count)))
     }
 
-    /// How many subscribers a message on this channel has; those of patterns count too, as they get it as well.
+    /// Returns the number of receivers of a message on this channel, including pattern subscribers.
     pub fn receivers(&self, channel: &[u8]) -> u64 {
         let by_pattern = self.all(SubscriptionKind::Pattern);
         let matching = by_pattern.filter(|(pattern, _)| pattern_matches(pattern, channel));
@@ -150,7 +147,7 @@ impl Subscriptions {
         part.get(name).map_or(0, total)
     }
 
-    /// How many names there are subscriptions to.
+    /// Returns the number of names with subscribers.
     pub fn len(&self, kind: SubscriptionKind) -> usize {
         self.names[kind.index()].len
     }
@@ -165,7 +162,7 @@ impl Subscriptions {
         self.all(kind).map(|(name, _)| name)
     }
 
-    /// Everything: kind, name, node and count, in an order that follows from what there is.
+    /// Iterates over kind, name, node and count, in an order that depends only on the contents.
     pub(super) fn rows(&self) -> impl Iterator<Item = (SubscriptionKind, &Bytes, u64, u32)> {
         SubscriptionKind::ALL.into_iter().flat_map(|kind| {
             let all = self.all(kind);
@@ -184,7 +181,7 @@ fn total(counts: &Counts) -> u64 {
     counts.values().map(|count| u64::from(*count)).sum()
 }
 
-/// FNV-1a: the part that a name is in, which decides nothing but what a change copies.
+/// Returns a name's partition, by FNV-1a.
 fn part_of(name: &[u8], parts: usize) -> usize {
     let hash = name.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -219,7 +216,7 @@ mod tests {
         all.change(Channel, b"news", 2, -1);
         assert_eq!(all.count(Channel, b"news"), 1);
         all.change(Channel, b"none", 2, -1);
-        assert_eq!(all.len(Channel), 1, "what is not there is not taken away");
+        assert_eq!(all.len(Channel), 1, "unsubscribing from an unknown channel changes nothing");
         let before = all.clone();
         assert!(all.has(3) && all.remove_node(3) && !all.has(3) && !all.remove_node(3));
         assert_eq!((all.receivers(b"news"), before.receivers(b"news")), (1, 5));

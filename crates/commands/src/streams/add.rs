@@ -1,4 +1,4 @@
-//! `XADD`, and what it shares with `XTRIM`: how a stream is shortened.
+//! `XADD`, and the trimming options that it shares with `XTRIM`.
 
 use quorate_keyspace::{DbIndex, ENTRY_BYTES_MAX, StreamEntries, StreamId, StreamValue, Trim, TrimTo, Value};
 use quorate_resp::Reply;
@@ -9,22 +9,22 @@ use super::{id, write_id};
 use crate::context::check_option_level;
 use crate::{Args, Error, EventClass, State, Write};
 
-/// What stands between the key and the id of an `XADD`, or behind the key of an `XTRIM`.
+/// The options of `XADD` and `XTRIM`.
 #[derive(Debug)]
 pub(super) struct Options<'a> {
     pub(super) trim: Option<Trim>,
-    /// What becomes of entries to which groups refer.
+    /// The policy for entries that consumer groups refer to.
     pub(super) references: DeletePolicy,
     no_create: bool,
-    /// Whose message it is, and which.
+    /// The `IDMP` or `IDMPAUTO` option.
     idempotency: Option<Idempotency<'a>>,
-    /// The first argument that is no option.
+    /// The index of the first argument after the options.
     next: usize,
 }
 
-/// Blocks that an approximate trim takes at most, if it does not say.
+/// The default `LIMIT` of an approximate trim, in blocks.
 const BLOCKS_DEFAULT: u64 = 100;
-/// Entries that it takes then, at least and at most.
+/// The default `LIMIT` in entries if blocks have no entry limit, and its cap.
 const LIMIT_DEFAULT: u64 = 10_000;
 const LIMIT_MAX: u64 = 1_000_000;
 
@@ -77,7 +77,7 @@ impl<'a> Options<'a> {
             i += 1;
         }
         if adds && i < args.len() && &args[i] != b"*" {
-            // An id that is none is told before what is wrong with the options.
+            // An invalid ID is reported before errors in the options.
             id::new(&args[i], 0)?;
             if sender.is_some() {
                 return Err(Error::text("ERR IDMP/IDMPAUTO can be used only with auto-generated IDs"));
@@ -180,7 +180,7 @@ pub(crate) fn xadd(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// The id of a new entry: as asked for, made complete, or made from the time.
+/// Returns the ID of a new entry: as given, with a generated sequence number, or from the current time.
 fn next_id(last_id: StreamId, requested: Option<(StreamId, bool)>, now_ms: i64) -> Result<StreamId, Error> {
     let after_last = last_id
         .next()
@@ -200,7 +200,7 @@ fn next_id(last_id: StreamId, requested: Option<(StreamId, bool)>, now_ms: i64) 
 }
 
 impl Write<'_> {
-    /// Shortens the stream of a request, which was found; how many entries went.
+    /// Trims the request's existing stream, and returns the number of removed entries.
     pub(super) fn trim_stream(&mut self, args: Args<'_>, trim: Trim, references: DeletePolicy) -> usize {
         let key = args.at(1);
         if !would_trim(self.stream(key).ok().flatten().map(StreamValue::entries), trim) {
@@ -220,7 +220,7 @@ impl Write<'_> {
     }
 }
 
-/// Whether there is anything that a trim may take away: looking does not count as a change.
+/// Whether a trim might remove anything. Checking first avoids marking the key as modified.
 fn would_trim(entries: Option<&StreamEntries>, trim: Trim) -> bool {
     entries.is_some_and(|entries| match trim.to {
         TrimTo::Len(max) => entries.len() as u64 > max,

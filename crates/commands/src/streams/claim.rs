@@ -1,4 +1,4 @@
-//! Taking over what others were given: `XCLAIM` and `XAUTOCLAIM`.
+//! `XCLAIM` and `XAUTOCLAIM`.
 
 use quorate_keyspace::{Group, Millis, StreamEntries, StreamId};
 use quorate_resp::Reply;
@@ -27,7 +27,7 @@ pub(crate) fn xclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
         }
         for id in ids {
             if entries.get(id).is_none() {
-                // What is no more cannot be worked on.
+                // A deleted entry cannot be claimed; drop it from the pending list.
                 group.acknowledge(id);
                 continue;
             }
@@ -52,7 +52,7 @@ fn min_idle(text: &[u8], command: &str) -> Result<i64, Error> {
     Ok(number.max(0))
 }
 
-/// How entries change hands.
+/// The options of a claim.
 struct Claim {
     delivered: Millis,
     deliveries: Option<u64>,
@@ -93,14 +93,14 @@ impl Claim {
             }
             i += 1;
         }
-        // A clock that is a bit ahead is no error.
+        // Tolerate a client clock that is slightly ahead.
         if claim.delivered.0 < 0 || claim.delivered > now {
             claim.delivered = now;
         }
         Ok(claim)
     }
 
-    /// Gives an entry, which is there, to a consumer, which is there as well, and writes it.
+    /// Assigns an existing entry to an existing consumer, and writes it to the reply.
     fn take(
         &self,
         id: StreamId,
@@ -126,7 +126,7 @@ impl Claim {
     }
 }
 
-/// How many entries an `XAUTOCLAIM` looks at for each that it may return.
+/// The entries that `XAUTOCLAIM` examines for each that it may return.
 const ATTEMPTS_FACTOR: usize = 10;
 const COUNT_DEFAULT: usize = 100;
 
@@ -141,7 +141,7 @@ pub(crate) fn xautoclaim(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
     while i < args.len() {
         if args.is(i, "COUNT") && i + 1 < args.len() {
             i += 1;
-            // So that ten times as many ids can be counted, as in Redis.
+            // Redis' bound, which keeps the number of attempts from overflowing.
             let range = 1..=i64::MAX / 16;
             let given = args.integer(i).map_err(|_| Error::text("ERR COUNT must be > 0"))?;
             count = usize::try_from(given)

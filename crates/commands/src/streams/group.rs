@@ -6,7 +6,7 @@ use quorate_resp::Reply;
 use super::id;
 use crate::{Args, Error, EventClass, Read, Write};
 
-/// The options behind the id.
+/// The options after the ID.
 struct Options {
     create_stream: bool,
     entries_read: Option<u64>,
@@ -68,7 +68,7 @@ pub(crate) fn create(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -
     if stream.is_none() && !options.create_stream {
         return Err(no_stream());
     }
-    // Each option once: no more arguments than that.
+    // Each option may appear only once.
     if args.len() > 8 {
         return Err(wrong_arguments(args));
     }

@@ -1,4 +1,4 @@
-//! Ids as clients write them.
+//! Parsing of stream IDs.
 
 use quorate_keyspace::StreamId;
 
@@ -11,7 +11,7 @@ fn invalid() -> Error {
     Error::text("ERR Invalid stream ID specified as stream command argument")
 }
 
-/// An id of an entry; a missing number within the millisecond is `seq`.
+/// Parses an entry ID. A missing sequence number defaults to `seq`.
 pub(super) fn strict(text: &[u8], seq: u64) -> Result<StreamId, Error> {
     match new(text, seq)? {
         (id, true) => Ok(id),
@@ -19,7 +19,7 @@ pub(super) fn strict(text: &[u8], seq: u64) -> Result<StreamId, Error> {
     }
 }
 
-/// An id of an entry, or one of the ends: `-` and `+`.
+/// Parses an entry ID, `-` or `+`.
 pub(super) fn any(text: &[u8], seq: u64) -> Result<StreamId, Error> {
     match text {
         b"-" => Ok(StreamId::MIN),
@@ -28,12 +28,12 @@ pub(super) fn any(text: &[u8], seq: u64) -> Result<StreamId, Error> {
     }
 }
 
-/// The id of an entry to be made, and whether the number within the millisecond was given: it may be `*`.
+/// Parses the ID of a new entry. Also returns `false` if the sequence number is `*`.
 pub(super) fn new(text: &[u8], seq: u64) -> Result<(StreamId, bool), Error> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(invalid());
     }
-    // What follows a NUL is not seen.
+    // Redis ignores everything after a NUL.
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let (ms, seq) = match memchr::memchr(b'-', text) {
         None => (text, Some(seq)),
@@ -44,7 +44,7 @@ pub(super) fn new(text: &[u8], seq: u64) -> Result<(StreamId, bool), Error> {
     Ok((StreamId::new(ms, seq.unwrap_or(0)), seq.is_some()))
 }
 
-/// The start of a range; after `(`, what comes after the id.
+/// Parses the start of a range. A leading `(` makes it exclusive.
 pub(super) fn start(text: &[u8]) -> Result<StreamId, Error> {
     let out_of_range = || Error::text("ERR invalid start ID for the interval");
     match text {
@@ -53,7 +53,7 @@ pub(super) fn start(text: &[u8]) -> Result<StreamId, Error> {
     }
 }
 
-/// The end of a range; after `(`, what comes before the id.
+/// Parses the end of a range. A leading `(` makes it exclusive.
 pub(super) fn end(text: &[u8]) -> Result<StreamId, Error> {
     let out_of_range = || Error::text("ERR invalid end ID for the interval");
     match text {

@@ -8,7 +8,7 @@ use super::range::write_first;
 use super::{write_entry, write_id};
 use crate::{Args, Error, Read};
 
-/// How much of each list `FULL` shows, if it does not say.
+/// The default `COUNT` of `FULL`.
 const COUNT_DEFAULT: usize = 10;
 
 /// `XINFO STREAM key [FULL [COUNT count]]`

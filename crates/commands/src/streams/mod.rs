@@ -1,10 +1,7 @@
-//! The commands of the stream group.
+//! Stream commands, as of Redis 7.2, plus the additions of Redis 8.
 //!
-//! For: every stream command of Redis 7.2, and what Redis 8 adds. Leaves to others: entries, groups and how they are packed
-//! (`quorate-keyspace`); serving consumers that wait for entries (`crate::blocking`); readers that wait (`XREAD BLOCK`),
-//! which is their node's business alone.
-//! Invariants: all checks come before the first change (see the crate's head); a stream may be empty; time in ids and
-//! groups is the batch's agreed time.
+//! `XREADGROUP` blocks through `crate::blocking`; `XREAD` blocks locally on the client's node. All checks precede the
+//! first change, a stream may be empty, and IDs and delivery times use the batch's cluster time.
 
 pub(crate) mod add;
 pub(crate) mod claim;
@@ -25,7 +22,7 @@ use quorate_resp::Reply;
 
 use crate::{Error, EventClass, Read, Write};
 
-/// The stream of an entry, or the wrong type.
+/// Returns an entry's stream, or `WRONGTYPE`.
 fn as_stream(entry: &Entry) -> Result<&StreamValue, Error> {
     entry.value().as_stream().ok_or(Error::WrongType)
 }
@@ -43,13 +40,13 @@ impl Write<'_> {
         self.get(key).map(as_stream).transpose()
     }
 
-    /// Changes the stream at a key, which was found to be one.
+    /// Edits an existing stream.
     fn edit_stream<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
         let mut entry = self.get_mut(key).expect("the stream was found");
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 
-    /// As [`Write::edit_stream`]; an empty stream is made where there is no key.
+    /// Like [`Write::edit_stream`], but creates the stream if needed.
     fn edit_or_create_stream<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
         if self.get(key).is_some() {
             return self.edit_stream(key, edit);
@@ -60,9 +57,8 @@ impl Write<'_> {
         result
     }
 
-    /// As [`Write::edit_stream`], for what only groups know. The key's version stays: as in Redis, reading on behalf of a
-    /// group does not make a transaction fail that watches the stream, and gives nobody who waits for it anything to
-    /// read.
+    /// Like [`Write::edit_stream`], for consumer group state. The key's version stays: as in Redis, a group read
+    /// neither aborts a `WATCH` nor wakes blocked clients.
     fn edit_stream_metadata<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut StreamValue) -> T) -> T {
         let (now, version) = (self.now, self.get(key).expect("the stream was found").version());
         let mut entry =
@@ -70,7 +66,7 @@ impl Write<'_> {
         edit(entry.value_mut().as_stream_mut().expect("the type was checked"))
     }
 
-    /// Changes a group, which was found; see [`Write::edit_stream_metadata`].
+    /// Edits an existing group; see [`Write::edit_stream_metadata`].
     fn edit_group<T>(
         &mut self,
         key: &[u8],
@@ -80,7 +76,7 @@ impl Write<'_> {
         self.edit_stream_metadata(key, |stream| stream.change_group(name, edit).expect("the group was found"))
     }
 
-    /// Makes a consumer, if there is none of this name; the caller has found the group.
+    /// Creates a consumer in an existing group if needed, and returns whether it did.
     fn ensure_consumer(&mut self, key: &[u8], group: &[u8], consumer: &[u8]) -> bool {
         let now = self.now;
         let created =
@@ -124,7 +120,7 @@ fn write_entry(entry: &StreamEntry<'_>, reply: &mut Reply) {
     write_entry_with_delivery(entry, None, reply);
 }
 
-/// As [`write_entry`]; behind it, how long ago it was given out, and how often, where that is asked for.
+/// Like [`write_entry`], optionally followed by the idle time and the delivery count.
 fn write_entry_with_delivery(entry: &StreamEntry<'_>, delivered: Option<(i64, u64)>, reply: &mut Reply) {
     if reply.is_discarding() {
         return;

@@ -1,4 +1,4 @@
-//! What was given out and is not confirmed: `XACK` and `XPENDING`.
+//! The pending entries list: `XACK` and `XPENDING`.
 
 use quorate_keyspace::{Group, Pending, StreamId};
 use quorate_resp::Reply;
@@ -27,7 +27,7 @@ pub(crate) fn xack(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// What the long form asks for.
+/// The arguments of the extended form of `XPENDING`.
 struct Query<'a> {
     min_idle: i64,
     start: StreamId,

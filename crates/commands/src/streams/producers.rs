@@ -1,4 +1,4 @@
-//! Messages that have ids of their producers: `XADD … IDMP`, `XCFGSET`.
+//! Idempotent producers: `XADD … IDMP` and `XCFGSET`.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::{Args, Error, Write};
 const SECONDS_MAX: i64 = 86_400;
 const MESSAGES_MAX: i64 = 10_000;
 
-/// Whose message an entry is, and what it is called, if its producer says so.
+/// A producer ID, and the message's idempotent ID if it is explicit.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Idempotency<'a> {
     pub(super) producer: &'a [u8],
@@ -19,7 +19,7 @@ pub(super) struct Idempotency<'a> {
 }
 
 impl<'a> Idempotency<'a> {
-    /// What an option of `XADD` says, and how many values it has; nothing if it is another one.
+    /// Parses `IDMP` or `IDMPAUTO` at `at`, and also returns its number of values. Returns `None` for other options.
     pub(super) fn from_option(args: Args<'a>, at: usize) -> Result<Option<(Idempotency<'a>, usize)>, Error> {
         let more = args.len() - 1 - at;
         let text = |at: usize, what: &'static str| {
@@ -38,7 +38,7 @@ impl<'a> Idempotency<'a> {
         Ok(None)
     }
 
-    /// What the message is called: as its producer says, or else by its fields and values, in whatever order.
+    /// Returns the explicit idempotent ID, or an order-independent hash of the fields and values.
     pub(super) fn message(self, pairs: &[&'a [u8]]) -> Cow<'a, [u8]> {
         if let Some(message) = self.message {
             return Cow::Borrowed(message);

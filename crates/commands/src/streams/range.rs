@@ -1,4 +1,4 @@
-//! Reading entries by their ids.
+//! `XLEN`, `XRANGE` and `XREVRANGE`.
 
 use quorate_keyspace::StreamValue;
 use quorate_resp::Reply;
@@ -31,7 +31,7 @@ fn range(read: &Read<'_>, args: Args<'_>, reply: &mut Reply, backwards: bool) ->
         if !args.is(i, "COUNT") || i + 1 >= args.len() {
             return Err(Error::Syntax);
         }
-        // A negative count is none at all, and its reply a null.
+        // A negative count is treated as 0, which yields a null reply.
         count = Some(usize::try_from(args.integer(i + 1)?).unwrap_or(0));
         i += 2;
     }

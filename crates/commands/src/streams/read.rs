@@ -10,16 +10,16 @@ use crate::blocking::{BlockType, DeliveredEntries, Popped};
 use crate::context::check_option_level;
 use crate::{Args, Error, Read, State, Write};
 
-/// What stands before the keys, and where those are.
+/// The parsed arguments.
 struct Options<'a> {
     count: usize,
     no_ack: bool,
-    /// How many milliseconds an entry must have been pending to be taken over.
+    /// The minimum idle time for `CLAIM`, in milliseconds.
     claim: Option<i64>,
     group: Option<(&'a [u8], &'a [u8])>,
     keys: &'a [&'a [u8]],
     ids: &'a [&'a [u8]],
-    /// How long to wait; 0 is forever.
+    /// The `BLOCK` timeout; 0 is forever.
     block_millis: Option<i64>,
     /// Where the keys begin.
     keys_at: usize,
@@ -120,7 +120,7 @@ fn meaningless(id: char) -> Error {
     ))
 }
 
-/// The streams of a reply, of which there may be none.
+/// Builds the per-stream reply, which is null if no stream has entries.
 struct StreamsReply {
     header: Deferred,
     count: usize,
@@ -131,7 +131,7 @@ impl StreamsReply {
         StreamsReply { header: reply.deferred(), count: 0 }
     }
 
-    /// The head of one stream; its entries must follow.
+    /// Starts one stream. Its entries must follow.
     fn add(&mut self, key: &[u8], reply: &mut Reply) {
         self.count += 1;
         if reply.protocol() == Protocol::Resp2 {
@@ -197,7 +197,7 @@ pub(crate) fn xread(read: &Read<'_>, args: Args<'_>, reply: &mut Reply) -> Resul
     Ok(())
 }
 
-/// How long a read waits, and for which keys.
+/// The timeout and keys of a blocking `XREAD`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct XreadBlock {
     /// Milliseconds; 0 is forever.
@@ -206,15 +206,15 @@ pub struct XreadBlock {
     pub keys: Range<usize>,
 }
 
-/// After how many milliseconds an `XREADGROUP` takes over what others were given.
+/// Returns the `CLAIM` idle time of an `XREADGROUP`, in milliseconds.
 pub(crate) fn claim_min_idle(args: Args<'_>) -> Option<i64> {
     Options::parse(args, "xreadgroup").ok()?.claim
 }
 
-/// Whether a reader of streams is asked to wait.
+/// Whether an `XREAD` or `XREADGROUP` has the `BLOCK` option.
 pub(crate) fn has_block_option(args: Args<'_>) -> bool {
     let mut i = 1;
-    // As the command itself reads them: what names a group or a consumer is no option.
+    // Skip option values as the parser does: a group or consumer may be named `BLOCK`.
     while i < args.len() && !args.is(i, "STREAMS") {
         i += match () {
             () if args.is(i, "BLOCK") => return true,
@@ -226,15 +226,15 @@ pub(crate) fn has_block_option(args: Args<'_>) -> bool {
     false
 }
 
-/// How long an `XREAD` waits where it finds nothing; nothing if it does not, or is wrong.
+/// Parses how an `XREAD` blocks. Returns `None` if it does not block or is invalid.
 pub fn xread_block(args: Args<'_>) -> Option<XreadBlock> {
     let options = Options::parse(args, "xread").ok()?;
     let timeout_millis = u64::try_from(options.block_millis?).ok()?;
     Some(XreadBlock { timeout_millis, keys: options.keys_at..options.keys_at + options.keys.len() })
 }
 
-/// An `XREAD` with the ids that `$` means by now, if it has any: it asks for what comes after the first look, however
-/// often it looks.
+/// Rewrites each `$` of an `XREAD` to the stream's current last ID, so that retries keep the same starting point.
+/// Returns `None` if there is no `$`.
 pub fn resolve_last_ids(read: &Read<'_>, args: Args<'_>) -> Option<Request> {
     let options = Options::parse(args, "xread").ok().filter(|options| options.ids.contains(&&b"$"[..]))?;
     let (ids_at, mut resolved) = (options.keys_at + options.keys.len(), Vec::new());
@@ -254,12 +254,12 @@ pub fn resolve_last_ids(read: &Read<'_>, args: Args<'_>) -> Option<Request> {
     Some(Request::from_args(resolved))
 }
 
-/// What a consumer asks of one stream.
+/// The entries that a consumer requests from one stream.
 #[derive(Clone, Copy)]
 enum Wanted {
-    /// What nobody of the group was given.
+    /// Entries not yet delivered to the group.
     New,
-    /// What the consumer itself was given and has not confirmed, from an id on.
+    /// The consumer's own pending entries, from this ID on.
     Pending(StreamId),
 }
 
@@ -334,7 +334,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
             }));
         }
     }
-    // A request for what a consumer has not confirmed is always answered.
+    // A request for pending entries never blocks.
     if streams.is_empty()
         && let Some(millis) = options.block_millis
         && write.block_for_keys(
@@ -352,7 +352,7 @@ pub(crate) fn xreadgroup(write: &mut Write<'_>, args: Args<'_>, reply: &mut Repl
 
 /// Rejects an `XREADGROUP` whose new pending entries would pass the memory ceiling, or whose reply would be too large.
 fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wanted)]) -> Result<(), Error> {
-    /// What an entry takes while it is pending, and in the reply beside its fields.
+    /// The overhead of an entry in the pending list, and in the reply.
     const ENTRY_BYTES: usize = 70;
     let (name, _) = options.group.expect("the caller has validated the stream and group");
     let (mut count, mut field_bytes) = (0_usize, 0_usize);
@@ -370,7 +370,7 @@ fn check_memory(write: &Write<'_>, options: &Options<'_>, wanted: &[(&&[u8], Wan
     if count == 0 || options.no_ack { Ok(()) } else { write.state.check_overdraft(count * ENTRY_BYTES) }
 }
 
-/// Entries on their way to a consumer.
+/// The parameters for delivering entries to a consumer.
 struct ConsumerRead<'a> {
     consumer: &'a [u8],
     now: Millis,
@@ -380,7 +380,7 @@ struct ConsumerRead<'a> {
 }
 
 impl ConsumerRead<'_> {
-    /// What was given out so long ago that it may be taken over, the longest first.
+    /// Returns the pending entries that are idle long enough to claim, oldest first.
     fn claimable(&self, entries: &StreamEntries, group: &quorate_keyspace::Group) -> Vec<Pending> {
         let Some(idle_min) = self.claim else { return Vec::new() };
         let pending = group.pending_from(StreamId::MIN);
@@ -392,7 +392,7 @@ impl ConsumerRead<'_> {
         idle
     }
 
-    /// Gives what was idle, and then new entries; how many of those there were.
+    /// Delivers the claimed entries, then new ones. Returns the number of new ones.
     fn deliver_new(
         &self,
         idle: &[Pending],
@@ -451,8 +451,8 @@ impl ConsumerRead<'_> {
 }
 
 impl Write<'_> {
-    /// Takes entries back from a consumer that was not there to get them: the group gives them out again. Where it has
-    /// given out later ones since, or some of these are confirmed or claimed, they stay pending for the consumer.
+    /// Rewinds the group so that undelivered entries are delivered again. If it has delivered later entries since, or
+    /// some of these were acknowledged or claimed, they stay pending for the consumer.
     pub(crate) fn put_back_entries(&mut self, given: &DeliveredEntries) {
         let DeliveredEntries { key, group, consumer, before, after, count, no_ack } = given;
         let Ok(Some(stream)) = self.stream(key) else { return };
@@ -471,7 +471,7 @@ impl Write<'_> {
             }
             group.set_position(before.0, before.1);
         });
-        // Clients that wait for the group have something to read.
+        // Mark the key as changed, to wake the clients blocked on the group.
         let _noted = self.get_mut(key);
     }
 }

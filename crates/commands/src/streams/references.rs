@@ -1,7 +1,6 @@
-//! Removing entries that consumer groups still know of: `XDELEX`, `XACKDEL`, and the same choice for `XADD` and `XTRIM`.
+//! Deletion policies for entries that consumer groups refer to: `XDELEX`, `XACKDEL`, and options of `XADD` and `XTRIM`.
 //!
-//! A group refers to an entry while it has not read it, or while it is pending.
-//! Leaves to others: where entries and groups are kept (`quorate-keyspace`).
+//! A group refers to an entry that it has not read yet or that is pending.
 
 use std::ops::Range;
 
@@ -11,26 +10,26 @@ use quorate_resp::Reply;
 use super::id;
 use crate::{Args, Error, EventClass, Write};
 
-/// What becomes of an entry to which groups refer.
+/// The policy for an entry that groups refer to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeletePolicy {
-    /// It goes, and stays pending.
+    /// `KEEPREF`: delete the entry and leave it in the pending lists.
     Keep,
-    /// It goes, and is pending for nobody any more.
+    /// `DELREF`: delete the entry and remove it from the pending lists.
     Delete,
-    /// It stays.
+    /// `ACKED`: keep the entry.
     Acked,
 }
 
 impl DeletePolicy {
-    /// The choice that an option's word stands for, and the word.
+    /// Parses an option, and returns its canonical name and policy.
     pub(super) fn from_option(word: &[u8]) -> Option<(&'static str, DeletePolicy)> {
         [("KEEPREF", DeletePolicy::Keep), ("DELREF", DeletePolicy::Delete), ("ACKED", DeletePolicy::Acked)]
             .into_iter()
             .find(|(option, _)| word.eq_ignore_ascii_case(option.as_bytes()))
     }
 
-    /// Removes an entry, if it may go; what that is in a reply.
+    /// Deletes an entry if the policy allows it.
     fn remove(self, stream: &mut StreamValue, id: StreamId) -> Removal {
         if self == DeletePolicy::Acked && stream.is_referenced(id) {
             return Removal::Kept;
@@ -41,7 +40,7 @@ impl DeletePolicy {
         if stream.entries_mut().delete(id) { Removal::Removed } else { Removal::Missing }
     }
 
-    /// Shortens a stream.
+    /// Trims a stream under this policy.
     pub(super) fn trim(self, args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
         match self {
             DeletePolicy::Keep => stream.entries_mut().trim(trim),
@@ -58,8 +57,7 @@ impl DeletePolicy {
     }
 }
 
-/// Takes away as much as a trim would, but for what a group refers to; where it is approximate, only what stands before
-/// the first of those.
+/// Trims only entries that no group refers to. An approximate trim stops at the first referenced entry.
 fn trim_acked(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
     let surplus = stream.entries().clone().trim(trim).count;
     args.charge(surplus);
@@ -73,7 +71,7 @@ fn trim_acked(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
     if trim.approximate {
         return trimmed;
     }
-    // What no group has left to read, up to where the trim may go.
+    // Only entries that every group has read, within the trim's threshold, are candidates.
     let read_by_all = stream.groups().map(|group| group.last_id()).min().unwrap_or(StreamId::MAX);
     let end = match trim.to {
         TrimTo::Len(_) => read_by_all,
@@ -87,7 +85,7 @@ fn trim_acked(args: Args<'_>, stream: &mut StreamValue, trim: Trim) -> Trimmed {
     trimmed
 }
 
-/// What became of an entry.
+/// The result of deleting one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Removal {
     Removed,
@@ -152,13 +150,13 @@ pub(crate) fn xackdel(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) 
         }
         match references.remove(stream, id) {
             Removal::Kept => Removal::Kept,
-            // It was confirmed, even if it was gone already.
+            // The entry was acknowledged, even if it had been deleted already.
             Removal::Removed | Removal::Missing => Removal::Removed,
         }
     })
 }
 
-/// Removes the entries of some arguments, which are missing if there are none, and writes what became of each.
+/// Deletes the IDs in the argument range and replies with each result. `None` reports all as missing.
 fn remove_all(
     write: &mut Write<'_>,
     args: Args<'_>,
@@ -177,7 +175,7 @@ fn remove_all(
             before - stream.entries().len()
         });
         if deleted > 0 {
-            // What a group knows is no part of the value; its entries are.
+            // Deleting entries, unlike changing group state, modifies the key.
             write.edit_stream(key, |_| ());
             write.notify(EventClass::Stream, "xdel", key);
         }

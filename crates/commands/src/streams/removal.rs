@@ -1,4 +1,4 @@
-//! Taking entries away, and setting the ids that remember them.
+//! `XDEL`, `XTRIM` and `XSETID`.
 
 use quorate_keyspace::StreamId;
 use quorate_resp::Reply;

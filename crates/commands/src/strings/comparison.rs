@@ -1,7 +1,6 @@
-//! Conditions on the value that a string has: `IFEQ` and `IFNE`, and by its digest `IFDEQ` and `IFDNE`.
+//! Value conditions of `SET`, `DELEX` and `DELIFEQ`: `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`.
 //!
-//! For: `SET`, `DELEX` and `DELIFEQ`. Leaves to others: what happens where the condition holds.
-//! Invariant: the digest is that of Redis, XXH3 of 64 bits, so that clients can compute it themselves.
+//! The digest is 64-bit XXH3, as in Redis, so that clients can compute it.
 
 use quorate_keyspace::StringValue;
 use quorate_resp::Reply;
@@ -12,13 +11,13 @@ use crate::{Args, Error, Read};
 /// Digits of a digest.
 const DIGEST_LEN: usize = 16;
 
-/// What the value of a key is compared with.
+/// A condition on a key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Comparison<'a> {
-    /// The word that asked for it.
+    /// The option's name.
     pub(super) option: &'static str,
     by_digest: bool,
-    /// It is to be equal; otherwise it must not be.
+    /// Whether equality or inequality is required.
     equal: bool,
     with: &'a [u8],
 }
@@ -29,7 +28,7 @@ impl<'a> Comparison<'a> {
         Comparison { option: "IFEQ", by_digest: false, equal: true, with }
     }
 
-    /// The comparison that an option's word asks for.
+    /// Parses a comparison option.
     pub(super) fn from_option(word: &[u8], with: &'a [u8]) -> Option<Comparison<'a>> {
         [("IFEQ", false, true), ("IFNE", false, false), ("IFDEQ", true, true), ("IFDNE", true, false)]
             .into_iter()
@@ -37,7 +36,7 @@ impl<'a> Comparison<'a> {
             .map(|(option, by_digest, equal)| Comparison { option, by_digest, equal, with })
     }
 
-    /// Whether a string is as it should be; none at all is unlike every other.
+    /// Whether the condition holds. A missing key is unequal to every value.
     pub(super) fn holds(self, string: Option<&StringValue>, args: Args<'_>) -> Result<bool, Error> {
         let Some(string) = string else { return Ok(!self.equal) };
         let is_equal = if self.by_digest {

@@ -1,4 +1,4 @@
-//! Reading one whole string, and what goes with it: removing the key, changing its expiry.
+//! `GET`, `GETDEL` and `GETEX`.
 
 use quorate_resp::Reply;
 

@@ -1,4 +1,4 @@
-//! Arithmetic on strings.
+//! `INCR` and its variants.
 
 use quorate_keyspace::{Blob, StringValue};
 use quorate_resp::Reply;

@@ -7,7 +7,7 @@ use quorate_resp::Reply;
 
 use crate::{Args, Error, Read, State};
 
-/// What the reply shows.
+/// The options of `LCS`.
 #[derive(Debug, Default)]
 struct Options {
     length: bool,

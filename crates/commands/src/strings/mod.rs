@@ -1,7 +1,4 @@
-//! The commands of the string group.
-//!
-//! For: every string command of Redis 7.2, and what Redis 8 and Valkey 9 add. Leaves to others: bitmaps and HyperLogLog, which live in strings too.
-//! Invariant: all checks come before the first change; see the crate's head.
+//! String commands, as of Redis 7.2, plus the additions of Redis 8 and Valkey 9. All checks precede the first change.
 
 pub(crate) mod comparison;
 pub(crate) mod get;
@@ -29,7 +26,7 @@ pub(crate) fn write_old_string(state: &State, string: &StringValue, reply: &mut 
     Ok(())
 }
 
-/// Refuses a string that would become longer than the setting allows.
+/// Rejects a string that would exceed `proto-max-bulk-len`.
 pub(crate) fn check_length(state: &State, len: usize, added: usize) -> Result<(), Error> {
     match len.checked_add(added) {
         Some(total) if total <= state.settings.proto_max_bulk_len() => Ok(()),

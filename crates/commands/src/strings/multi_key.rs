@@ -1,4 +1,4 @@
-//! Several keys at once.
+//! `MGET`, `MSET` and their variants.
 
 use quorate_keyspace::{Entry, Value};
 use quorate_resp::Reply;

@@ -1,4 +1,4 @@
-//! Lengths and parts of strings.
+//! `STRLEN`, `GETRANGE`, `SETRANGE` and `APPEND`.
 
 use quorate_keyspace::{DbIndex, StringValue};
 use quorate_resp::Reply;

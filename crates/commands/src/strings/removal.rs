@@ -1,4 +1,4 @@
-//! Removing a key if its value is what the client thinks: how a lock is given back.
+//! Conditional deletion, typically used to release a lock: `DELIFEQ` and `DELEX`.
 
 use quorate_resp::Reply;
 
@@ -36,7 +36,7 @@ pub(crate) fn delex(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) ->
     Ok(())
 }
 
-/// What a `DELEX` does with its key: only with a condition, it looks at the value.
+/// Returns the key flags of a `DELEX`, which reads the value only if it has a condition.
 pub(crate) fn key_flags(args: Args<'_>) -> KeyFlags {
     let reads_value = args.from(2).iter().any(|word| Comparison::from_option(word, b"").is_some());
     KeyFlags::of(&[if reads_value { KeyFlag::Rw } else { KeyFlag::Rm }, KeyFlag::Delete])

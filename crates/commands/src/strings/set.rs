@@ -27,7 +27,7 @@ pub(super) enum Expiry<'a> {
 }
 
 impl<'a> Expiry<'a> {
-    /// Takes the option at argument `i`, which is one about the expiry or none at all; how many arguments it has.
+    /// Parses the expiry option at argument `i`, and returns the number of arguments consumed.
     pub(super) fn parse_option(&mut self, args: Args<'a>, i: usize) -> Result<usize, Error> {
         if args.is(i, "KEEPTTL") && matches!(self, Expiry::Clear | Expiry::Keep) {
             *self = Expiry::Keep;
@@ -45,7 +45,7 @@ impl<'a> Expiry<'a> {
         Ok(2)
     }
 
-    /// When the key expires, if it is told anew.
+    /// Returns the new absolute expiry, if one was given.
     pub(super) fn time(self, now: Millis, command: &'static str) -> Result<Option<Millis>, Error> {
         match self {
             Expiry::At(unit, time) => expiry::absolute(time, unit, now, command).map(Some),
@@ -101,7 +101,7 @@ pub(crate) fn set(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> R
     Ok(())
 }
 
-/// What a `SET` does with its key: it tells the value only for `GET`.
+/// Returns the key flags of a `SET`, which exposes the value only with `GET`.
 pub(crate) fn key_flags(args: Args<'_>) -> KeyFlags {
     if (3..args.len()).any(|i| args.is(i, "GET")) {
         KeyFlags::of(&[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update])

@@ -295,7 +295,7 @@ const CLIENT: &[Command] = &[
         route: Route::Session(ClientPause),
         ..ROW
     },
-    // Redis has none of this name: there the same is had by connecting to a replica.
+    // Specific to Quorate. With Redis, a client connects to a replica instead.
     Command {
         name: "readmode",
         parent: Some("client"),

@@ -1,4 +1,4 @@
-//! Rows of the hash group for fields that expire: what Redis has since 7.4 and 8.0, and Valkey since 9.0.
+//! Rows of the hash field expiry commands, from Redis 7.4 and 8.0 and Valkey 9.0.
 
 use crate::Flag::{DenyOom, Fast, Readonly, Write};
 use crate::Growth::Given;

@@ -154,7 +154,7 @@ pub(super) const COMMANDS: &[Command] = &[
         hidden: Redaction::MigrateAuth,
         tips: &["nondeterministic_output"],
         since: "2.6.0",
-        // Scripts cannot call it, and pay nothing for being refused.
+        // Scripts cannot call it, and a rejected call costs nothing.
         cost: Cost::of(Found("bytes of the values")),
         summary: "Moves keys to another server.",
         waits: BlockMode::Always,

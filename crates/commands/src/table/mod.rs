@@ -1,8 +1,7 @@
-//! The one command table: a row per command of Redis 7.2, by group.
+//! The command table: one row per Redis command, by group, with a hash index built at compile time.
 //!
-//! For: finding a request's row. Leaves to others: what the rows point at.
-//! Invariants: names are unique; every command of Redis 7.2 has a row, so that what is missing in Quorate is
-//! told apart from what does not exist. The index is built at compile time and is a perfect match to the rows.
+//! Names are unique. Every command of Redis 7.2 has a row, so that an unsupported command is distinguished from an
+//! unknown one.
 
 mod acl;
 mod bitmaps;
@@ -27,7 +26,7 @@ mod transactions;
 
 use crate::{Args, Command, Error};
 
-/// The rows, by group. A command's place is (group, row).
+/// The rows by group. The index identifies a command by (group, row).
 static GROUPS: &[&[Command]] = &[
     acl::COMMANDS,
     bitmaps::COMMANDS,
@@ -88,9 +87,8 @@ pub(crate) fn find(args: Args<'_>) -> Option<&'static Command> {
     }
 }
 
-/// Finds a request's command or subcommand and checks its arity; Redis' errors for what it does not find.
-///
-/// What Redis has and Quorate has not yet is an error as well.
+/// Finds a request's command or subcommand and checks its arity, with Redis' errors. An unsupported command is an error
+/// too.
 pub fn resolve(args: Args<'_>) -> Result<&'static Command, Error> {
     let container = lookup(&args[0]).ok_or_else(|| unknown_command(args))?;
     let command = match args.get(1) {
@@ -116,7 +114,7 @@ impl Args<'_> {
     }
 }
 
-/// Redis quotes at most this many bytes of what it does not know.
+/// The most bytes of an unknown command that Redis quotes.
 const QUOTED_BYTES_MAX: usize = 128;
 
 fn unknown_command(args: Args<'_>) -> Error {
@@ -165,7 +163,7 @@ const fn build_index() -> [(u8, u8); SLOTS] {
     let mut group = 0;
     while group < GROUPS.len() {
         let mut row = 0;
-        assert!(GROUPS[group].len() < u8::MAX as usize, "a row's place is one byte");
+        assert!(GROUPS[group].len() < u8::MAX as usize, "a row index fits one byte");
         while row < GROUPS[group].len() {
             let mut slot = hash(GROUPS[group][row].name.as_bytes());
             while index[slot].0 != u8::MAX {

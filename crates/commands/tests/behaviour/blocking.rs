@@ -1,4 +1,4 @@
-//! Those who wait on a bare state: who is served, in which order, with which replies and effects.
+//! Blocked clients on a bare state: the order in which they are served, and their replies and effects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use quorate_conformance::golden::{quote, render};
 use quorate_keyspace::{DbIndex, Millis, Rng, Seed, Version};
 use quorate_resp::{Protocol, Reply, Value};
 
-/// A state, and clients that wait on this node under their names.
+/// A state with named blocked clients.
 pub(crate) struct Harness {
     pub(crate) state: State,
     pub(crate) version: u64,
@@ -54,7 +54,7 @@ impl Harness {
         Harness { state: State::new(Seed([7; 16])), version: 1 << 20, clients, events: Vec::new() }
     }
 
-    /// Runs a request on behalf of a client, and serves the waiters that it has something for. Gives its reply, nothing if it waits.
+    /// Runs a client's request and serves the ready keys. Returns the reply, which is empty if the client blocked.
     pub(crate) fn run(&mut self, client: &str, line: &str) -> String {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let args = Args::new(&args);
@@ -76,7 +76,7 @@ impl Harness {
         let wait = BlockContext { node: 1, incarnation: 1, deadline: None };
         let ticket = write_or_block(&mut self.state, context, Some(wait), command, args, &mut reply);
         if let Some(ticket) = ticket {
-            assert!(reply.is_empty(), "{line}: who waits is not answered");
+            assert!(reply.is_empty(), "{line}: a blocked client gets no reply");
             self.clients.blocked.insert(ticket, client.to_owned());
         }
         let Harness { state, clients, .. } = self;
@@ -88,7 +88,7 @@ impl Harness {
         text(reply.as_bytes())
     }
 
-    /// What clients were told since the last call.
+    /// Returns the replies to blocked clients since the last call.
     pub(crate) fn take_replies(&mut self) -> String {
         std::mem::take(&mut self.clients.replies).join("; ")
     }
@@ -98,7 +98,7 @@ impl Harness {
         act(&mut Unblocker { state: &mut self.state, version, rng, events, sink: &mut self.clients })
     }
 
-    /// Runs lines as `client request`, or a request alone, and compares what all were told.
+    /// Runs each `client: request` or `request`, and checks the replies to blocked clients.
     pub(crate) fn check(&mut self, lines: &[(&str, &str)]) {
         for (line, expected) in lines {
             let (client, request) = line.split_once(": ").unwrap_or(("", line));
@@ -188,7 +188,7 @@ fn a_retry_can_end_with_an_error() {
         ("RPUSH y 1", &format!("b {wrong}")),
         ("DEL x y k", ""),
         ("a: BLPOP x 0", ""),
-        // Another type is nothing to wait for, and no reason to go.
+        // A key of another type neither serves nor unblocks the client.
         ("SADD x 1", ""),
         ("DEL x", ""),
         ("LPUSH x 1", r#"a ["x", "1"]"#),
@@ -209,7 +209,7 @@ fn group_consumers_unblock_on_entries_and_on_deletion() {
         (&b, ""),
         ("XADD s 1-1 f v", r#"a [["s", [["1-1", ["f", "v"]]]]]"#),
         ("XADD s 2-1 f v", r#"b [["s", [["2-1", ["f", "v"]]]]]"#),
-        // What was given out before is never waited for.
+        // Reading pending entries never blocks.
         ("a: XREADGROUP GROUP g me BLOCK 0 STREAMS s 0", ""),
         (&a, ""),
         ("XGROUP DESTROY s g", &format!("a {gone}")),
@@ -239,7 +239,7 @@ fn a_blocked_consumer_claims_idle_entries() {
         ("c: XREADGROUP GROUP g c BLOCK 500 CLAIM 700 STREAMS x >", ""),
     ]);
     let claimed = "b [[\"x\", [[\"1-0\", [\"f\", \"v\"], (integer) 1200, (integer) 1]]]]";
-    // They are run again at multiples of 700 ms, whatever the time is at which they began to wait.
+    // Retries happen at multiples of 700 ms, regardless of when the client blocked.
     for (now, expected, next) in [
         (10_499, "", Some(10_500)),
         (10_500, "c (null)", Some(11_200)),
@@ -352,7 +352,7 @@ fn blocked_clients_survive_a_snapshot() {
     assert_eq!(bench.state.waiters.next_deadline(), None);
 }
 
-/// The node that has the connection goes by it, and the others by the command itself: they have to agree.
+/// The client's node uses this check and the other nodes the command's own parser, so the two must agree.
 #[test]
 fn blocking_requests_are_recognised_before_they_run() {
     for (line, expected) in [

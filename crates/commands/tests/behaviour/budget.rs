@@ -1,4 +1,4 @@
-//! How much scripts may do: what people do with very many keys fits, and older programs count as they always have.
+//! The script budget: common bulk scripts fit, and older feature levels keep their step counts.
 
 use quorate_commands::State;
 use quorate_resp::Value;
@@ -10,7 +10,7 @@ fn eval(node: &mut Node, script: &str) -> Value {
     Value::decode(&mut reply).expect("a well-formed reply").expect("a whole reply")
 }
 
-/// A hundredth of them takes less than a hundredth of the 100 million steps, each of which is 10 ns on the clock of scripts.
+/// 3000 keys must take less than 1 % of the 100 million steps. `os.clock` counts 10 ns per step.
 #[test]
 fn three_hundred_thousand_keys_fit_into_a_script() {
     for script in [
@@ -38,7 +38,7 @@ fn three_hundred_thousand_keys_fit_into_a_script() {
     }
 }
 
-/// The bounds are part of what an entry of the log means, and `os.clock` shows what is counted.
+/// Step counts are part of a log entry's meaning, and `os.clock` exposes them.
 #[test]
 fn step_counts_follow_the_feature_level() {
     let mut node = Node::new();

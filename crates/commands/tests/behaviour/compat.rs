@@ -1,4 +1,4 @@
-//! Every type in every encoding, in a snapshot and in Redis' own format, as the released version writes them.
+//! Format compatibility: every type and encoding, in snapshots and RDB, against the fixtures of the released version.
 
 #[path = "../../../../tests/released/kept.rs"]
 mod released;
@@ -9,7 +9,7 @@ use quorate_resp::Value;
 
 use crate::node::{Node, texts};
 
-/// What was written, with the settings that choose the encodings.
+/// The writes behind the fixtures, including the settings that choose the encodings.
 const WRITES: &[&str] = &[
     "SET int 12",
     "SET raw hello",
@@ -47,7 +47,7 @@ const WRITES: &[&str] = &[
     "SWAPDB 2 3",
 ];
 
-/// What version 2 of the keyspace's format is for.
+/// The writes that need version 2 of the keyspace format.
 const WRITES_OF_VERSION_2: &[&str] = &[
     "HSET packed a 1 b 2 c 3",
     "HPEXPIREAT packed 4000000000000 FIELDS 2 a c",
@@ -120,7 +120,7 @@ fn the_first_snapshot_of_every_type_stays_readable() {
     assert_eq!(node.run("PTTL volatile"), Value::Integer(5000));
 }
 
-/// What `DUMP` replies, what an export holds, and what a stock Redis that follows is sent.
+/// Covers `DUMP`, exports, and the full resync of a Redis replica.
 #[test]
 fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
     let mut node = written();
@@ -140,7 +140,7 @@ fn an_rdb_file_of_every_type_is_that_of_the_released_version() {
     // `quorate-migrate` reads it.
     released::check_file("fixtures/v1/export", &file);
 
-    // That the values are the same, the tests of `rdb` say.
+    // The tests in `rdb` check that the restored values are equal.
     for ((key, _), payload) in dumps.iter().zip(released::check("fixtures/v1/dumps.txt", &dumps)) {
         let (reply, _) = node.apply(&[b"RESTORE", b"restored", b"0", &payload, b"REPLACE"]);
         assert_eq!(&reply[..], b"+OK\r\n", "{key}");

@@ -1,4 +1,4 @@
-//! What clients that may wait are given, and what becomes of it when nobody is there to get it.
+//! Pending deliveries: data popped by blocking commands is put back if no client receives it.
 
 use quorate_commands::{PendingDelivery, State, Ticket};
 use quorate_keyspace::Millis;
@@ -6,12 +6,12 @@ use quorate_keyspace::Millis;
 use crate::blocking::Harness;
 
 impl Harness {
-    /// The tickets of what is open, in its order.
+    /// Returns the tickets of the pending deliveries, in order.
     fn pending(&self) -> Vec<Ticket> {
         self.state.hand_overs.iter().map(|one| one.ticket).collect()
     }
 
-    /// Nobody has got what was given under these tickets, or at all.
+    /// Puts back the matching deliveries, and serves blocked clients.
     fn put_back(&mut self, is_lost: impl Fn(&PendingDelivery) -> bool) {
         self.version += 1;
         self.with_unblocker(|service| {
@@ -20,8 +20,7 @@ impl Harness {
         });
     }
 
-    /// Runs requests, of which the last of a line's is one that takes; puts back what that has taken, and compares what
-    /// there is before and after.
+    /// Runs `setup` and `pop`, puts the delivery back, and checks that `probes` reply as before the pop.
     fn check_put_back(&mut self, setup: &[&str], pop: &str, probes: &[&str]) {
         for request in setup {
             self.run("", request);
@@ -32,7 +31,7 @@ impl Harness {
         assert_ne!(reply, "(null)", "{pop} takes something");
         assert_ne!(look(self), was, "{pop}");
         assert_eq!(self.pending().len(), 1, "{pop}");
-        // It goes back as well from a snapshot.
+        // A delivery restored from a snapshot is put back too.
         let restored = State::decode(self.state.capture().encode()).expect("a whole snapshot");
         for state in [None, Some(restored)] {
             if let Some(state) = state {
@@ -89,7 +88,6 @@ fn undelivered_data_is_put_back_in_place() {
     }
 }
 
-/// Nothing is noted of commands that cannot wait: their replies are like all others.
 #[test]
 fn only_blocking_commands_record_deliveries() {
     let mut bench = Harness::new();
@@ -112,7 +110,7 @@ fn only_blocking_commands_record_deliveries() {
     }
     bench.state.feature_level = State::HAND_OVERS - 1;
     bench.run("a", "BLPOP k 0");
-    assert_eq!(bench.pending(), [], "a node that does not know them is still there");
+    assert_eq!(bench.pending(), [], "an older node is still a member");
 }
 
 #[test]
@@ -125,20 +123,19 @@ fn requeued_elements_reach_blocked_clients_in_order() {
     bench.take_replies();
     let open = bench.pending();
     assert_eq!(open.len(), 4);
-    // One of them has got its element.
+    // One client acknowledges its element.
     bench.with_unblocker(|service| service.ack_deliveries([open[1]].into_iter()));
     bench.check(&[("DEL k", ""), ("a: BLPOP k 0", ""), ("b: BRPOP k 0", "")]);
     bench.put_back(|one| one.ticket != Ticket(0));
     assert_eq!(bench.take_replies(), r#"a ["k", "1"]; b ["k", "4"]"#);
     assert_eq!(bench.run("", "LRANGE k 0 -1"), r#"["3"]"#);
-    assert_eq!(bench.pending().len(), 2, "they may be gone as well");
-    // And what is there goes in front of what came later.
+    assert_eq!(bench.pending().len(), 2, "the new deliveries are pending too");
+    // Elements return to the end that they were popped from.
     bench.run("", "RPUSH k 6");
     bench.put_back(|_| true);
     assert_eq!(bench.run("", "LRANGE k 0 -1"), r#"["1", "3", "6", "4"]"#);
 }
 
-/// What has happened to a key meanwhile is respected.
 #[test]
 fn putting_back_respects_later_changes() {
     for (before, takes, meanwhile, look, expected) in [
@@ -149,7 +146,7 @@ fn putting_back_respects_later_changes() {
         ("RPUSH k 1", "BLPOP k 0", "SWAPDB 1 2", "EXISTS k", "(integer) 1"),
         ("ZADD k 1 m", "BZPOPMIN k 0", "ZADD k 7 m", "ZSCORE k m", r#""7""#),
         ("ZADD k 1 m", "BZPOPMIN k 0", "SET k v", "GET k", r#""v""#),
-        // Whoever has taken it from there sees to it.
+        // The client that removed it from the destination owns it.
         ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "LREM d 1 1", "EXISTS k d", "(integer) 0"),
         ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "LPUSH d 2 3", "LRANGE k 0 -1", r#"["1"]"#),
         ("RPUSH k 1", "BLMOVE k d LEFT LEFT 0", "SET k v", "LRANGE d 0 -1", r#"["1"]"#),
@@ -161,7 +158,7 @@ fn putting_back_respects_later_changes() {
         bench.put_back(|_| true);
         assert_eq!(bench.run("", look), expected, "{takes}, {meanwhile}");
     }
-    // Nothing outlives the time that its key had.
+    // An element does not outlive its key's expiry.
     let mut bench = Harness::new();
     for request in ["RPUSH k 1", "PEXPIRE k 50", "BLPOP k 0"] {
         bench.run("a", request);
@@ -171,7 +168,7 @@ fn putting_back_respects_later_changes() {
     assert_eq!(bench.run("", "EXISTS k"), "(integer) 0");
 }
 
-/// A group reads on: what it cannot give out again stays pending, for a consumer that claims it.
+/// Entries that the group cannot deliver again stay pending, to be claimed.
 #[test]
 fn entries_stay_pending_if_the_group_has_advanced() {
     let read = |consumer: &str| format!("XREADGROUP GROUP g {consumer} COUNT 1 BLOCK 0 STREAMS s >");
@@ -186,7 +183,7 @@ fn entries_stay_pending_if_the_group_has_advanced() {
         bench.put_back(|one| one.ticket == Ticket((1 << 20) + 4));
         assert_eq!(bench.run("", "XPENDING s g"), pending, "{meanwhile}");
     }
-    // Who waits for the group gets what comes back.
+    // A blocked consumer receives the entries that are put back.
     let mut bench = Harness::new();
     for request in ["XADD s 1-1 f v", "XGROUP CREATE s g 0", &read("gone")] {
         bench.run("a", request);
@@ -196,7 +193,7 @@ fn entries_stay_pending_if_the_group_has_advanced() {
     assert_eq!(bench.take_replies(), r#"b [["s", [["1-1", ["f", "v"]]]]]"#);
 }
 
-/// What is open is bounded: what is beyond that is given for good.
+/// Beyond the limit, a pop is final at once.
 #[test]
 fn pending_deliveries_are_bounded_and_count_as_memory() {
     let mut bench = Harness::new();

@@ -1,5 +1,5 @@
-//! Replies, events and state follow from the log alone: a node that was restored from a snapshot in the middle goes
-//! on exactly as one that was there from the beginning.
+//! Replies, events and state depend only on the log: a node restored from a snapshot behaves like one that replayed it
+//! all.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use quorate_commands::State;
 
 use crate::node::Node;
 
-/// One request and how much later than the one before it comes.
+/// A request, and the time since the previous one.
 #[derive(Clone)]
 struct Step {
     request: Vec<Vec<u8>>,
@@ -24,7 +24,7 @@ impl fmt::Debug for Step {
 }
 
 impl Step {
-    /// Applies the step; what its client and the subscribers see.
+    /// Applies the step, and returns its reply and events.
     fn apply(&self, node: &mut Node) -> (Vec<u8>, Vec<String>) {
         node.wait(self.later_millis);
         let request: Vec<&[u8]> = self.request.iter().map(Vec::as_slice).collect();
@@ -80,8 +80,8 @@ fn step() -> impl Strategy<Value = Step> {
         .prop_map(|(request, later_millis)| Step { request, later_millis })
 }
 
-/// Requests over few keys and fields, so that commands meet; `K`, `F`, `V`, `N`, `L` and `T` stand for a key, a field,
-/// a value, a number, a limit and a time, and so on.
+/// Requests over few keys and fields, so that commands interact. `K`, `F`, `V`, `N`, `L` and `T` stand for a key,
+/// field, value, number, limit and time; see [`word`] for the rest.
 const TEMPLATES: &[&str] = &[
     "SET K V",
     "SET K V PX T",
@@ -408,7 +408,7 @@ fn word(word: &'static str) -> BoxedStrategy<Vec<u8>> {
         "Q" => one_of(&["s", "t"]),
         "G" => one_of(&["g", "h"]),
         "C" => one_of(&["alice", "bob", "somebody with a longer name"]),
-        // Where the agreed time begins, a bit later, and long before.
+        // The smallest IDs, small ones, and one near the maximum.
         "I" => prop_oneof![
             one_of(&["0", "1-1", "2", "7-3", "-", "18446744073709551615-18446744073709551614"]),
             (0..40_u32, 0..4_u32).prop_map(|(ms, seq)| format!("{ms}-{seq}").into_bytes()),
@@ -419,7 +419,7 @@ fn word(word: &'static str) -> BoxedStrategy<Vec<u8>> {
     }
 }
 
-/// What the property is true of: a command of the table that works on data is among the templates.
+/// Ensures that the properties cover every data command.
 #[test]
 fn every_command_on_data_is_among_the_templates() {
     let mut covered = std::collections::BTreeSet::new();
@@ -431,7 +431,7 @@ fn every_command_on_data_is_among_the_templates() {
     }
     let all = quorate_commands::commands();
     let all = all.flat_map(|command| std::iter::once(command).chain(command.subcommands));
-    // What scripts do follows from the commands that they run; they have properties of their own.
+    // A script's effects are those of its commands, and scripts have their own property tests.
     let all = all.filter(|command| command.group != quorate_commands::Group::Scripting);
     let on_data = all.filter(|command| match command.route {
         quorate_commands::Route::Write(_) => true,

@@ -1,4 +1,4 @@
-//! What an older node of the cluster does not know does nothing on any: they would differ from then on.
+//! Feature levels: a command that an older node does not know runs on no node, because they would diverge.
 
 use quorate_commands::{Args, EventClasses, Events, State, WriteContext, resolve, write};
 use quorate_keyspace::{DbIndex, Rng, Version};
@@ -28,7 +28,7 @@ fn newer_commands_wait_until_every_node_knows_them() {
     }
 }
 
-/// Its answers are not the same in the next version, and both run the script during an upgrade.
+/// These replies differ between versions, and both versions run the script during an upgrade.
 #[test]
 fn a_script_cannot_write_after_a_version_dependent_reply() {
     let asks = [
@@ -53,7 +53,7 @@ fn a_script_cannot_write_after_a_version_dependent_reply() {
     }
 }
 
-/// What the requests after it in the same entry draw, as `SPOP` does, is the same however the script goes on.
+/// Later requests of the entry, such as `SPOP`, must draw the same numbers however the script continues.
 #[test]
 fn a_version_dependent_script_does_not_advance_the_rng() {
     let next = |calls: usize| {

@@ -1,4 +1,4 @@
-//! What commands do beyond their replies, and what holds over many calls: one file per topic.
+//! Tests of commands' side effects and of properties over many calls, one file per topic.
 
 mod blocking;
 mod budget;

@@ -29,7 +29,7 @@ impl Node {
         self.clock.0 += millis;
     }
 
-    /// Applies a request; the bytes of its reply, and its events as `name key`, with `@db` where it is not 0.
+    /// Applies a request. Returns its reply, and its events as `name key`, with `@db` unless the database is 0.
     pub(crate) fn apply(&mut self, request: &[&[u8]]) -> (BytesMut, Vec<String>) {
         self.index += 1;
         let args = Args::new(request);
@@ -72,7 +72,7 @@ impl Node {
         self.apply(&request).1
     }
 
-    /// What WATCH would remember of a key.
+    /// Returns the key's version, as `WATCH` records it.
     pub(crate) fn version(&self, key: &str) -> Version {
         self.state.keyspace.db(DbIndex::ZERO).key_version(key.as_bytes(), self.clock)
     }

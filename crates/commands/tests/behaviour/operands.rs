@@ -1,4 +1,4 @@
-//! Commands that combine values, with the same key over and over: a request takes as long as its data, not as its length.
+//! Multi-key commands with one key repeated many times: the time must depend on the data, not the request's length.
 
 use quorate_resp::Value;
 
@@ -62,7 +62,7 @@ fn sums_over_too_many_repeats_are_rejected() {
     assert_eq!(node.run("ZSCORE to m:1"), Value::Double(TIMES as f64 / 2.0));
 }
 
-/// Each element has a copy of what is found for it: these would ask for gigabytes.
+/// Each element gets a copy of its looked-up value, so these requests would need gigabytes.
 #[test]
 fn sort_lookups_are_bounded() {
     let mut node = Node::new();

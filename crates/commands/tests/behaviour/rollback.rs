@@ -44,7 +44,7 @@ struct Machine {
     events: Events,
 }
 
-/// What a node acts on after a request, and what it derives from the data.
+/// The effects that a node acts on after a request, and the state derived from the data.
 #[derive(Debug, PartialEq)]
 struct Observed {
     digest: u64,

@@ -1,4 +1,4 @@
-//! Commands that answer at random: every answer is possible, none is preferred, and all have an end.
+//! Commands with random replies: sampling is uniform, and replies are bounded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ fn ten_fields(node: &mut Node, encoding: &str) {
     assert_eq!(node.run("OBJECT ENCODING h").as_str(), Some(encoding));
 }
 
-/// Fails where picks differ from an even spread over ten with a probability of 0.99999 (chi square, 9 degrees).
+/// Chi-squared test for a uniform distribution over ten values (9 degrees of freedom, confidence 0.99999).
 fn assert_uniform(picks: &[String], what: &str) {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for pick in picks {
@@ -202,7 +202,7 @@ fn randomkey_is_uniform_over_live_keys() {
     let picks: Vec<String> =
         (0..1000).map(|_| node.run("RANDOMKEY").as_str().expect("a key").to_owned()).collect();
     assert_uniform(&picks, "RANDOMKEY");
-    // An expired key does not.
+    // Expired keys are never returned.
     node.run("SET k 1");
     for key in "abcdefghij".chars() {
         node.run(&format!("PEXPIRE {key} 10"));

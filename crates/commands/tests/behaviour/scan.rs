@@ -1,5 +1,4 @@
-//! SCAN, HSCAN, SSCAN and ZSCAN: what is there from beginning to end is shown, whatever else happens
-//! meanwhile.
+//! The `SCAN` family returns every element that exists for the whole scan, despite concurrent changes.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +7,7 @@ use quorate_resp::Value;
 
 use crate::node::{Node, texts};
 
-/// Walks to the end; the elements of all calls. `between` runs after each call.
+/// Scans to the end and returns all elements. `between` runs after each call.
 fn full_scan(node: &mut Node, line: &str, mut between: impl FnMut(&mut Node)) -> Vec<String> {
     let mut found = Vec::new();
     let mut cursor = "0".to_owned();
@@ -206,7 +205,7 @@ fn of_all_kinds() -> Node {
 
 const SCANS: [&str; 4] = ["SCAN CURSOR", "HSCAN h CURSOR", "SSCAN s CURSOR", "ZSCAN z CURSOR"];
 
-/// Programs keep them in 32 bits, and a Redis' cursor is smaller than its table.
+/// Applications store cursors in 32 bits, because a Redis cursor is smaller than its table.
 #[test]
 fn cursors_are_smaller_than_twice_the_elements() {
     let mut node = of_all_kinds();
@@ -236,7 +235,7 @@ fn a_script_may_keep_the_cursor_as_a_number() {
     assert_eq!(&reply[..], b":1000\r\n");
 }
 
-/// While there are nodes of an older program, each gives cursors that all of them understand; later these are still good.
+/// Cursors issued in the older format stay valid after the feature level rises.
 #[test]
 fn a_scan_continues_when_the_feature_level_rises() {
     let mut node = of_all_kinds();

@@ -1,6 +1,4 @@
-//! Whether two answers are the same.
-//!
-//! Leaves to others: what may differ, and why (`explained`).
+//! Comparison of two replies. The accepted differences are listed in `explained`.
 
 use quorate_commands::{Args, resolve};
 use quorate_conformance::random::{Reference, Request};
@@ -9,15 +7,15 @@ use quorate_resp::Value;
 use crate::explained::RULES;
 use crate::sides::Answer;
 
-/// What came out of a comparison.
+/// The result of a comparison.
 pub(crate) enum Verdict {
     Same,
-    /// They differ, and should.
+    /// The replies differ for an accepted reason.
     Explained(&'static str),
     Different,
 }
 
-/// Compares the answers to a request.
+/// Compares the replies to a request.
 pub(crate) fn compare(reference: Reference, request: &Request, redis: &Answer, ours: &Answer) -> Verdict {
     if redis.raw == ours.raw {
         return Verdict::Same;
@@ -37,13 +35,13 @@ pub(crate) fn compare(reference: Reference, request: &Request, redis: &Answer, o
     fitting.next().map_or(Verdict::Different, |rule| Verdict::Explained(rule.reason))
 }
 
-/// Equal values that were written in other bytes: RESP2 has two nulls, RESP3 many ways to write a double.
+/// Returns whether equal values also use the same nulls. RESP2 has two; any other difference is a double's spelling.
 fn same_nulls(redis: &Answer, ours: &Answer) -> bool {
     let nulls = |raw: &[u8], null: &[u8]| memchr::memmem::find_iter(raw, null).count();
     [&b"*-1\r\n"[..], b"$-1\r\n"].iter().all(|null| nulls(&redis.raw, null) == nulls(&ours.raw, null))
 }
 
-/// Compares by form, and by `leaf` what is not equal and has no parts.
+/// Compares the structure of two values, and uses `leaf` for scalars that are not equal.
 pub(crate) fn alike(redis: &Value, ours: &Value, leaf: &dyn Fn(&Value, &Value) -> bool) -> bool {
     let all =
         |a: &[Value], b: &[Value]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| alike(a, b, leaf));
@@ -65,7 +63,7 @@ pub(crate) fn same_shape(redis: &Value, ours: &Value) -> bool {
     })
 }
 
-/// What 7.0 tells of consumers.
+/// Removes the consumer fields that Redis 7.0 lacks.
 pub(crate) fn without_activity(value: &Value) -> Value {
     without(value, &["active-time", "inactive"])
 }
@@ -74,7 +72,7 @@ pub(crate) fn without_lag(value: &Value) -> Value {
     without(&without(value, &["entries-read"]), &["lag"])
 }
 
-/// A description without these fields, of which it has one at most.
+/// Removes the named fields. Each flat array may contain at most one of them.
 fn without(value: &Value, names: &[&str]) -> Value {
     let is_new = |name: &Value| name.as_str().is_some_and(|name| names.contains(&name));
     match value {
@@ -83,7 +81,7 @@ fn without(value: &Value, names: &[&str]) -> Value {
             Value::Map(pairs.map(|(name, value)| (name.clone(), without(value, names))).collect())
         }
         Value::Array(items) => {
-            // In RESP2 names and values take turns.
+            // In RESP2, names and values alternate.
             let new = items.iter().step_by(2).position(is_new).map(|pair| 2 * pair);
             let items =
                 items.iter().enumerate().filter(|(i, _)| new.is_none_or(|new| *i != new && *i != new + 1));
@@ -100,7 +98,8 @@ pub(crate) fn len(value: &Value) -> Option<usize> {
     }
 }
 
-/// Texts that are missing compare equal, and a pattern without a star means that nothing is compared.
+/// Returns whether a `SORT` leaves the order unspecified: missing strings compare equal, and a pattern without `*`
+/// disables sorting.
 pub(crate) fn leaves_order_open(request: &Request) -> bool {
     let has = |word: &str| request.iter().any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
     let patterns = request.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"by")).map(|pair| &pair[1]);
@@ -108,7 +107,7 @@ pub(crate) fn leaves_order_open(request: &Request) -> bool {
     has("by") && (has("alpha") || is_constant)
 }
 
-/// A number only to those that stop reading at what is none, and that let it overflow.
+/// Returns whether `arg` is a number only to a parser like `atoi`, which ignores trailing text and overflows.
 pub(crate) fn is_sloppy(arg: &[u8]) -> bool {
     let digits = arg.trim_ascii_start();
     let digits = digits.strip_prefix(b"+").or(digits.strip_prefix(b"-")).unwrap_or(digits);
@@ -120,7 +119,7 @@ pub(crate) fn starts_with(value: &Value, start: &str) -> bool {
     matches!(value, Value::Error(text) if text.starts_with(start.as_bytes()))
 }
 
-/// Errors that are the same up to the first byte that is no text.
+/// Returns whether two errors are equal up to the first byte that is not text.
 fn same_error_but_bytes(redis: &Value, ours: &Value) -> bool {
     let (Value::Error(redis), Value::Error(ours)) = (redis, ours) else { return false };
     let ours = String::from_utf8_lossy(ours);
@@ -128,7 +127,7 @@ fn same_error_but_bytes(redis: &Value, ours: &Value) -> bool {
     start.len() < ours.len() && redis.starts_with(start.as_bytes())
 }
 
-/// Numbers, possibly within text such as an id, that are a minute apart at most.
+/// Returns whether two timestamps, possibly inside stream ids, are less than a minute apart.
 pub(crate) fn close_times(redis: &Value, ours: &Value) -> bool {
     let number = |value: &Value| match value {
         Value::Integer(number) => Some(*number),
@@ -160,7 +159,7 @@ pub(crate) fn same_distance(redis: &Value, ours: &Value) -> bool {
     }
 }
 
-/// Coordinates: numbers that are the same but for what is far below a millimetre.
+/// Returns whether two coordinates are equal to far less than a millimetre.
 pub(crate) fn same_coordinate(redis: &Value, ours: &Value) -> bool {
     let number = |value: &Value| match value {
         Value::Double(number) => Some(*number),
@@ -186,7 +185,7 @@ pub(crate) fn same_scan(request: &Request, redis: &Value, ours: &Value) -> bool 
     }
 }
 
-/// What a walk brought, in an order of its own: pairs stay together.
+/// Sorts the items of a scan, keeping pairs together.
 fn in_pairs(request: &Request, items: &Value) -> Value {
     let Value::Array(items) = items else { return items.clone() };
     let has_pairs = matches!(request[0].first(), Some(b'H' | b'Z'));
@@ -202,7 +201,7 @@ fn in_pairs(request: &Request, items: &Value) -> Value {
     Value::Array(groups)
 }
 
-/// The elements in an order of their own; those of HGETALL in RESP2 by pairs.
+/// Sorts the elements of an aggregate.
 pub(crate) fn sorted(value: &Value) -> Value {
     let by_text = |items: &mut Vec<Value>| items.sort_by_key(|item| format!("{item:?}"));
     match value {

@@ -1,4 +1,4 @@
-//! Asking a server what it is and has.
+//! Detects the reference server's version and the commands that it supports.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use quorate_resp::Value;
 
 use crate::sides::Connection;
 
-/// Asks the server at an address.
+/// Queries the server at `address`.
 ///
 /// # Panics
-/// It is none whose differences are known.
+/// The server's version has no list of known differences.
 pub(crate) fn detect(address: &str) -> (Reference, Known) {
     let mut connection = Connection::open(address);
     connection.call(&["HELLO", "3"]);
@@ -26,7 +26,7 @@ pub(crate) fn detect(address: &str) -> (Reference, Known) {
     let mut tokens = Tokens::new();
     add(&connection.call(&["COMMAND", "DOCS"]).value, &mut tokens);
     if reference == Reference::Redis70 {
-        // It says only that there is a word.
+        // Redis 7.0 does not document these operations as tokens.
         let operations = ["AND", "OR", "XOR", "NOT"].map(str::to_owned);
         tokens.entry("bitop".to_owned()).or_default().extend(operations);
     }
@@ -50,7 +50,7 @@ fn field<'a>(docs: &'a Value, name: &str) -> Option<&'a Value> {
     fields.iter().find(|(field, _)| field.as_str() == Some(name)).map(|(_, value)| value)
 }
 
-/// The tokens of a command's or an argument's own arguments.
+/// Collects the tokens of a command's or an argument's nested arguments.
 fn collect(docs: &Value, tokens: &mut BTreeSet<String>) {
     let Some(Value::Array(arguments)) = field(docs, "arguments") else { return };
     for argument in arguments {

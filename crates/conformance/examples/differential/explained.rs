@@ -1,6 +1,4 @@
-//! What may differ between Quorate and the real servers, each with the reason.
-//!
-//! Leaves to others: telling whether nothing else differs (`compare`).
+//! The accepted differences between Quorate and the reference servers, each with its reason. `compare` applies them.
 
 use quorate_commands::{Command, Group};
 use quorate_conformance::random::{Reference, Request};
@@ -11,16 +9,16 @@ use crate::compare::{
     same_number, same_scan, same_shape, sorted, starts_with, without_activity, without_lag,
 };
 
-/// A difference that is right.
+/// An accepted difference.
 pub(crate) struct Rule {
-    /// Why.
+    /// The reason, as printed in the summary.
     pub(crate) reason: &'static str,
-    /// The servers for which it holds.
+    /// The servers that the rule applies to.
     with: &'static [Reference],
-    /// The commands that it is about, by their full names; none: all of a group.
+    /// The rule applies to these commands, by full name, and to all commands in `groups`.
     commands: &'static [&'static str],
     groups: &'static [Group],
-    /// True if nothing else differs between what Redis answered and what Quorate did.
+    /// Given the request, Redis' reply and Quorate's, returns true if they differ only in this way.
     pub(crate) same: fn(&Request, &Value, &Value) -> bool,
 }
 
@@ -29,24 +27,23 @@ const BEFORE_7_2: &[Reference] = &[Reference::Redis70];
 const NEWER: &[Reference] = &[Reference::Redis82, Reference::Valkey91];
 const VALKEY: &[Reference] = &[Reference::Valkey91];
 
-/// All of them.
 pub(crate) const RULES: &[Rule] = &[
     Rule {
-        reason: "the order within hashes, sets and the keyspace is nobody's promise",
+        reason: "the order within hashes, sets and the keyspace is unspecified",
         with: ALL,
         commands: &["hgetall", "hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"],
         groups: &[],
         same: |_, redis, ours| sorted(redis) == sorted(ours),
     },
     Rule {
-        reason: "where a cursor stands is the server's own; a walk that is whole in one reply is compared",
+        reason: "cursors are server-specific; only a scan that completes in one reply is compared",
         with: ALL,
         commands: &["scan", "hscan", "sscan", "zscan"],
         groups: &[],
         same: same_scan,
     },
     Rule {
-        reason: "a choice by chance; its form is compared, and what is popped is deleted right after",
+        reason: "a random choice; only its shape is compared, and a popped key is deleted right after",
         with: ALL,
         commands: &["hrandfield", "randomkey", "spop", "srandmember", "zrandmember"],
         groups: &[],
@@ -133,7 +130,7 @@ pub(crate) const RULES: &[Rule] = &[
         same: |request, redis, _| request.len() == 3 && starts_with(redis, "ERR wrong number of arguments"),
     },
     Rule {
-        reason: "since 7.2 what was deleted is looked at before what is there",
+        reason: "since 7.2 the largest deleted id is checked before the existing entries",
         with: BEFORE_7_2,
         commands: &["xsetid"],
         groups: &[],
@@ -143,7 +140,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "since 7.2 the options are looked at before the key",
+        reason: "since 7.2 the options are checked before the key",
         with: BEFORE_7_2,
         commands: &["bitcount", "bitpos"],
         groups: &[],
@@ -153,7 +150,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "since 7.2 the least integer, which cannot be negated, is refused",
+        reason: "since 7.2 the minimum integer, which cannot be negated, is rejected",
         with: BEFORE_7_2,
         commands: &["lpos", "lrem"],
         groups: &[],
@@ -169,7 +166,7 @@ pub(crate) const RULES: &[Rule] = &[
         same: |request, redis, ours| leaves_order_open(request) && sorted(redis) == sorted(ours),
     },
     Rule {
-        reason: "which of the members that have no order are within the limit",
+        reason: "LIMIT may select different members when their order is unspecified",
         with: ALL,
         commands: &["sort", "sort_ro"],
         groups: &[],
@@ -178,21 +175,21 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "that a key was read is noted by the node, and a bare state has none",
+        reason: "the node tracks key accesses, and a bare state has no node",
         with: ALL,
         commands: &["object|idletime"],
         groups: &[],
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
-        reason: "which numbers share memory is each server's own",
+        reason: "shared integers are server-specific",
         with: ALL,
         commands: &["object|refcount"],
         groups: &[],
         same: |_, redis, ours| same_shape(redis, ours),
     },
     Rule {
-        reason: "where the count of keys is no small number, Redis takes what its digits come to",
+        reason: "Redis parses an invalid key count leniently",
         with: ALL,
         commands: &["command|getkeys", "command|getkeysandflags"],
         groups: &[],
@@ -201,7 +198,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "memory is each server's own",
+        reason: "memory usage is server-specific",
         with: ALL,
         commands: &["memory|usage"],
         groups: &[],
@@ -234,7 +231,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "newer servers correct what they were told that a group has read",
+        reason: "newer servers correct a group's entries-read",
         with: NEWER,
         commands: &["xinfo|groups", "xinfo|stream"],
         groups: &[],
@@ -250,7 +247,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "a small sorted set does not keep the sign of a zero, and each server has its own moment for that",
+        reason: "a small sorted set does not keep the sign of a zero, and each server drops it at a different point",
         with: ALL,
         commands: &[],
         groups: &[Group::SortedSet],
@@ -267,14 +264,14 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "Valkey makes room for what may be added and is not",
+        reason: "Valkey converts the encoding for elements that it ends up not adding",
         with: VALKEY,
         commands: &["object|encoding"],
         groups: &[],
         same: |_, redis, ours| redis.as_str() == Some("skiplist") && ours.as_str() == Some("listpack"),
     },
     Rule {
-        reason: "in which order the parts of a polygon are looked at is each server's own",
+        reason: "the search order within a polygon is server-specific",
         with: VALKEY,
         commands: &["geosearch"],
         groups: &[],
@@ -298,7 +295,7 @@ pub(crate) const RULES: &[Rule] = &[
         same: |_, redis, _| starts_with(redis, "ERR Insufficient memory"),
     },
     Rule {
-        reason: "Valkey takes no empty text for a zero",
+        reason: "Valkey does not parse an empty string as zero",
         with: VALKEY,
         commands: &["sort", "sort_ro"],
         groups: &[],
@@ -308,7 +305,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "Valkey looks at the unit before the end",
+        reason: "Valkey checks the unit before the end",
         with: VALKEY,
         commands: &["bitcount"],
         groups: &[],
@@ -326,7 +323,7 @@ pub(crate) const RULES: &[Rule] = &[
         same: |request, redis, _| request.len() == 3 && starts_with(redis, "ERR syntax error"),
     },
     Rule {
-        reason: "newer servers know that what is stored replaces what was there",
+        reason: "newer servers flag the destination as overwritten",
         with: NEWER,
         commands: &["command|getkeysandflags"],
         groups: &[],
@@ -343,7 +340,7 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "Valkey looks at the options before the key",
+        reason: "Valkey checks the options before the key",
         with: VALKEY,
         commands: &["getex"],
         groups: &[],
@@ -363,21 +360,21 @@ pub(crate) const RULES: &[Rule] = &[
         },
     },
     Rule {
-        reason: "Valkey says that a SET on a condition looks at no value",
+        reason: "Valkey does not flag a conditional SET as reading the value",
         with: VALKEY,
         commands: &["command|getkeysandflags"],
         groups: &[],
         same: |request, _, _| request[2].eq_ignore_ascii_case(b"set"),
     },
     Rule {
-        reason: "Valkey refuses the name of a type that there is not",
+        reason: "Valkey rejects an unknown type name",
         with: VALKEY,
         commands: &["scan"],
         groups: &[],
         same: |_, redis, _| starts_with(redis, "ERR unknown type name"),
     },
     Rule {
-        reason: "Valkey keeps longer strings beside their keys",
+        reason: "Valkey embeds longer strings",
         with: VALKEY,
         commands: &["object|encoding"],
         groups: &[],
@@ -386,7 +383,7 @@ pub(crate) const RULES: &[Rule] = &[
 ];
 
 impl Rule {
-    /// Whether it holds for a command and a server.
+    /// Returns whether the rule applies to a command and a server.
     pub(crate) fn applies_to(&self, command: &Command, reference: Reference) -> bool {
         self.with.contains(&reference)
             && (self.groups.contains(&command.group) || self.commands.contains(&command.full_name().as_str()))

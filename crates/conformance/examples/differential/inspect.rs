@@ -1,8 +1,8 @@
-//! A look at the whole state, by reading commands alone.
+//! Inspection of the whole state with read commands.
 
 use quorate_conformance::random::{FAMILIES, Step};
 
-/// What shows everything that a key can hold; of all but one type it is an error, which is compared as well.
+/// Commands that reveal all of a key. Those for other types fail, and the errors are compared too.
 const INSPECTIONS: &[&str] = &[
     "TYPE k",
     "OBJECT ENCODING k",

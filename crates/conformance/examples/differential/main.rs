@@ -1,19 +1,19 @@
-//! Random commands to Quorate and to a real Redis or Valkey: the answers must be the same.
+//! Differential test: sends random commands to Quorate and to a real Redis or Valkey, and compares the replies.
 //!
-//! A run is made of rounds. A round begins with two empty servers, draws its commands from the seed and its own
-//! number, and ends with a look at all keys. A difference ends the round; the round is shortened to the few commands
-//! that still differ, and printed with what repeats it.
+//! A run consists of rounds. Each round starts with two empty servers, generates commands from the seed and the round
+//! number, and ends by reading all keys. A difference ends the round, which is then shrunk to the few commands that
+//! still differ and printed with the arguments that reproduce it.
 //!
 //! ```text
 //! differential --redis ADDRESS [--node ADDRESS] [--seed N] [--round N] [--commands N] [--differences N] [--only NAME]
 //!
-//!   --redis        a Redis 7.0 or 8.2 or a Valkey 9.1, which is emptied
-//!   --node         a Quorate node, which is emptied too; without: a bare state within this program
-//!   --seed         of all choices                                    default 1
-//!   --round        the only round to run
-//!   --commands     when to stop                                      default 50000
-//!   --differences  how many to report before the run is given up     default 5
-//!   --only         draw only commands whose names begin so
+//!   --redis        a Redis 7.0 or 8.2 or a Valkey 9.1; it is flushed
+//!   --node         a Quorate node, also flushed; by default, a bare state in this process
+//!   --seed         the random seed                                   default 1
+//!   --round        run only this round
+//!   --commands     stop after this many commands                     default 50000
+//!   --differences  stop after this many differences                  default 5
+//!   --only         generate only commands with this name prefix
 //! ```
 
 mod compare;
@@ -36,13 +36,13 @@ use crate::sides::{Answer, Bare, Remote, Side};
 
 /// Steps of a round.
 const ROUND_STEPS: usize = 600;
-/// Requests that go out together.
+/// Requests per pipeline.
 const PIPELINE_REQUESTS: usize = 200;
 
 fn main() -> ExitCode {
     let options = Options::parse();
     let mut pair = Pair::connect(&options);
-    // What a command that panics says would go between the lines.
+    // Keep the message of a panicking command short, so that it does not clutter the report.
     std::panic::set_hook(Box::new(|panic| eprintln!("{panic}")));
     let started = Instant::now();
     let (mut requests, mut differences) = (0, 0);
@@ -121,10 +121,10 @@ impl Options {
                 "--commands" => options.commands = number() as usize,
                 "--differences" => options.differences = number() as usize,
                 "--only" => options.only = value,
-                _ => panic!("{name} is no option"),
+                _ => panic!("{name} is not an option"),
             }
         }
-        assert!(!options.redis.is_empty(), "--redis says where Redis is");
+        assert!(!options.redis.is_empty(), "--redis is required");
         options
     }
 }
@@ -137,11 +137,11 @@ struct Pair {
     ours: Box<dyn Side>,
 }
 
-/// What became of a round.
+/// The result of a round.
 struct Outcome {
     requests: usize,
     explained: BTreeMap<&'static str, usize>,
-    /// Answers of the commands that were no errors.
+    /// Number of successful replies, by command.
     successes: BTreeMap<String, usize>,
     difference: Option<Difference>,
 }
@@ -149,7 +149,7 @@ struct Outcome {
 struct Difference {
     /// The steps up to the one that differs.
     steps: Vec<Step>,
-    /// What the two said.
+    /// Both replies, rendered.
     text: String,
 }
 
@@ -218,7 +218,7 @@ impl Pair {
     fn different_events(&mut self) -> Option<(Vec<String>, Vec<String>)> {
         let (mut redis, mut ours) = (self.redis.events()?, self.ours.events()?);
         if self.reference == Reference::Valkey91 {
-            // Of a key that gets a time in the past, it says that it expired, and Redis that it was deleted.
+            // For an expiry in the past, Valkey emits `expired` where Redis emits `del`.
             redis.retain(|event| !event.contains(" del "));
             ours.retain(|event| !event.contains(" del "));
         }
@@ -234,9 +234,9 @@ impl Pair {
         chunk.iter().zip(answers).map(|((i, request), (redis, ours))| (*i, *request, redis, ours)).collect()
     }
 
-    /// As few of the steps as still differ, if they do so again: drops halves, quarters and so on, as long as it helps.
+    /// Shrinks `steps` by dropping halves, quarters and so on. Returns `None` if the difference does not reproduce.
     fn shrink(&mut self, round: u64, mut steps: Vec<Step>) -> Option<Vec<Step>> {
-        // Of long steps, where values are made or the state is looked at, each request stands for itself.
+        // Split the long steps, which create values or inspect the state, into single requests.
         let apart = |step: Step| match step.len() {
             0..=4 => vec![step],
             _ => step.into_iter().map(|request| vec![request]).collect(),
@@ -262,7 +262,7 @@ impl Pair {
         }
     }
 
-    /// Prints what is left of the steps when they are shortened, and the answers that differ.
+    /// Shrinks the steps, and prints them with the replies that differ.
     fn report(&mut self, round: u64, steps: Vec<Step>) {
         let Some(steps) = self.shrink(round, steps) else {
             println!("(it did not come again)");
@@ -304,7 +304,7 @@ fn describe(request: &Request, redis: &Answer, ours: &Answer) -> String {
     format!("{}\n  redis   {redis_text}\n  quorate {our_text}", line(request))
 }
 
-/// The events from the first that differs on.
+/// Renders the events, starting at the first that differs.
 fn describe_events(redis: &[String], ours: &[String]) -> String {
     let same = redis.iter().zip(ours).take_while(|(redis, ours)| redis == ours).count();
     let some = |events: &[String]| events.iter().skip(same).take(3).cloned().collect::<Vec<_>>().join(", ");
@@ -315,7 +315,7 @@ fn protocol(round: u64) -> Protocol {
     if round.is_multiple_of(2) { Protocol::Resp3 } else { Protocol::Resp2 }
 }
 
-/// The settings of a round: those of Redis, or such that small values are large already.
+/// Returns a round's settings: Redis' defaults, or limits so low that small values use the large encodings.
 fn settings(reference: Reference, round: u64) -> Vec<&'static str> {
     let pairs: [[&str; 3]; 11] = [
         ["notify-keyspace-events", "KEA", "KEA"],
@@ -332,7 +332,7 @@ fn settings(reference: Reference, round: u64) -> Vec<&'static str> {
     ];
     let which = if round % 4 < 2 { 1 } else { 2 };
     let value = |pair: &[&'static str; 3]| match (reference, pair[0]) {
-        // Since 7.2 a small set of words is a listpack; without those, sets are as in 7.0.
+        // Since 7.2 a small set of strings is a listpack. Disable that to match 7.0.
         (Reference::Redis70, "set-max-listpack-entries") => "0",
         _ => pair[which],
     };

@@ -1,7 +1,6 @@
-//! The two that are compared: Redis or Valkey behind its port, and Quorate, as a bare state or behind a node's port.
+//! The two sides of the comparison: Redis or Valkey over TCP, and Quorate as a bare state or over TCP.
 //!
-//! Leaves to others: what the answers mean (`compare`), and what the real server knows (`reference`).
-//! Invariant: the answers are kept as they were sent, because decoded ones do not tell the nulls of RESP2 apart.
+//! Replies are kept as raw bytes, because decoded values do not distinguish the two nulls of RESP2.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -13,7 +12,7 @@ use quorate_conformance::golden::{Local, Target as _, quote};
 use quorate_conformance::random::{Reference, Request};
 use quorate_resp::{Protocol, Value, encode_request};
 
-/// A reply as sent, and what it says.
+/// A reply, raw and decoded.
 pub(crate) struct Answer {
     pub(crate) raw: Vec<u8>,
     pub(crate) value: Value,
@@ -29,18 +28,18 @@ impl Answer {
 
 /// A server.
 pub(crate) trait Side {
-    /// Empties it, and sets the protocol and settings of a round.
+    /// Flushes the server, and applies the protocol and settings of a round.
     fn reset(&mut self, protocol: Protocol, settings: &[&str]);
-    /// Sets the time, if it has no clock of its own.
+    /// Sets the time, if the server has no clock of its own.
     fn set_time(&mut self, millis: i64);
     /// Runs the requests in order.
     fn run(&mut self, requests: &[&Request]) -> Vec<Answer>;
-    /// The keyspace events since the last call, as lines; without those of expiry, which come when the server gets to it.
-    /// None if the server has no subscriptions.
+    /// Returns the keyspace events since the last call, or `None` if the server cannot subscribe. Expiry events are
+    /// omitted, because their timing varies.
     fn events(&mut self) -> Option<Vec<String>>;
 }
 
-/// A state by itself.
+/// A bare state, without a node.
 #[derive(Default)]
 pub(crate) struct Bare {
     local: Local,
@@ -71,7 +70,7 @@ impl Side for Bare {
                 Answer::new(b"+OK\r\n")
             }
             request => {
-                // Whatever a command does, the run goes on: a panic is one more answer that Redis does not give.
+                // Report a panic as a reply that Redis never gives, so that the run continues.
                 let answer = catch_unwind(AssertUnwindSafe(|| self.local.execute(request)));
                 let (reply, events) = answer.unwrap_or_else(|_| (b"-PANIC\r\n".to_vec(), Vec::new()));
                 self.events.extend(
@@ -89,23 +88,22 @@ impl Side for Bare {
     }
 }
 
-/// The event of a key whose time has come.
+/// Matches the event of an expired key.
 const EXPIRED: &str = " expired ";
 
 fn event_line(db: &str, name: &str, key: &[u8]) -> String {
     format!("event {db} {name} {}", quote(key))
 }
 
-/// A server behind a port: a connection for requests, and one on which its keyspace events arrive.
+/// A server over TCP, with one connection for requests and one for keyspace events.
 pub(crate) struct Remote {
     requests: Connection,
     events: Option<Connection>,
-    /// Which server it is; none is Quorate.
+    /// `None` means Quorate.
     reference: Option<Reference>,
 }
 
 impl Remote {
-    /// Connects.
     pub(crate) fn connect(address: &str, reference: Option<Reference>) -> Remote {
         let mut events = Connection::open(address);
         events.call(&["HELLO", "3"]);
@@ -114,7 +112,7 @@ impl Remote {
         Remote { requests: Connection::open(address), events, reference }
     }
 
-    /// Milliseconds of its clock.
+    /// Returns the server's time in milliseconds.
     pub(crate) fn time(&mut self) -> i64 {
         let answer = self.requests.call(&["TIME"]);
         let Value::Array(parts) = answer.value else { panic!("seconds and microseconds") };
@@ -126,7 +124,7 @@ impl Remote {
 
 impl Side for Remote {
     fn reset(&mut self, protocol: Protocol, settings: &[&str]) {
-        // Redis 7.0 has one encoding for what 7.2 keeps in two.
+        // Redis 7.0 has no listpack encoding for sets.
         let has_both = self.reference != Some(Reference::Redis70);
         let settings = settings.chunks(2).filter(|pair| has_both || !pair[0].starts_with("set-max-listpack"));
         let settings: Vec<&str> = settings.flatten().copied().collect();
@@ -213,7 +211,7 @@ impl Connection {
     }
 }
 
-/// How long the reply at the front is; none while it is not whole.
+/// Returns the length of the first reply, or `None` while it is incomplete.
 fn reply_len(bytes: &[u8]) -> Option<usize> {
     let line = memchr::memchr(b'\n', bytes)?;
     let mut len = line + 1;

@@ -1,8 +1,7 @@
-//! Requests by chance, from the descriptions of the arguments in the command table.
+//! Generates random requests from the argument descriptions in the command table.
 //!
-//! For: walking a row's arguments (options left out or given, repeated, in another order) and damaging a few of the
-//! requests afterwards. Leaves to others: what stands for a single argument (`values`).
-//! Invariant: no request is made whose effect needs seconds, gigabytes or waiting; see [`harmless`].
+//! Options are omitted, repeated and reordered, and a few requests are corrupted afterwards. `values` supplies the
+//! single arguments. No request takes seconds, needs gigabytes or blocks: see [`is_harmless`].
 
 use quorate_commands::{Argument, ArgumentKind, BeginSearch, Command, Flag, Group, KeySpec, Route, commands};
 
@@ -11,13 +10,13 @@ use super::reference::{Known, Reference};
 use super::setup;
 use super::values::{self, Leaf, WORDS};
 
-/// Arguments, with the name.
+/// A command name and its arguments.
 pub type Request = Vec<Vec<u8>>;
 
-/// Requests that belong together: where the first leaves the two apart, the others bring them together.
+/// A request, with any others that are needed to keep the two servers' states equal.
 pub type Step = Vec<Request>;
 
-/// The groups whose commands work on data.
+/// The command groups that operate on data.
 const GROUPS: [Group; 10] = [
     Group::Generic,
     Group::String,
@@ -31,30 +30,30 @@ const GROUPS: [Group; 10] = [
     Group::Geo,
 ];
 
-/// Commands of those groups that are not drawn, and why.
+/// Commands of those groups that are never generated, with the reason.
 const EXCLUDED: &[(&str, &str)] = &[
     ("help", "prose; 7.2 says more than 7.0"),
     ("pfselftest", "no data, and seconds of work in Redis"),
     ("migrate", "needs a second server"),
-    ("wait", "about replicas, which the two have not alike"),
-    ("waitaof", "about replicas, which the two have not alike"),
+    ("wait", "depends on replicas, which differ"),
+    ("waitaof", "depends on replicas, which differ"),
 ];
 
-/// Makes steps.
+/// Generates steps.
 pub struct Generator<'a> {
     commands: Vec<&'static Command>,
-    /// What the real server has: nothing else is drawn.
+    /// The commands and options of the reference server. No others are generated.
     known: &'a Known,
     chance: Chance,
-    /// The last count of keys, or keys, that the request under way has.
+    /// The number of keys in the latest key list of the current request.
     keys_len: usize,
-    /// Where a count of keys is to be written.
+    /// The position of a count argument that is still to be filled in.
     numkeys_at: Option<usize>,
 }
 
 impl<'a> Generator<'a> {
-    /// For the commands whose full name begins with `only`. Every other one is about a single group, so that its
-    /// commands meet each other's values.
+    /// Creates a generator of the commands whose full name begins with `only`. Half of the generators keep to one
+    /// group, so that their commands operate on each other's values.
     pub fn new(mut chance: Chance, known: &'a Known, only: &str) -> Generator<'a> {
         let mut all: Vec<&'static Command> = Vec::new();
         for command in commands() {
@@ -70,7 +69,7 @@ impl<'a> Generator<'a> {
         assert!(!commands.is_empty(), "no command is called {only}");
         let group = *chance.pick(&GROUPS);
         if chance.percent(50) && commands.iter().any(|command| command.group == group) {
-            // Commands on any key go on, but fewer.
+            // Keep some of the generic commands.
             let stays = |command: &Command, chance: &mut Chance| match command.group {
                 same if same == group => true,
                 Group::Generic => chance.percent(30),
@@ -81,12 +80,12 @@ impl<'a> Generator<'a> {
         Generator { commands, known, chance, keys_len: 0, numkeys_at: None }
     }
 
-    /// The commands that are drawn.
+    /// Returns the names of the commands that are generated.
     pub fn names(&self) -> impl Iterator<Item = String> {
         self.commands.iter().map(|command| command.full_name())
     }
 
-    /// The next step.
+    /// Generates the next step.
     pub fn step(&mut self) -> Step {
         if self.chance.below(400) == 0 {
             let request =
@@ -127,7 +126,7 @@ impl<'a> Generator<'a> {
     }
 
     fn arguments(&mut self, command: &Command, arguments: &[Argument], out: &mut Request) {
-        // Options may come in any order: now and then those at the end do.
+        // Trailing options may come in any order, so shuffle them sometimes.
         let fixed = arguments.iter().rposition(|argument| !argument.optional).map_or(0, |last| last + 1);
         let (fixed, options) = arguments.split_at(fixed);
         for argument in fixed {
@@ -214,7 +213,7 @@ impl<'a> Generator<'a> {
         }
     }
 
-    /// Makes a request that may be wrong.
+    /// Mutates a request, which may make it invalid.
     fn corrupt(&mut self, request: &mut Request) {
         let chance = &mut self.chance;
         let at = 1 + chance.below(request.len());
@@ -234,12 +233,12 @@ impl<'a> Generator<'a> {
     }
 }
 
-/// True for XREAD and XREADGROUP, which take as many ids as keys.
+/// Returns true for `XREAD` and `XREADGROUP`, which take as many ids as keys.
 fn is_after_keyword(command: &Command) -> bool {
     matches!(command.keys, [KeySpec { begin: BeginSearch::Keyword(..), .. }])
 }
 
-/// Adds requests around one that would leave the two apart.
+/// Adds requests around one that would make the two servers' states diverge.
 fn prevent_divergence(command: &Command, step: &mut Step) {
     let request = step[0].clone();
     let arg = |i: usize| request.get(i).cloned().unwrap_or_default();
@@ -247,12 +246,12 @@ fn prevent_divergence(command: &Command, step: &mut Step) {
     let mut create = |key: &[u8], group: &[u8], consumer: &[u8]| {
         step.insert(0, words(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]));
     };
-    // SORT of 7.0 takes the error that an earlier command met for its own; this one reads numbers and meets none.
+    // `SORT` in 7.0 sees a stale `errno` from an earlier command. This one parses numbers, which resets it.
     let reset_errno = || words(&[b"GEORADIUS_RO", b"missing", b"0", b"0", b"1", b"m"]);
     let zero_scores = |key: &[u8]| words(&[b"ZUNIONSTORE", key, b"1", key, b"WEIGHTS", b"0"]);
     let by_name = request.iter().any(|arg| arg.eq_ignore_ascii_case(b"bylex"));
     match command.name {
-        // Since 7.2 a consumer is there once it asks; in 7.0 once it gets something.
+        // Since 7.2 any attempt creates the consumer; in 7.0 only a successful one does.
         "xclaim" | "xautoclaim" => create(&arg(1), &arg(2), &arg(3)),
         "xreadgroup" => {
             let streams = request.iter().position(|arg| arg.eq_ignore_ascii_case(b"streams"));
@@ -260,14 +259,14 @@ fn prevent_divergence(command: &Command, step: &mut Step) {
                 create(key, &arg(2), &arg(3));
             }
         }
-        // Redis keeps the count in the value, although it only reads. Here a read writes nothing.
+        // Redis caches the cardinality in the value. In Quorate a read never writes.
         "pfcount" if request.len() == 2 => {
             step.insert(0, words(&[b"COPY", &arg(1), b"copy", b"REPLACE"]));
             step.push(words(&[b"RENAME", b"copy", &arg(1)]));
         }
-        // Which members are gone is up to chance. Redis 7.0 changes the encoding of a sorted set that it sorts.
+        // Redis 7.0 changes the encoding of a sorted set that it sorts.
         "sort" => {
-            // The order of what is stored may be open as well.
+            // The order of the stored list may be unspecified too.
             let stored =
                 request.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"store")).map(|pair| &pair[1]);
             step.extend(stored.map(|key| words(&[b"DEL", key])));
@@ -278,21 +277,21 @@ fn prevent_divergence(command: &Command, step: &mut Step) {
             step.push(words(&[b"DEL", &arg(1)]));
             step.insert(0, reset_errno());
         }
-        // Between members of different scores, an order by name means nothing: what is found is up to chance.
+        // A lexicographic range is undefined unless all scores are equal.
         name if name.ends_with("bylex") || name == "zlexcount" => step.insert(0, zero_scores(&arg(1))),
         "zrange" if by_name => step.insert(0, zero_scores(&arg(1))),
         "zrangestore" if by_name => step.insert(0, zero_scores(&arg(2))),
-        // The last digit of a distance is the C library's.
+        // The last digit of a distance depends on the C library.
         "georadius" | "georadiusbymember" | "geosearchstore" => {
             let stores = |word: &Vec<u8>| word.eq_ignore_ascii_case(b"storedist");
             if request.iter().any(stores) {
                 step.extend(request[1..].iter().map(|key| words(&[b"DEL", key])));
             }
         }
-        // In Redis the string is raw after it, also where it fails; here what fails changes nothing.
+        // Redis makes the string raw even when the command fails. In Quorate a failure changes nothing.
         "pfdebug" => step.insert(0, words(&[b"PFADD", &arg(2)])),
         "spop" => step.push(words(&[b"DEL", &arg(1)])),
-        // The id is the time.
+        // The id depends on the clock.
         "xadd" if request.iter().any(|arg| arg == b"*") => step.push(words(&[b"DEL", &arg(1)])),
         _ => {}
     }
@@ -300,32 +299,32 @@ fn prevent_divergence(command: &Command, step: &mut Step) {
 
 fn is_generated(command: &Command) -> bool {
     let runs = matches!(command.route, Route::Read(_) | Route::Write(_));
-    // Who waits cannot be compared in a pipeline; but these are only asked not to.
+    // Blocking commands cannot be compared in a pipeline. `XREAD` and `XREADGROUP` are generated without `BLOCK`.
     let waits = command.flags.has(Flag::Blocking) && !command.name.starts_with("xread");
     let left_out = EXCLUDED.iter().any(|(name, _reason)| *name == command.name);
     runs && !waits && !left_out && GROUPS.contains(&command.group)
 }
 
-/// Whether a server stores something else than Quorate, or nothing.
+/// Returns whether the reference server stores a different value than Quorate, or none.
 fn is_stored_differently(reference: Reference, request: &Request) -> bool {
     if reference == Reference::Redis70 {
-        // It forgets what an empty stream has deleted.
+        // Redis 7.0 forgets the largest deleted id of an empty stream.
         return request[0].eq_ignore_ascii_case(b"xsetid");
     }
-    // Newer servers refuse such numbers.
+    // Newer servers reject such numbers.
     if request.iter().any(|arg| is_odd_number(arg)) {
         return true;
     }
     let is = |i: usize, word: &str| request[i].eq_ignore_ascii_case(word.as_bytes());
     let has = |word: &str| (1..request.len()).any(|i| is(i, word));
-    // Valkey takes no empty text for a zero, and counts a negative offset from the end.
+    // Valkey does not parse an empty string as zero, and counts a negative offset from the end.
     let sorts = is(0, "sort") && has("store") && !has("alpha");
     let limit = (1..request.len()).find(|i| is(*i, "limit")).and_then(|i| request.get(i + 1));
     let skips = is(0, "zrangestore") && limit.is_some_and(|offset| offset.starts_with(b"-"));
     reference == Reference::Valkey91 && (sorts || skips)
 }
 
-/// False for what would take too long, too much memory, or end at a moment that the two do not share.
+/// Returns false if a request would take too long, use too much memory, or depend on the two servers' timing.
 fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
     let name = request[0].to_ascii_lowercase();
     let numbers = || request[1..].iter().filter_map(|arg| std::str::from_utf8(arg).ok());
@@ -333,22 +332,22 @@ fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
         return false;
     }
     let has = |word: &str| request.iter().any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
-    // Time passes between the two.
+    // The servers run a request at slightly different times, so avoid short TTLs.
     let is_far = |time: i64| !(1..=60_000).contains(&time);
     let integers = || numbers().filter_map(|text| text.trim_start_matches('#').parse::<i64>().ok());
     match name.as_slice() {
-        // So many draws are made.
+        // A negative count returns that many elements.
         b"srandmember" | b"hrandfield" | b"zrandmember" => {
             integers().all(|count| count >= -1000 || count == i64::MIN)
         }
-        // So far out of range, Redis takes the wrong end for the nearest.
+        // This far out of range, Redis saturates to the wrong limit.
         b"bitfield" if has("sat") && integers().any(|value| value.unsigned_abs() > 1 << 62) => false,
-        // The string grows up to there; a bit's position can also be a multiple of up to 64.
+        // The string grows up to the offset. A `#` offset is multiplied by up to 64.
         b"setrange" | b"setbit" | b"bitfield" => {
             integers().all(|offset| !(5000..=4_294_967_296).contains(&offset))
                 && numbers().all(|text| !text.starts_with('#') || text.len() < 4 || text.len() > 11)
         }
-        // Redis 8.2 takes nothing away then.
+        // Redis 8.2 trims nothing with these options.
         b"xadd" | b"xtrim" if request.iter().any(|arg| arg == b"~") => {
             !["delref", "acked"].iter().any(|word| has(word))
         }
@@ -356,13 +355,13 @@ fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
             let times = request.windows(2).filter(|pair| pair[0].to_ascii_lowercase().ends_with(b"x"));
             times.filter_map(|pair| std::str::from_utf8(&pair[1]).ok()?.parse::<i64>().ok()).all(is_far)
         }
-        // They would wait.
+        // These would block.
         b"xread" | b"xreadgroup" => !has("block"),
-        // Newer servers cut it down to an index that there may be.
+        // Newer servers truncate the index, possibly to a valid one.
         b"lset" => integers().all(|index| i32::try_from(index).is_ok()),
-        // Since 7.2 it is refused.
+        // Rejected since 7.2.
         b"lrem" => integers().all(|count| count != i64::MIN),
-        // The sum with the time overflows in Redis.
+        // Adding the current time overflows in Redis.
         b"restore" if integers().any(|time| time > i64::MAX / 2) => false,
         b"expire" | b"setex" | b"pexpire" | b"psetex" | b"set" | b"getex" | b"restore" => {
             let first = if name == b"set" { 3 } else { 2 };
@@ -373,7 +372,8 @@ fn is_harmless(reference: Option<Reference>, request: &Request) -> bool {
     }
 }
 
-/// A number, or a limit of numbers, as only C's `strtod` reads it: with a space before it, or hexadecimal.
+/// Returns whether `arg` is a number or range bound that only C's `strtod` accepts: hexadecimal, or with a leading
+/// space.
 fn is_odd_number(arg: &[u8]) -> bool {
     let number = arg.strip_prefix(b"(").unwrap_or(arg);
     let digits = number.trim_ascii_start();

@@ -1,4 +1,4 @@
-//! Random commands, valid and invalid, drawn from the command table by a seed.
+//! Seeded generation of valid and invalid commands from the command table.
 
 mod chance;
 mod generate;

@@ -1,7 +1,6 @@
-//! The real server that Quorate is compared with: which it is, and which commands and options it has.
+//! The reference server that Quorate is compared with: its version, and its commands and options.
 //!
-//! For: drawing only what it knows, and explaining only what holds for it. Leaves to others: asking it (`asking`), and
-//! its answers (`sides`).
+//! The generator uses only those commands and options, and the accepted differences depend on the version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +9,16 @@ use quorate_commands::{Argument, ArgumentKind, Command, Group};
 /// The servers whose differences are known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reference {
-    /// Debian's.
+    /// Redis 7.0, as in Debian.
     Redis70,
-    /// The newest of Redis.
+    /// Redis 8.2.
     Redis82,
-    /// The newest of Valkey.
+    /// Valkey 9.1.
     Valkey91,
 }
 
 impl Reference {
-    /// As people call it.
+    /// Returns the product name and version.
     pub fn name(self) -> &'static str {
         match self {
             Reference::Redis70 => "Redis 7.0",
@@ -29,21 +28,21 @@ impl Reference {
     }
 }
 
-/// The words that introduce options, by the full names of the commands.
+/// Option tokens, by full command name.
 pub type Tokens = BTreeMap<String, BTreeSet<String>>;
 
-/// What is drawn: what this server has as well, or whatever Quorate has.
+/// The commands and options to generate: those of a reference server, or all of Quorate's if `None`.
 #[derive(Default)]
 pub struct Known(pub Option<(Reference, Tokens)>);
 
 impl Known {
-    /// Which server it is, if there is one.
+    /// Returns the reference server, if any.
     pub fn reference(&self) -> Option<Reference> {
         self.0.as_ref().map(|(reference, _)| *reference)
     }
 
-    /// Whether the server has the command. When fields of hashes expire is left to golden scripts, which ask a real server
-    /// too: here time passes between the two.
+    /// Returns whether the server has the command. Hash field expiry depends on timing, so it is left to the golden
+    /// scripts, which also run against real servers.
     pub(crate) fn has_command(&self, command: &Command) -> bool {
         let is_about_fields = command.group == Group::Hash && command.level > 0;
         self.0
@@ -51,7 +50,8 @@ impl Known {
             .is_none_or(|(_, tokens)| !is_about_fields && tokens.contains_key(&command.full_name()))
     }
 
-    /// Whether its command has the option; what no word introduces, it has, and of a choice it has one at least.
+    /// Returns whether the server has the option. Arguments without a token always count, and a choice counts if one of
+    /// its alternatives does.
     pub(crate) fn has_option(&self, command: &Command, argument: &Argument) -> bool {
         match (&self.0, argument.token, argument.kind) {
             (Some((_, tokens)), Some(token), _) => {

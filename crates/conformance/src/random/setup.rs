@@ -1,10 +1,10 @@
-//! Values to begin with, a step for each family of keys: by chance alone, few streams would get a group with entries.
+//! Initial values for each key family. Random commands alone would rarely create, say, a stream group with entries.
 
 use quorate_commands::Group;
 
 use super::generate::{Request, Step};
 
-/// Requests, a line each, that make the values of a group's keys.
+/// The requests, one per line, that create each group's values.
 const VALUES: &[(Group, &str)] = &[
     (Group::String, "SET t1 ohmytext\nSET t2 10\nSET t3 mynewtext\nSET w_1 3\nSET w_2 foo\nSET w_a -1.5"),
     (Group::List, "DEL l1 l2\nRPUSH l1 a b c a 1 2 3\nRPUSH l2 3 1 2 10 -5"),
@@ -33,7 +33,7 @@ const VALUES: &[(Group, &str)] = &[
     ),
 ];
 
-/// The step that makes a group's values; all of them for no group.
+/// Returns the step that creates a group's values, or those of all groups for `None`.
 pub fn values(group: Option<Group>) -> Step {
     let lines = VALUES
         .iter()

@@ -1,10 +1,10 @@
-//! What stands for a single argument: few keys and words, so that commands meet, and odd numbers.
+//! Values for single arguments: few keys and words, so that commands interact, and edge-case numbers.
 
 use quorate_commands::{ArgumentKind, Command, Group};
 
 use super::chance::Chance;
 
-/// An argument that is no word and no list of others.
+/// An argument that is neither a token nor a list of arguments.
 #[derive(Clone, Copy)]
 pub(crate) struct Leaf {
     pub(crate) command: &'static str,
@@ -13,7 +13,7 @@ pub(crate) struct Leaf {
     pub(crate) kind: ArgumentKind,
 }
 
-/// Keys, by the type that they mostly hold.
+/// Keys, grouped by the type that they usually hold.
 pub const FAMILIES: &[&[&[u8]]] = &[
     &[b"t1", b"t2", b"t3", b"w_a", b"w_1", b"w_2"],
     &[b"l1", b"l2", b"l3"],
@@ -167,7 +167,7 @@ const IDS: &[&[u8]] = &[
     b"1-+2",
 ];
 
-/// What DUMP of Redis 7.0 said of values of all types; and what no DUMP says.
+/// `DUMP` payloads from Redis 7.0 for all types, then invalid ones.
 const PAYLOADS: &[&[u8]] = &[
     b"\x00\x05hello\x0a\x00cr\xdfve4 \x0a",
     b"\x00\xc0\x05\x0a\x00c/_f\x83/\xb3Q",
@@ -188,7 +188,7 @@ const PATTERNS: &[&[u8]] = &[
     b"[", b"\\*", b"[^a]*", b"*1", b"a*", b"f?", b"k*",
 ];
 
-/// The family that a command mostly works on.
+/// Picks a key family, usually the one of the command's type.
 pub(crate) fn family(command: &Command, chance: &mut Chance) -> usize {
     if chance.percent(8) {
         return chance.below(FAMILIES.len());
@@ -197,7 +197,7 @@ pub(crate) fn family(command: &Command, chance: &mut Chance) -> usize {
         Group::String => 0,
         Group::List => 1,
         Group::Set => 2,
-        // Plain sets take part in the algebra of sorted sets.
+        // Sorted set unions and intersections also accept plain sets.
         Group::SortedSet if chance.percent(90) => 3,
         Group::SortedSet => 2,
         Group::Hash => 4,
@@ -210,12 +210,11 @@ pub(crate) fn family(command: &Command, chance: &mut Chance) -> usize {
     }
 }
 
-/// A key.
 pub(crate) fn key(family: usize, chance: &mut Chance) -> Vec<u8> {
     chance.pick(FAMILIES[family]).to_vec()
 }
 
-/// An integer, small as a rule.
+/// Picks an integer, usually a small one.
 pub(crate) fn integer(chance: &mut Chance) -> Vec<u8> {
     match chance.below(20) {
         0..=2 => chance.pick(INTEGERS).to_vec(),
@@ -225,7 +224,7 @@ pub(crate) fn integer(chance: &mut Chance) -> Vec<u8> {
     }
 }
 
-/// A value for an argument.
+/// Picks a value for an argument.
 pub(crate) fn value(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
     match leaf.kind {
         ArgumentKind::Integer => integer_for(leaf, chance),
@@ -263,7 +262,7 @@ fn idle(chance: &mut Chance) -> Vec<u8> {
     chance.pick(&["0", "0", "0", "1000000", "1000000000", "-1", "abc", "1.5"]).as_bytes().to_vec()
 }
 
-/// Where bits and bytes are set: within a small string, or beyond the greatest.
+/// Picks an offset within a small string, or an invalid one.
 fn offset(command: &str, chance: &mut Chance) -> Vec<u8> {
     let beyond: &[&str] =
         &["-1", "4294967296", "9223372036854775807", "abc", "#-1", "#", "#1x", "18446744073709551616"];
@@ -275,7 +274,7 @@ fn offset(command: &str, chance: &mut Chance) -> Vec<u8> {
     }
 }
 
-/// Far from now: in the past, or in the year 2100.
+/// Picks a time far from now: in the past, or in the year 2100.
 fn unix_time(milliseconds: bool, chance: &mut Chance) -> Vec<u8> {
     let unit = if milliseconds { 1000 } else { 1 };
     match chance.below(10) {
@@ -339,7 +338,7 @@ fn double_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
 fn string_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
     let is_stream = leaf.group == Group::Stream;
     let pool: &[&[u8]] = match leaf.name {
-        // So that there are streams with entries: these fit behind most that are there.
+        // These ids are greater than most existing ones, so that streams get entries.
         "id" if leaf.command == "xadd" && chance.percent(60) => {
             &[b"5-*", b"20-*", b"40-*", b"59-*", b"60-*", b"60-*", b"7000000000000-*"]
         }
@@ -373,7 +372,7 @@ fn string_for(leaf: Leaf, chance: &mut Chance) -> Vec<u8> {
         "serialized-value" => PAYLOADS,
         "type" => &[b"string", b"list", b"set", b"zset", b"hash", b"stream", b"STRING", b"none", b""],
         "subcommand" => &[b"ENCODING", b"decode", b"TODENSE", b"GETREG", b"foo"],
-        // Integers alone stay an intset; few words meet each other.
+        // Integers keep a set an intset, and a small pool of words causes collisions.
         "member" | "element" | "field" if chance.percent(40) => {
             return chance.below(20).to_string().into_bytes();
         }

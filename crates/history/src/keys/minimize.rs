@@ -1,20 +1,20 @@
-//! The smallest set of operations that shows that there is no order.
+//! Minimizes a non-linearizable history to the operations that prove the violation.
 //!
-//! An operation is left out by taking it as one of unknown outcome: what then still has no order has none whatever that
-//! operation did. Merely deleting a write would make every read of its value look wrong.
+//! An operation is removed by treating its outcome as unknown. If the history is still not linearizable, that holds
+//! whatever the operation did. Simply deleting a write would make every read of its value look wrong.
 
 use super::search::{Entry, Outcome, Stuck, search};
 use crate::{KeyOp, Reply};
 
-/// For all tries together. What is not tried then counts as needed.
+/// The step budget of all attempts together. Operations that were not tried by then are kept.
 const STEPS_MAX: u64 = 1_000_000;
-/// For one of them: most take far less, and those that do not would leave nothing to the others.
+/// The step budget of one attempt. Most need far less, and the rest would starve the other attempts.
 const STEPS_EACH_MAX: u64 = 50_000;
 
-/// The places in the history of the operations that are needed, and of the writes whose values they saw.
+/// Returns the history indexes of the necessary operations, and of the writes whose values they read.
 pub(super) fn minimize(entries: Vec<Entry<'_>>, stuck: &Stuck) -> Vec<usize> {
     let all = entries.clone();
-    // What came after the reply that nothing explains has no part in it.
+    // Anything after the unexplained reply is irrelevant.
     let mut kept: Vec<Entry<'_>> = entries
         .into_iter()
         .filter(|entry| entry.called <= stuck.completed)
@@ -22,7 +22,7 @@ pub(super) fn minimize(entries: Vec<Entry<'_>>, stuck: &Stuck) -> Vec<usize> {
         .filter(is_informative)
         .collect();
     let mut steps = STEPS_MAX;
-    // Reads first: of a write and a read of it the write says more.
+    // Remove reads first: a write is more informative than a read of its value.
     remove_unnecessary(&mut kept, &mut steps, |entry| entry.ask.is_read());
     remove_unnecessary(&mut kept, &mut steps, |_| true);
     kept.retain(|entry| entry.reply.is_some());
@@ -34,7 +34,7 @@ pub(super) fn minimize(entries: Vec<Entry<'_>>, stuck: &Stuck) -> Vec<usize> {
     kept.iter().chain(all.iter().filter(wrote)).map(|entry| entry.index).collect()
 }
 
-/// Leaves out what is not needed of some operations, many at a time first.
+/// Removes the unnecessary operations among those that `which` selects, in chunks of decreasing size.
 fn remove_unnecessary<'a>(kept: &mut Vec<Entry<'a>>, steps: &mut u64, which: impl Fn(&Entry<'a>) -> bool) {
     let is_left = |entry: &Entry<'a>| entry.reply.is_some() && which(entry);
     let mut size = kept.len().div_ceil(2);
@@ -59,10 +59,10 @@ fn remove_unnecessary<'a>(kept: &mut Vec<Entry<'a>>, steps: &mut u64, which: imp
             let mut left = STEPS_EACH_MAX.min(*steps);
             let before = left;
             let is_stuck = matches!(search(&without, &mut left), Outcome::Stuck(_));
-            // A try costs a look at each operation too.
+            // An attempt also costs one step per operation.
             *steps = steps.saturating_sub(before - left + without.len() as u64);
             if is_stuck {
-                // Reads are gone, so what follows has moved up.
+                // Removed reads have shifted the later entries.
                 from = to - (kept.len() - without.len());
                 *kept = without;
             } else {
@@ -73,7 +73,7 @@ fn remove_unnecessary<'a>(kept: &mut Vec<Entry<'a>>, steps: &mut u64, which: imp
     }
 }
 
-/// A read without a reply says nothing.
+/// A read without a reply constrains nothing.
 fn is_informative(entry: &Entry<'_>) -> bool {
     entry.reply.is_some() || !entry.ask.is_read()
 }

@@ -1,7 +1,8 @@
-//! Linearizability of keys that are independent of each other.
+//! Linearizability checker for independent keys.
 //!
-//! An operation on a key has to take effect at one moment between its call and its reply, so that one Redis that does
-//! them in that order gives these replies. Keys are judged one by one: a history is linearizable if each key's is.
+//! Each operation must take effect at one instant between its call and its reply, such that a single Redis running them
+//! in that order would give the observed replies. A history is linearizable if each key's history is, so keys are
+//! checked one by one.
 
 mod minimize;
 mod model;
@@ -14,7 +15,7 @@ use self::search::{Entry, Outcome, search};
 use crate::verdict::{AnomalyKind, Undecided, Verdict};
 use crate::{Action, KeyOp, Operation, Reply};
 
-/// How many steps a search may take for each operation, and at least.
+/// The search's step budget per operation, and its minimum in total.
 const STEPS_EACH_MAX: u64 = 2_000;
 const STEPS_MIN: u64 = 1_000_000;
 
@@ -37,7 +38,7 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
             Outcome::Undecided => {
                 verdict.undecided.push(Undecided { about: key.to_owned(), operations: entries.len() });
             }
-            // The smallest set costs as much again and again, and only the first ones are shown.
+            // Minimizing repeats the search many times, so do it only for the anomalies that are described.
             Outcome::Stuck(stuck) if verdict.describes(AnomalyKind::NotLinearizable) => {
                 let shown = minimize::minimize(entries, &stuck);
                 let text =
@@ -50,13 +51,13 @@ pub(crate) fn check(operations: &[Operation], verdict: &mut Verdict) {
 }
 
 impl KeyOp {
-    /// Whether it never changes anything.
+    /// Returns whether the operation is read-only.
     fn is_read(&self) -> bool {
         matches!(self, Self::Get | Self::Members | Self::Fields | Self::Ranking)
     }
 
-    /// Whether it changed nothing, whatever the key held, if this is the reply. A value that is set again does not count:
-    /// it matters when.
+    /// Returns whether this reply proves that the operation changed nothing, whatever the key held. Setting the same
+    /// value again does not count, because its position in the order matters.
     fn changed_nothing(&self, reply: Option<&Reply>) -> bool {
         match self {
             Self::Compare(..)
@@ -71,12 +72,12 @@ impl KeyOp {
     }
 }
 
-/// A reply that a reader was given, as one Redis would have given it with that value.
+/// Returns whether the observed reply, if any, equals the one that the model gives.
 fn reply_matches(reply: Option<&Reply>, expected: impl FnOnce() -> Reply) -> bool {
     reply.is_none_or(|reply| *reply == expected())
 }
 
-/// The value after an operation, if one Redis would have answered as was seen; `None` if not.
+/// Returns the value after an operation, or `None` if the model would not give the observed reply.
 fn step(value: &Value, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
     value.after(ask, reply)
 }

@@ -1,4 +1,4 @@
-//! One key of one Redis: what it holds, and what it answers.
+//! The sequential model of one Redis key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use super::reply_matches;
 use crate::{KeyOp, Reply};
 
-/// What a key holds.
+/// The value of a key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) enum Value {
     #[default]
@@ -18,8 +18,8 @@ pub(super) enum Value {
 }
 
 impl Value {
-    /// What it holds after an operation, if that gives the reply that was seen. An operation on a key of another type
-    /// is an error, which no history holds.
+    /// Returns the value after an operation, or `None` if it would not give the observed reply. An operation on the
+    /// wrong type never matches: histories contain none.
     pub(super) fn after(&self, ask: &KeyOp, reply: Option<&Reply>) -> Option<Value> {
         match ask {
             KeyOp::Get
@@ -172,7 +172,7 @@ fn texts<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a str> {
     texts.map(String::as_str).collect()
 }
 
-/// The texts of a reply whose groups of so many come in any order.
+/// Returns the strings of an unordered reply, sorted in chunks of `group`.
 fn sorted(reply: &Reply, group: usize) -> Vec<&str> {
     let texts: Vec<&str> = reply.parts().iter().map(|part| part.as_text().unwrap_or_default()).collect();
     let mut groups: Vec<&[&str]> = texts.chunks(group).collect();

@@ -1,13 +1,13 @@
-//! The search for an order: all values that a key may have, followed from reply to reply.
+//! The search for a linearization of one key's operations.
 //!
-//! Wing and Gong's search, in the order of replies as Lowe's just-in-time linearization has it: an operation is given its
-//! place only when its own reply has to be explained. What is remembered is a *case*: a value, and which of the open
-//! operations have led to it. The same case reached twice is followed once.
+//! This is Wing and Gong's algorithm with Lowe's just-in-time linearization: replies are processed in time order, and
+//! an operation is linearized only when a reply requires it. The search keeps a set of *cases*. Each is a value and the
+//! open operations that were linearized to reach it. A case that is reached twice is explored once.
 //!
-//! What keeps it short:
-//! - An operation that changes nothing, whenever it is done, gets its place as soon as it fits: later is never better.
-//! - Operations without an answer that ask the same are alike, so it is only counted how many took effect. A case that
-//!   needs more of them than another one is left out.
+//! Two optimisations keep the set small:
+//! - An operation that changed nothing is linearized as soon as its reply matches, since later is never better.
+//! - Identical operations of unknown outcome are interchangeable, so only the number that took effect is tracked. A
+//!   case that needs more of them than an otherwise equal case is dropped.
 
 use std::collections::HashMap;
 
@@ -15,13 +15,13 @@ use super::model::Value;
 use super::step;
 use crate::{KeyOp, Reply};
 
-/// Of one key so many clients may wait for an answer at a time.
+/// The maximum number of concurrent operations on one key.
 const OPEN_MAX: usize = 64;
 
 /// An operation on the key.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<'a> {
-    /// Its place in the history.
+    /// The operation's index in the history.
     pub(super) index: usize,
     pub(super) ask: &'a KeyOp,
     /// `None` if its outcome is unknown.
@@ -31,24 +31,24 @@ pub(super) struct Entry<'a> {
 }
 
 pub(super) enum Outcome {
-    /// There is an order.
+    /// A linearization exists.
     Linearizable,
-    /// There is none.
+    /// No linearization exists.
     Stuck(Stuck),
-    /// Nobody knows: it takes too long.
+    /// The search exceeded its limits.
     Undecided,
 }
 
-/// Where no order goes on.
+/// The point at which the search failed.
 pub(super) struct Stuck {
-    /// When the reply came that nothing explains.
+    /// The time of the reply that no linearization explains.
     pub(super) completed: u64,
-    /// What the key may have held before.
+    /// The values that the key may have had before it.
     values: Vec<String>,
 }
 
 impl Stuck {
-    /// In a few words.
+    /// Returns a short description.
     pub(super) fn text(&self) -> String {
         const SHOWN_MAX: usize = 4;
         let more = if self.values.len() > SHOWN_MAX { " …" } else { "" };
@@ -57,23 +57,23 @@ impl Stuck {
     }
 }
 
-/// Which open operations a value is the result of.
+/// A value, and the open operations that were linearized to reach it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Case {
     value: Value,
-    /// By slot: the answered ones.
+    /// Bit set of the slots of those operations.
     linearized: u64,
 }
 
-/// How many of each kind of unanswered operations took effect.
+/// For each kind of unanswered operation, how many took effect.
 type Used = Vec<u16>;
 
-/// Cases, each with the smallest numbers of unanswered operations that lead to it.
+/// Cases, each with the minimal counts of unanswered operations that reach it.
 #[derive(Default)]
 struct Cases(HashMap<Case, Vec<Used>>);
 
 impl Cases {
-    /// Whether it is new. Each comparison is a step; without any left it is taken as new.
+    /// Inserts a case, and returns whether it is new. Each comparison costs one of `steps`.
     fn insert(&mut self, case: &Case, used: &Used, steps: &mut u64) -> bool {
         let within = |a: &Used, b: &Used| {
             a.iter().enumerate().all(|(kind, count)| *count <= b.get(kind).copied().unwrap_or_default())
@@ -96,7 +96,7 @@ struct Search<'a> {
     entries: &'a [Entry<'a>],
     /// The entry in each slot.
     open: [Option<usize>; OPEN_MAX],
-    /// By slot: those that changed nothing.
+    /// Bit set of the slots whose operations changed nothing.
     no_ops: u64,
     /// The kinds of unanswered operations, and how many have been called.
     unanswered: Vec<(&'a KeyOp, u16)>,
@@ -104,7 +104,7 @@ struct Search<'a> {
     steps: &'a mut u64,
 }
 
-/// Looks for an order of the operations, sorted by their calls, in so many steps. Those that it takes are taken off.
+/// Searches for a linearization of `entries`, which are sorted by call time. Subtracts the steps taken from `steps`.
 pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
     let asks = merge_unobserved(entries);
     let entries: Vec<Entry<'_>> = entries
@@ -124,7 +124,8 @@ pub(super) fn search(entries: &[Entry<'_>], steps: &mut u64) -> Outcome {
     search.run()
 }
 
-/// What nobody has ever seen or compared may as well be the same value: it makes unanswered operations alike.
+/// Maps all unanswered `SET`s of values that were never read or compared to one operation, to make them
+/// interchangeable.
 fn merge_unobserved<'a>(entries: &[Entry<'a>]) -> Vec<Option<&'a KeyOp>> {
     let none = vec![None; entries.len()];
     let mut seen = std::collections::HashSet::new();
@@ -175,7 +176,7 @@ impl<'a> Search<'a> {
         Outcome::Linearizable
     }
 
-    /// An operation begins; `false` if there are too many at a time.
+    /// Opens an operation. Returns false if too many are open.
     fn call(&mut self, at: usize) -> bool {
         let entry = self.entries[at];
         if entry.reply.is_none() {
@@ -200,12 +201,12 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// All cases in which the operation of a slot has its place; `None` if that takes too long.
+    /// Returns all cases in which the operation in `slot` is linearized, or `None` if the step budget runs out.
     fn linearize(&mut self, slot: usize) -> Option<Cases> {
         let bit = 1 << slot;
         let mut next = Cases::default();
         let mut visited = Cases::default();
-        // First those that need few unanswered operations, so that others are left out.
+        // Search breadth-first, so that cases with few unanswered operations come first and prune the others.
         let mut queue = std::collections::VecDeque::new();
         for (case, useds) in &self.cases.0 {
             queue.extend(useds.iter().map(|used| (case.clone(), used.clone())));
@@ -251,7 +252,7 @@ impl<'a> Search<'a> {
         Some(next)
     }
 
-    /// Gives their places to all open operations that changed nothing and fit.
+    /// Linearizes all open operations that changed nothing and whose replies match.
     fn linearize_no_ops(&self, mut case: Case) -> Case {
         let mut left = self.no_ops & !case.linearized;
         while left != 0 {

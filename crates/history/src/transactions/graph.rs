@@ -1,18 +1,18 @@
-//! Which transaction came before which, and the circles in that.
+//! The dependency graph of transactions, and the search for cycles in it.
 //!
-//! Transactions that lead to each other are found with Tarjan's algorithm; a correct history has none, which costs one
-//! pass. Among them the shortest circle of the gravest kind is looked for.
+//! Tarjan's algorithm finds the strongly connected components. A correct history has none, so it costs one pass. In
+//! each component, the shortest cycle of the most severe kind is reported.
 
 use std::collections::{HashMap, VecDeque};
 
 use crate::{AnomalyKind, Operation};
 
-/// So many edges are followed in the search for short circles, in each group.
+/// The number of edges that the search for short cycles may follow, per component.
 const EDGES_MAX: usize = 2_000_000;
-/// The shortest of so many circles is shown.
+/// The shortest of this many cycles is reported.
 const CYCLES_MAX: usize = 100;
 
-/// Why one transaction came before another.
+/// Why one transaction must precede another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Edge {
     WriteWrite,
@@ -32,7 +32,7 @@ impl Edge {
     }
 }
 
-/// Transactions in a circle, each before the next.
+/// A cycle of transactions, each of which must precede the next.
 pub(super) struct Cycle {
     pub(super) kind: AnomalyKind,
     pub(super) members: Vec<usize>,
@@ -45,18 +45,16 @@ pub(super) struct Graph<'a> {
     next: Vec<Vec<(usize, Edge)>>,
 }
 
-/// What the order of real time adds to a circle.
+/// Which real-time edges a cycle may contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RealTimeEdges {
-    /// Nothing.
     None,
-    /// The way back: the last one was over when the first began.
+    /// Only the closing edge: the last transaction completed before the first was called.
     Closing,
-    /// Any part of it.
     All,
 }
 
-/// In which order circles are looked for: the edge that gives the kind, and those that lead back.
+/// The cycle kinds in search order: the edge that defines the kind, and the edges allowed on the path back.
 const KINDS: [(AnomalyKind, Edge, &[Edge], RealTimeEdges); 9] = {
     use Edge::{ReadWrite, RealTime, WriteRead, WriteWrite};
     [
@@ -83,7 +81,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// A circle of each group of transactions that lead to each other.
+    /// Returns one cycle of each strongly connected component.
     pub(super) fn cycles(&self) -> Vec<Cycle> {
         self.components().iter().map(|group| self.find_cycle(group, &mut EDGES_MAX.clone())).collect()
     }
@@ -117,11 +115,12 @@ impl<'a> Graph<'a> {
                 return found;
             }
         }
-        // Too many edges: that there is a circle is certain all the same.
+        // The edge budget ran out, but a component always contains a cycle.
         Cycle { kind: AnomalyKind::G2, members: group.iter().copied().take(2).collect(), edges: Vec::new() }
     }
 
-    /// The shortest way over some edges within a group: all on it, both ends included, and the edges.
+    /// Returns the shortest path within a component that uses only `allowed` edges: its nodes, ends included, and
+    /// edges.
     fn shortest_path(
         &self,
         from: usize,
@@ -134,7 +133,7 @@ impl<'a> Graph<'a> {
         let mut came: HashMap<usize, (usize, Edge)> = HashMap::new();
         let mut queue = VecDeque::from([from]);
         while let Some(at) = queue.pop_front() {
-            // Real time leads there at once, where its edges go from one to the next.
+            // Compare the times directly: the graph has only the transitive reduction of real-time order.
             let is_back = time == RealTimeEdges::Closing
                 && self.operations[at].completed() < self.operations[to].called;
             if is_back {
@@ -165,7 +164,7 @@ impl<'a> Graph<'a> {
         None
     }
 
-    /// The groups of two or more that lead to each other. Tarjan's algorithm without recursion.
+    /// Returns the strongly connected components with two or more members. Iterative version of Tarjan's algorithm.
     fn components(&self) -> Vec<Vec<usize>> {
         const NEW: usize = usize::MAX;
         let len = self.next.len();

@@ -1,17 +1,19 @@
-//! Transactions that append to lists and read them, judged in the style of Elle.
+//! Elle-style checker for transactions that append to lists and read them.
 //!
-//! A list tells the order of its appends, so reads give away which transaction came before which:
+//! A list reveals the order of its appends, so reads imply dependencies between transactions:
 //!
-//! | edge | from | to |
-//! |---|---|---|
-//! | ww | who appended an element | who appended the next one |
-//! | wr | who appended the last element that was read | who read it |
-//! | rw | who read a list | who appended the first element that is missing there |
-//! | rt | who was over | who began after that |
+//! ```text
+//! edge  from                                         to
+//! ww    the appender of an element                   the appender of the next element
+//! wr    the appender of the last element of a read   the reader
+//! rw    the reader of a list                         the appender of the first element that the read lacks
+//! rt    a completed transaction                      a transaction called after that
+//! ```
 //!
-//! A circle of these edges is an anomaly, for no order of the transactions has them all. [`graph`] finds it.
+//! A cycle of these edges is an anomaly, because no serial order satisfies them all. [`graph`] finds cycles.
 //!
-//! See Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", 2020, sections 4 to 6.
+//! See Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", 2020, sections 4 to
+//! 6.
 
 mod graph;
 
@@ -21,29 +23,29 @@ use self::graph::{Edge, Graph};
 use crate::verdict::{AnomalyKind, Verdict};
 use crate::{Action, Operation, Reply, Step};
 
-/// So many reads of a whole list are compared with each append that none of them saw.
+/// The number of reads of the complete list that get an edge to each append that no read saw.
 const LAST_READS: usize = 16;
 
-/// Who appended an element.
+/// The append of one element.
 #[derive(Debug, Clone, Copy)]
 struct Append {
     writer: usize,
-    /// Whether the same transaction appended another one to the same list after it.
+    /// Whether the same transaction later appended another element to the same list.
     is_intermediate: bool,
 }
 
-/// What a transaction read of a list.
+/// One transaction's read of a list.
 struct Read<'a> {
     reader: usize,
     elements: Vec<&'a str>,
-    /// How many of them were there before the transaction itself appended any.
+    /// The number of elements that precede the transaction's own appends.
     before: usize,
 }
 
 #[derive(Default)]
 struct List<'a> {
     appends: HashMap<&'a str, Append>,
-    /// In the order of the calls.
+    /// In call order.
     appended: Vec<&'a str>,
     reads: Vec<Read<'a>>,
 }
@@ -110,7 +112,8 @@ fn collect<'a>(
     }
 }
 
-/// Whether a read can be compared with others: it holds what was written, each once, and of each transaction all.
+/// Reports anomalies within one read. Returns whether it can be compared with others: its elements are unique, and come
+/// from appends that were not rejected.
 fn check_read(
     operations: &[Operation],
     key: &str,
@@ -145,7 +148,7 @@ fn check_read(
     true
 }
 
-/// The edges that the reads of a list tell.
+/// Adds the edges that the reads of a list imply.
 fn add_dependencies(
     operations: &[Operation],
     key: &str,
@@ -167,7 +170,7 @@ fn add_dependencies(
     for pair in longest.elements.windows(2) {
         graph.add(writer(pair[0]), writer(pair[1]), Edge::WriteWrite);
     }
-    // What was acknowledged and is in no read came after all reads.
+    // An acknowledged append that no read saw must follow all reads.
     let seen: HashSet<&str> = longest.elements.iter().copied().collect();
     let unseen: Vec<usize> = list
         .appended
@@ -189,19 +192,19 @@ fn add_dependencies(
             None => last_reads.push(read.reader),
         }
     }
-    // They are in the order of their calls, and the last ones contradict most.
+    // The reads are in call order, and the latest are the most likely to form a cycle.
     for reader in last_reads.iter().rev().take(LAST_READS) {
         unseen.iter().for_each(|next| graph.add(*reader, *next, Edge::ReadWrite));
     }
 }
 
-/// Edges from each transaction to those that began after it was over; what others lead to anyway is left out.
+/// Adds edges from each transaction to those called after it completed, omitting the edges that transitivity implies.
 fn add_real_time_edges(operations: &[Operation], order: &[usize], graph: &mut Graph<'_>) {
     let mut completions: Vec<usize> =
         order.iter().copied().filter(|at| operations[*at].reply().is_some()).collect();
     completions.sort_by_key(|at| operations[*at].completed());
     let mut completions = completions.into_iter().peekable();
-    // Those that were over, and that no later one that was over too had begun after.
+    // The frontier: completed transactions that precede no other completed transaction in real time.
     let mut frontier: Vec<usize> = Vec::new();
     for at in order {
         let called = operations[*at].called;

@@ -1,7 +1,7 @@
-//! A store that is right, clients that ask it many things at a time, and faults to put into it.
+//! Generates histories from concurrent clients of a simulated store, optionally with an injected bug.
 //!
-//! Each request takes effect at one moment between its call and its reply. Of some the reply is lost, and then they may
-//! take effect much later, or never. All chance follows from a seed.
+//! Each request takes effect at one instant between its call and its reply. Some replies are lost, and those requests
+//! may take effect much later, or never. A seed determines all random choices.
 
 pub(crate) mod store;
 
@@ -16,24 +16,24 @@ use self::store::{Bug, Store};
 
 const CLIENTS: u32 = 8;
 const NEWS: &str = "news";
-/// Names change after so many operations, as those of a real load do.
+/// Key names change after this many operations, as in the real workload.
 const GENERATION: u64 = 400;
 
 struct Run {
     rng: StdRng,
     store: Store,
     history: History,
-    /// When which operation takes effect, and whether its client hears of it.
+    /// Scheduled effects: the time, the operation, and whether its client gets the reply.
     effects: BinaryHeap<Reverse<(u64, usize, bool)>>,
-    /// By client: when it is free, and its connection.
+    /// For each client: when it is next idle, and its connection.
     clients: Vec<(u64, u32)>,
     connections: u32,
     names: u64,
-    /// Keys that live for a time.
+    /// Keys with a TTL.
     expiring: Vec<String>,
 }
 
-/// A history of so many operations on a store with a fault, or none.
+/// Returns a history of `count` operations on a store that has the given bug, if any.
 pub(crate) fn run(seed: u64, count: u64, fault: Option<Bug>) -> History {
     let mut run = Run {
         rng: StdRng::seed_from_u64(seed),
@@ -56,7 +56,7 @@ pub(crate) fn run(seed: u64, count: u64, fault: Option<Bug>) -> History {
     run.history
 }
 
-/// What the only one who listens has heard.
+/// Returns an operation of the only subscriber.
 fn subscriber(time: u64, action: Action, reply: Reply) -> Operation {
     let outcome = Outcome::Answered(time, reply);
     Operation { client: CLIENTS, connection: u32::MAX, server: 0, called: time, action, outcome }
@@ -74,7 +74,7 @@ impl Run {
         let at = self.history.operations.len();
         let outcome = match self.rng.random_range(0..200) {
             0 if may_fail => {
-                // The reply is lost, and the client connects again.
+                // The reply is lost, and the client reconnects.
                 let late = called + self.rng.random_range(0..20_000);
                 if self.rng.random_bool(0.6) {
                     self.effects.push(Reverse((late, at, false)));
@@ -99,7 +99,7 @@ impl Run {
         self.history.operations.push(Operation { client, connection, server: 0, called, action, outcome });
     }
 
-    /// Lets happen what is due.
+    /// Applies the effects that are scheduled before `until`.
     fn take_effect(&mut self, until: u64) {
         while let Some(Reverse((time, at, is_heard))) =
             self.effects.peek().copied().filter(|next| next.0.0 < until)
@@ -202,7 +202,7 @@ impl Run {
         Action::Key { key: format!("{kind}{generation}"), ask }
     }
 
-    /// What a real load does at its end: looks whether all that was acknowledged is there.
+    /// Reads everything back, as the real workload does at its end.
     fn final_reads(&mut self) {
         let mut last = Vec::new();
         for name in self.store.names("list") {
@@ -220,7 +220,7 @@ impl Run {
             last.push(Action::Deliver { stream, group: group(), waits: false });
         }
         for action in last {
-            // One after the other.
+            // Run the reads sequentially.
             let now = self.clients.iter().map(|client| client.0).max().expect("there are some");
             self.clients.iter_mut().for_each(|client| client.0 = now);
             self.perform(action, false);

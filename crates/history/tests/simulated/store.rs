@@ -1,10 +1,10 @@
-//! The store: every operation at one moment, and what goes wrong if it is told to.
+//! A simulated store that applies each operation atomically, optionally with an injected bug.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_history::{Action, KeyOp, Reply, Step};
 
-/// What goes wrong, now and then.
+/// An intermittent bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bug {
     StaleRead,
@@ -27,7 +27,7 @@ pub(crate) enum Bug {
     MessagesSwapped,
 }
 
-/// A fault shows in one of so many operations that it can hurt.
+/// A bug affects one in this many of the operations that it applies to.
 const ONE_IN: u64 = 12;
 
 #[derive(Default)]
@@ -46,10 +46,10 @@ pub(crate) struct Store {
     hashes: BTreeMap<String, BTreeMap<String, i64>>,
     lists: BTreeMap<String, Vec<String>>,
     queues: BTreeMap<String, VecDeque<String>>,
-    /// Keys and locks that end, with their value and end.
+    /// Keys and locks with a TTL: their value and expiry time.
     expiring: BTreeMap<String, (String, u64)>,
     streams: BTreeMap<String, Stream>,
-    /// What a subscriber got, and when.
+    /// The subscriber's messages: channel, payload and time.
     pub(crate) messages: Vec<(String, String, u64)>,
 }
 
@@ -83,7 +83,7 @@ impl Store {
         all.filter(|name| name.starts_with(kind)).cloned().collect()
     }
 
-    /// Whether the fault shows now.
+    /// Returns whether the bug triggers now.
     fn triggers(&mut self, fault: Bug) -> bool {
         if self.bug != Some(fault) {
             return false;
@@ -97,7 +97,7 @@ impl Store {
             Action::Key { key, ask } => self.key(key, ask, is_answered),
             Action::Transaction(steps) => self.transaction(steps),
             Action::Push { queue, elements } => {
-                // Nobody misses what nobody was told of.
+                // Losing an unacknowledged push would not be an anomaly.
                 if !is_answered || !self.triggers(Bug::LostElement) {
                     self.queues.entry(queue.clone()).or_default().extend(elements.iter().cloned());
                 }
@@ -152,7 +152,7 @@ impl Store {
     }
 
     fn pop(&mut self, queue: &str, is_answered: bool) -> Reply {
-        // Those who hear nothing may well have one taken from them.
+        // An unanswered pop could legitimately explain these bugs, so spare it.
         let [twice, overtaken] =
             [Bug::ElementTwice, Bug::ElementOvertaken].map(|fault| is_answered && self.triggers(fault));
         let queue = self.queues.entry(queue.to_owned()).or_default();
@@ -271,7 +271,7 @@ impl Store {
             }
             KeyOp::Join(member) => Reply::Integer(members.insert(member.clone()).into()),
             KeyOp::Leave(member) => Reply::Integer(members.remove(member).into()),
-            // In no order that means anything.
+            // Reversed, since the order is unspecified.
             KeyOp::Members => Reply::List(members.iter().rev().map(Reply::text).collect()),
             KeyOp::PutField(field, value) => {
                 let value = value.parse().expect("a number");

@@ -1,17 +1,17 @@
 //! The leaf of the trie: a few dozen pairs, sorted by (hash, key).
 //!
-//! Each pair lies beside its hash. A look-up guesses from the hash where the pair is and walks the
-//! few records between, which memory fetches ahead of it; an array of hashes apart from the pairs
-//! was a cache miss more. Hashes are kept whole: dividing and scanning never hash a key again.
+//! Each pair is stored next to its hash; a separate array of hashes would cost another cache miss. A lookup estimates
+//! the position from the hash and scans the few records from there, which the CPU prefetches. Full hashes are stored,
+//! so splits and scans never rehash a key.
 
 use std::cmp::Ordering;
 
 use crate::{Blob, size_class};
 
-/// Most pairs in a bucket, unless their hashes cannot be told apart.
+/// The most pairs in a bucket, unless their hashes collide.
 pub(super) const LEN_MAX: usize = 64;
-/// Neighbours with fewer pairs in all become one. Half of `LEN_MAX`, so that a bucket is not
-/// divided and merged in turn.
+/// Neighbours merge up to this total. It is half of `LEN_MAX`, so that a bucket does not alternate between split and
+/// merge.
 pub(super) const MERGED_LEN_MAX: usize = 32;
 
 #[derive(Clone)]
@@ -26,7 +26,7 @@ struct Record<V> {
     value: V,
 }
 
-// The price of every key, and of every member of a large set.
+// The memory cost of every key, and of every member of a large set.
 const _: () = assert!(size_of::<Record<crate::Entry>>() == 80);
 const _: () = assert!(size_of::<Record<()>>() == 32);
 
@@ -52,8 +52,8 @@ impl<V> Bucket<V> {
         self.records.partition_point(|record| record.hash < hash)
     }
 
-    /// Where the key is, or where it belongs. `consumed` is how many bits of the hash all pairs of
-    /// the bucket share: the rest of a hash tells about where among the others it is.
+    /// Returns the key's index or its insertion point. `consumed` is the number of leading hash bits that all pairs in
+    /// the bucket share; the remaining bits give an estimate of the position.
     pub(super) fn find(&self, consumed: u32, hash: u64, key: &[u8]) -> Result<usize, usize> {
         let records = &self.records[..];
         let rest = hash << consumed;
@@ -92,7 +92,7 @@ impl<V> Bucket<V> {
         record.value
     }
 
-    /// Takes away the pairs whose hash is at least this.
+    /// Splits off the pairs whose hash is at least `hash`.
     pub(super) fn split_off(&mut self, hash: u64) -> Bucket<V> {
         let upper = self.records.split_off(self.lower_bound(hash));
         self.records.shrink_to_fit();

@@ -1,43 +1,43 @@
-//! Where a walk over a map goes on: positions in hash order, as numbers that clients keep.
+//! `SCAN` cursors: positions in hash order, encoded as numbers.
 //!
 //! ```text
 //! long:    the first 48 bits of the next hash                        up to 2^48
 //! short:   1, then the first k bits of the next hash                 below 2^(k + 1), k = 20 at most
 //! ```
 //!
-//! Clients keep cursors in 32 bits, or as a number of Lua that shows 14 digits. So a short one has only as many bits of
-//! the hash as tell about as many pairs apart as there are, and those that share them are visited in one call. It says by
-//! itself how many bits it has: a map may grow or shrink between two calls.
+//! Some clients store cursors in 32 bits, or in a Lua number that prints 14 digits. A short cursor therefore has only
+//! about log2(len) bits, and pairs that share them are visited in one call. The leading 1 encodes the number of bits,
+//! because the map may grow or shrink between calls.
 //!
-//! Invariants: a cursor is a function of contents and seed; each is beyond the one before, so a walk ends; code that
-//! understands short cursors understands long ones too, but for those below 2^21. These stand for the first 2^-27 of all
-//! hashes, where a walk that has visited anything hardly ever is.
+//! A cursor depends only on the contents and the seed. Each one is past the previous one, so a scan terminates. Short
+//! mode also accepts long cursors, except those below 2^21. These cover the first 2^-27 of the hash space, where a scan
+//! that has visited anything is very unlikely to be.
 
-/// Bits of hash in a long cursor. Few enough for clients that keep numbers as doubles.
+/// The hash bits in a long cursor. Few enough for clients that store numbers as doubles.
 pub(super) const LONG_BITS: u32 = 48;
-/// Most bits of hash in a short cursor: in a map of 100 million pairs some hundred share them.
+/// The most hash bits in a short cursor. In a map of 100 million pairs, about a hundred share each prefix.
 const SHORT_BITS_MAX: u32 = 20;
 /// Short cursors are below this.
 const SHORT_END: u64 = 1 << (SHORT_BITS_MAX + 1);
-/// With more pairs than this beyond its share a call ends at a long cursor. It takes tens of billions of pairs, or hashes
-/// that are not random.
+/// A call that has visited this many pairs beyond its count ends at a long cursor. That takes tens of billions of
+/// pairs, or non-random hashes.
 const SURPLUS_MAX: usize = 1 << 14;
 
-/// Which cursors a walk over a map gives.
+/// The cursor format that a scan returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CursorFormat {
-    /// 48 bits, as all programs understand them.
+    /// 48 bits. All versions understand it.
     Long,
-    /// Below twice the number of pairs, rounded up to a power of two. Long ones are understood as well.
+    /// Below twice the number of pairs, rounded up to a power of two. Long cursors are also accepted as input.
     Short,
 }
 
 impl CursorFormat {
-    /// The least hash that is still to be visited; nothing if there is none.
+    /// Returns the lowest hash that is still to be visited, or `None` for a cursor out of range.
     pub(super) fn position(self, cursor: u64) -> Option<u64> {
         match self {
             CursorFormat::Short if cursor < SHORT_END => {
-                // The mark goes out at the left. Without any bit behind it, it stands for the beginning, as 0 does.
+                // Shift the leading 1 out. A cursor of 1 has no hash bits and means the start, like 0.
                 let bits = cursor.checked_ilog2().unwrap_or(0);
                 Some(cursor.checked_shl(u64::BITS - bits).unwrap_or(0))
             }
@@ -46,8 +46,8 @@ impl CursorFormat {
         }
     }
 
-    /// The cursor between two neighbours of a map of `len` pairs, if a call may end there. `surplus` pairs were visited
-    /// that nobody has asked for.
+    /// Returns the cursor between two adjacent hashes in a map of `len` pairs, if a call may end there. `surplus` is
+    /// the number of pairs visited beyond the requested count.
     pub(super) fn between(self, last: u64, next: u64, len: usize, surplus: usize) -> Option<u64> {
         let prefix = |bits: u32| {
             let prefix = next >> (u64::BITS - bits);
@@ -80,9 +80,9 @@ mod tests {
             assert_eq!(cursors.between(1, hash, len, 0), Some(cursor), "{cursors:?} {len}");
             assert_eq!(cursors.position(cursor), Some(position), "{cursors:?} {len}");
         }
-        // What older programs gave.
+        // A cursor from an older version.
         assert_eq!(CursorFormat::Short.position(0xabcd_ef01_2345), Some(0xabcd_ef01_2345_0000));
-        // What nobody gave.
+        // Cursors that no scan returns.
         for (cursor, position) in [(1, Some(0)), (2, Some(0)), (1 << LONG_BITS, None), (u64::MAX, None)] {
             assert_eq!(CursorFormat::Short.position(cursor), position, "{cursor}");
         }

@@ -1,4 +1,4 @@
-//! Walking the trie in order of (hash, key), from any hash on.
+//! Iteration over the trie in (hash, key) order, starting at any hash.
 
 use smallvec::SmallVec;
 

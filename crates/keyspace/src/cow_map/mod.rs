@@ -1,9 +1,8 @@
-//! A map that clones in constant time, never stalls, and iterates in hash order.
+//! A copy-on-write hash trie: constant-time clone, no rehashing pauses, iteration in hash order.
 //!
-//! A trie over the 64-bit hash of the key: nodes of 64 slots (six bits a level) above buckets of at
-//! most 64 pairs, all behind `Arc`s. A clone shares the root; a write after it copies one node per
-//! level and one bucket, and a bucket that overflows is divided by the next bit of the hash, so no
-//! write ever rehashes the map. See `docs/decisions/0003-copy-on-write-keyspace.md`.
+//! The trie branches on the key's 64-bit hash. Nodes have 64 slots (six bits per level), buckets hold at most 64 pairs,
+//! and both are behind `Arc`s. A clone shares the root; a later write copies one node per level and one bucket. An
+//! overflowing bucket is split on the next hash bit. See `docs/decisions/0003-copy-on-write-keyspace.md`.
 //!
 //! ```text
 //! root ─► node ─┬─► bucket      slots 0..32 share one bucket
@@ -11,13 +10,13 @@
 //!               └─► node ─► …   slot 48 was full and got a level of its own
 //! ```
 //!
-//! It leaves the choice of seed to its owner, and the freeing of many entries as well.
+//! The owner chooses the seed, and decides where a large map is freed.
 //!
 //! Invariants:
-//! - Iteration is ordered by (hash, key): a function of contents and seed, never of history.
+//! - Iteration is ordered by (hash, key), so it depends on the contents and the seed, never on history.
 //! - `get` hashes once and allocates nothing.
-//! - Buckets stay small: only keys that share their first 60 bits of hash may exceed the bound.
-//! - Memory goes back: small neighbours merge, and a node of few entries becomes a bucket.
+//! - Only keys that share the first 60 bits of their hash can make a bucket exceed its bound.
+//! - Memory is released: small neighbours merge, and a node with few entries collapses into a bucket.
 
 mod bucket;
 mod cursor;
@@ -49,7 +48,7 @@ impl<V: Clone> CowMap<V> {
         self.seed
     }
 
-    /// How many keys.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.root.as_ref().map_or(0, Child::len)
     }
@@ -69,7 +68,7 @@ impl<V: Clone> CowMap<V> {
         self.get_hashed(self.seed.hash(key), key)
     }
 
-    /// The value of a key for changes.
+    /// Returns the value of a key, mutably.
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut V> {
         self.get_mut_hashed(self.seed.hash(key), key)
     }
@@ -79,7 +78,7 @@ impl<V: Clone> CowMap<V> {
         self.insert_hashed(self.seed.hash(key), key, value)
     }
 
-    /// Sets the value of a key that lies elsewhere too, whose bytes are shared; returns the old one.
+    /// Like `insert`, but shares the bytes of a key that is also stored elsewhere.
     pub(crate) fn insert_shared(&mut self, key: &Blob, value: V) -> Option<V> {
         self.insert_hashed(self.seed.hash(key), key, value)
     }
@@ -89,13 +88,13 @@ impl<V: Clone> CowMap<V> {
         self.remove_hashed(self.seed.hash(key), key)
     }
 
-    /// The pair of this rank in iteration order, in the time of a look-up: a uniform rank samples
-    /// uniformly.
+    /// Returns the pair of this rank in iteration order, at the cost of a lookup. A uniform rank gives a uniform
+    /// sample.
     pub fn nth(&self, rank: usize) -> Option<(&Blob, &V)> {
         self.root.as_ref()?.nth(rank)
     }
 
-    /// How many pairs come before a key that is there, in iteration order.
+    /// Returns the rank of a key in iteration order, if it is present.
     pub fn rank(&self, key: &[u8]) -> Option<usize> {
         self.root.as_ref()?.rank(self.seed.hash(key), key)
     }
@@ -105,12 +104,11 @@ impl<V: Clone> CowMap<V> {
         self.iter_from(0)
     }
 
-    /// Visits at least `count` pairs from a cursor on, if there are as many; returns the next
-    /// cursor, 0 at the end.
+    /// Visits at least `count` pairs from a cursor on, if that many remain. Returns the next cursor, or 0 at the end.
     ///
-    /// A cursor is the first bits of the next hash to visit, so it is valid on every clone and
-    /// after any change; a key that is there from the first call to the last is visited once. Keys
-    /// that share these bits are visited together. How many bits they are, [`CursorFormat`] says.
+    /// A cursor is a prefix of the next hash to visit, so it is valid on every clone and after any change. A key that
+    /// is present throughout the scan is visited once. Keys that share the prefix are visited together;
+    /// [`CursorFormat`] determines its length.
     pub fn scan(
         &self,
         cursor: u64,
@@ -140,7 +138,7 @@ impl<V: Clone> CowMap<V> {
         Iter::new(self.root.as_ref(), hash)
     }
 
-    /// The pairs after this one, which need not be there any more.
+    /// Returns the pairs after the given one, which may have been removed.
     pub(crate) fn iter_after(&self, last_hash: u64, last_key: &Blob) -> Iter<'_, V> {
         let mut pairs = self.iter_from(last_hash);
         loop {

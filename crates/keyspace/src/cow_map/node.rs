@@ -1,8 +1,7 @@
-//! The inner part of the trie: nodes of 64 slots, and the changes that divide and merge them.
+//! The inner nodes of the trie, with splitting and merging.
 //!
-//! Neighbouring slots share a child until it is full. Which ones do is one word: a bit per slot
-//! where a child begins. So a node has only as many children as it needs, and doubling the map
-//! divides buckets in two instead of in sixty-four.
+//! A node has 64 slots. Adjacent slots share a child until it is full, and a bitmap marks the slots where a child
+//! starts. A node thus has only as many children as it needs, and a full bucket splits in two rather than in 64.
 
 use std::sync::Arc;
 
@@ -14,12 +13,11 @@ use crate::Blob;
 /// Bits of hash that one level consumes.
 const LEVEL_BITS: u32 = 6;
 const SLOTS: u32 = 1 << LEVEL_BITS;
-/// Children that a node keeps without another allocation. A million keys give their lowest nodes
-/// four to eight.
+/// The children that a node stores inline. With a million keys, the lowest nodes have four to eight.
 const CHILDREN_INLINE: usize = 6;
 /// The last level: below it fewer than six bits are left.
 const LEVEL_MAX: u32 = u64::BITS / LEVEL_BITS - 1;
-/// A node with no more pairs becomes a bucket.
+/// A node with at most this many pairs collapses into a bucket.
 const COLLAPSED_LEN_MAX: usize = 16;
 
 /// A subtree and how many pairs are in it.
@@ -80,12 +78,11 @@ impl Count {
 pub(super) struct Node<V> {
     /// Bit `s` is set where a child begins at slot `s`; bit 0 always is.
     starts: u64,
-    /// In order of their slots; as many as `starts` has bits. The few children of the lowest nodes
-    /// lie beside `starts`, one cache miss less.
+    /// In slot order, one per bit set in `starts`. Storing the first few inline saves a cache miss in the lowest nodes.
     children: SmallVec<[Child<V>; CHILDREN_INLINE]>,
 }
 
-/// Which slots a child covers: `width` of them, a power of two, from a multiple of it.
+/// The slots that a child covers. `width` is a power of two, and `start` is a multiple of it.
 #[derive(Clone, Copy)]
 struct Span {
     index: usize,
@@ -155,7 +152,7 @@ impl<V> Child<V> {
         }
     }
 
-    /// How many pairs come before a key that is there.
+    /// Returns the number of pairs before a key, if it is present.
     pub(super) fn rank(&self, hash: u64, key: &[u8]) -> Option<usize> {
         let (mut child, mut level, mut consumed, mut before) = (self, 0, 0, 0);
         loop {
@@ -217,8 +214,8 @@ impl<V: Clone> Child<V> {
         }
     }
 
-    /// Sets a value; `level` is that of this child if it is a node. A bucket may come out longer
-    /// than it should be: its parent divides it.
+    /// Sets a value. `level` is this child's level, if it is a node. A bucket may end up overfull; its parent splits
+    /// it.
     pub(super) fn insert<K: MapKey>(
         &mut self,
         level: u32,
@@ -253,14 +250,14 @@ impl<V: Clone> Child<V> {
         }
     }
 
-    /// Puts a node above the root's bucket once that is too long.
+    /// Puts a node above the root bucket once that is overfull.
     pub(super) fn grow_root(&mut self) {
         if self.is_overfull_bucket() {
             self.deepen(0);
         }
     }
 
-    /// Removes a pair that is there.
+    /// Removes a pair that is known to be present.
     pub(super) fn remove(&mut self, level: u32, consumed: u32, hash: u64, key: &[u8]) -> Option<V> {
         match self {
             Child::Bucket(count, bucket) => {
@@ -302,7 +299,7 @@ impl<V: Clone> Child<V> {
         matches!(self, Child::Bucket(count, _) if count.get() > LEN_MAX)
     }
 
-    /// Turns a long bucket into a node of this level with the bucket divided.
+    /// Replaces an overfull bucket with a node of this level, and splits the bucket.
     fn deepen(&mut self, level: u32) {
         let count = Count::new(self.len());
         let bucket = std::mem::replace(self, Child::empty());
@@ -313,8 +310,8 @@ impl<V: Clone> Child<V> {
 }
 
 impl<V: Clone> Node<V> {
-    /// Divides the bucket of this span, if it is too long, until none is: in halves by the next
-    /// bit, or by a level of its own where it has one slot left.
+    /// Splits the bucket of this span until no part is overfull: on the next hash bit, or into a new level if it covers
+    /// a single slot.
     fn split_bucket(&mut self, level: u32, span: Span) {
         let Span { index, start, width } = span;
         if !self.children[index].is_overfull_bucket() {
@@ -328,7 +325,7 @@ impl<V: Clone> Node<V> {
         }
         let Child::Bucket(count, bucket) = &mut self.children[index] else { return };
         let middle = start + width / 2;
-        let (first, ..) = bucket.at(0).expect("a long bucket has pairs");
+        let (first, ..) = bucket.at(0).expect("an overfull bucket is not empty");
         let path = first & !(u64::MAX >> (LEVEL_BITS * level));
         let lower = Arc::make_mut(bucket);
         let upper = lower.split_off(path | u64::from(middle) << shift(level));

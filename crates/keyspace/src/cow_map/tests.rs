@@ -184,7 +184,7 @@ proptest! {
             if cursors == CursorFormat::Short {
                 assert!(cursor < 2 * map.len().next_power_of_two() as u64, "{cursor} of {}", map.len());
             }
-            // The first 200 stay; how many there are beside them changes with every call.
+            // The first 200 keys stay; the number of others changes with every call.
             let others = 200 + sizes[call % sizes.len()];
             (200..others).for_each(|n| { map.insert(&key_of(n), n); });
             (others..800).for_each(|n| { map.remove(&key_of(n)); });

@@ -1,4 +1,4 @@
-//! Walking a range from both ends.
+//! Double-ended iteration over a range of the tree.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use super::{CowTree, TreeItem};
 /// The items of a range of a [`CowTree`], from either end.
 pub struct TreeIter<'a, T> {
     tree: &'a CowTree<T>,
-    /// What is still to come.
+    /// The remaining indexes.
     range: Range<usize>,
     /// From `range.start` on, as far as one leaf goes.
     front: &'a [T],

@@ -1,24 +1,21 @@
-//! A sequence that clones in constant time: what lists, ordered sets and streams stand on.
+//! A copy-on-write B+tree indexed by position: the base of lists, sorted sets and streams.
 //!
-//! A B+tree by position, with nodes of at most 64 items or children behind `Arc`s, and all leaves
-//! at one depth. A clone shares the root; a write after it copies one node per level. Every inner
-//! node knows how many items are below each child, and what they weigh: a list of packed blocks
-//! counts the elements in its blocks this way.
+//! Nodes hold at most 64 items or children behind `Arc`s, and all leaves are at one depth. A clone shares the root; a
+//! later write copies one node per level. An inner node records the item count and the total weight of each child.
+//! Lists use the weight to count the elements in their blocks.
 //!
 //! ```text
 //! root ─► inner ─┬─ 3000 items ─► inner ─┬─ 64 items ─► leaf
 //!                └─ 2100 items ─► …      └─ 41 items ─► leaf
 //! ```
 //!
-//! It leaves the order of the items to its owner ([`CowTree::partition_point`] searches in it), and
-//! the freeing of many items as well.
+//! The owner keeps the items sorted (see [`CowTree::partition_point`]), and decides where a large tree is freed.
 //!
 //! Invariants:
-//! - The sequence alone is visible, never the shape of the tree, which depends on history.
-//! - No node has more than 64 items or children; after a removal a node with few of them has
-//!   neighbours with many, or none.
-//! - A clone of `T` must be cheap: the first write to a leaf after a clone of the tree clones all
-//!   of its items. A large item belongs behind an `Arc`.
+//! - Only the sequence is observable, never the shape of the tree, which depends on history.
+//! - After a removal, a small node has only large neighbours, or none.
+//! - Cloning a `T` must be cheap, because the first write to a shared leaf clones all its items. Put large items behind
+//!   an `Arc`.
 
 mod iter;
 mod node;
@@ -31,27 +28,27 @@ use std::ops::Range;
 pub use iter::TreeIter;
 use node::{Child, Node};
 
-/// What a [`CowTree`] holds.
+/// An item of a [`CowTree`].
 pub trait TreeItem: Clone {
-    /// What the item counts for in [`CowTree::weight`]. A function of the item alone.
+    /// Returns the item's contribution to [`CowTree::weight`]. It must depend only on the item.
     fn weight(&self) -> usize {
         1
     }
 }
 
-/// A sequence with logarithmic access by position; see the module's head.
+/// A copy-on-write sequence with logarithmic access by position.
 #[derive(Clone)]
 pub struct CowTree<T> {
     root: Option<Child<T>>,
 }
 
 impl<T: TreeItem> CowTree<T> {
-    /// Nothing.
+    /// Creates an empty sequence.
     pub const fn new() -> CowTree<T> {
         CowTree { root: None }
     }
 
-    /// How many items.
+    /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.root.as_ref().map_or(0, Child::len)
     }
@@ -61,7 +58,7 @@ impl<T: TreeItem> CowTree<T> {
         self.root.is_none()
     }
 
-    /// What all items weigh together, in constant time.
+    /// Returns the total weight of the items, in constant time.
     pub fn weight(&self) -> usize {
         self.root.as_ref().map_or(0, Child::weight)
     }
@@ -82,7 +79,7 @@ impl<T: TreeItem> CowTree<T> {
         self.get(self.len().checked_sub(1)?)
     }
 
-    /// The item at an index for changes that leave its weight as it is; see [`CowTree::update`].
+    /// Returns the item at an index, mutably. To change its weight, use [`CowTree::update`].
     pub fn get_mut(&mut self, index: usize) -> Option<&mut T> {
         // A miss must not copy what a snapshot shares.
         if index >= self.len() {
@@ -91,7 +88,7 @@ impl<T: TreeItem> CowTree<T> {
         self.root.as_mut().map(|root| root.get_mut(index))
     }
 
-    /// Changes the item at an index, its weight as well; `None` where there is none.
+    /// Changes the item at an index, possibly including its weight. Returns `None` if the index is out of bounds.
     pub fn update<R>(&mut self, index: usize, change: impl FnOnce(&mut T) -> R) -> Option<R> {
         if index >= self.len() {
             return None;
@@ -145,7 +142,7 @@ impl<T: TreeItem> CowTree<T> {
         self.remove(self.len().checked_sub(1)?)
     }
 
-    /// Cuts the sequence in two: what is from `at` on is returned. Takes the time of a look-up.
+    /// Splits off and returns the items from `at` on, in logarithmic time.
     ///
     /// # Panics
     /// If `at` is beyond the end.
@@ -163,7 +160,7 @@ impl<T: TreeItem> CowTree<T> {
         upper
     }
 
-    /// Adds another sequence at the end. Takes the time of a look-up.
+    /// Appends another sequence, in logarithmic time.
     pub fn append(&mut self, other: CowTree<T>) {
         self.root = match (self.root.take(), other.root) {
             (Some(lower), Some(upper)) => Some(Child::join(lower, upper)),
@@ -172,7 +169,7 @@ impl<T: TreeItem> CowTree<T> {
         self.collapse_root();
     }
 
-    /// Takes a range out, in the time of a look-up. What is taken may be slow to free.
+    /// Removes and returns a range, in logarithmic time. The result may be slow to free.
     ///
     /// # Panics
     /// If the range is not within the sequence.
@@ -184,25 +181,24 @@ impl<T: TreeItem> CowTree<T> {
         taken
     }
 
-    /// Takes away what is from `len` on, if anything is, and returns it.
+    /// Removes and returns the items from `len` on, if any.
     pub fn truncate(&mut self, len: usize) -> CowTree<T> {
         self.split_off(len.min(self.len()))
     }
 
-    /// How many items at the front satisfy the predicate. The items must be such that those that
-    /// do come before those that do not.
+    /// Returns the number of leading items that satisfy the predicate, by which the items must be partitioned.
     pub fn partition_point(&self, predicate: impl FnMut(&T) -> bool) -> usize {
         self.root.as_ref().map_or(0, |root| root.partition_point(predicate))
     }
 
-    /// The item that holds this unit of weight, as its index and the units before within it; `None`
-    /// where all weigh no more than that.
+    /// Returns the index of the item that contains this weight offset, and the offset within it. `None` if out of
+    /// bounds.
     pub fn find_weight(&self, unit: usize) -> Option<(usize, usize)> {
         let root = self.root.as_ref()?;
         (unit < root.weight()).then(|| root.find_weight(unit))
     }
 
-    /// What the items before this index weigh.
+    /// Returns the total weight of the items before this index.
     pub fn weight_before(&self, index: usize) -> usize {
         match &self.root {
             Some(root) if index < root.len() => root.weight_before(index),
@@ -215,17 +211,17 @@ impl<T: TreeItem> CowTree<T> {
         self.range(0..self.len())
     }
 
-    /// The items of a range in order, from either end. What lies beyond the end is left out.
+    /// Iterates over a range of indexes, clamped to the length.
     pub fn range(&self, range: Range<usize>) -> TreeIter<'_, T> {
         TreeIter::new(self, range)
     }
 
-    /// The leaf of an index, and where in it the item is.
+    /// Returns the leaf that contains an index, and the offset within it.
     fn leaf_at(&self, index: usize) -> Option<(&[T], usize)> {
         self.root.as_ref().filter(|root| index < root.len()).map(|root| root.leaf_at(index))
     }
 
-    /// Takes away what a removal has left above the items.
+    /// Removes an empty root, and roots with a single child.
     fn collapse_root(&mut self) {
         if self.root.as_ref().is_some_and(|root| root.len() == 0) {
             self.root = None;

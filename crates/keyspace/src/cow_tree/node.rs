@@ -1,4 +1,4 @@
-//! The nodes: access by position, and the changes of one item, which divide and merge nodes.
+//! The tree's nodes: access by position, and single-item changes that split and merge nodes.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use crate::size_class;
 
 /// Most items in a leaf, and most children of an inner node.
 pub(super) const SLOTS_MAX: usize = 64;
-/// A node with no more slots looks for a neighbour to merge with.
+/// A node with at most this many slots tries to merge with a neighbour.
 const SMALL_SLOTS_MAX: usize = 16;
-/// Neighbours merge if they have no more slots together: fewer than `SLOTS_MAX`, so that a node is
-/// not divided and merged in turn.
+/// Neighbours merge up to this total. It is below `SLOTS_MAX`, so that a node does not alternate between split and
+/// merge.
 const MERGED_SLOTS_MAX: usize = 48;
 
 #[derive(Clone)]
@@ -21,7 +21,7 @@ pub(super) enum Node<T> {
     Inner(Vec<Child<T>>),
 }
 
-/// A subtree with what is in it.
+/// A subtree with its item count and weight.
 #[derive(Clone)]
 pub(super) struct Child<T> {
     len: usize,
@@ -66,7 +66,7 @@ impl<T: TreeItem> Child<T> {
         child
     }
 
-    /// Sums up what the slots hold.
+    /// Recomputes `len` and `weight` from the slots.
     pub(super) fn recount(&mut self) {
         (self.len, self.weight) = match &*self.node {
             Node::Leaf(items) => (items.len(), items.iter().map(T::weight).sum()),
@@ -76,7 +76,7 @@ impl<T: TreeItem> Child<T> {
         };
     }
 
-    /// The only child, where an inner node has no other.
+    /// Returns the child of an inner node that has exactly one.
     pub(super) fn only_child(&self) -> Option<Child<T>> {
         match &*self.node {
             Node::Inner(children) if children.len() == 1 => Some(children[0].clone()),
@@ -94,7 +94,7 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
-    /// The leaf of an index that is there, and where in it the item is.
+    /// Returns the leaf that contains a valid index, and the offset within it.
     pub(super) fn leaf_at(&self, mut index: usize) -> (&[T], usize) {
         let mut child = self;
         loop {
@@ -122,7 +122,7 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
-    /// The index of the item that holds a unit of weight that is there, and the rest.
+    /// Returns the index of the item that contains a valid weight offset, and the offset within it.
     pub(super) fn find_weight(&self, mut unit: usize) -> (usize, usize) {
         let (mut child, mut before) = (self, 0);
         loop {
@@ -140,7 +140,7 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
-    /// What the items before an index that is there weigh.
+    /// Returns the total weight of the items before a valid index.
     pub(super) fn weight_before(&self, mut index: usize) -> usize {
         let (mut child, mut before) = (self, 0);
         loop {
@@ -168,7 +168,7 @@ impl<T: TreeItem> Child<T> {
         }
     }
 
-    /// Changes an item; what the change returned, and the weights before and after.
+    /// Changes an item. Returns the closure's result and the item's old and new weight.
     pub(super) fn update<R>(&mut self, index: usize, change: impl FnOnce(&mut T) -> R) -> (R, usize, usize) {
         let (result, old, new) = match Arc::make_mut(&mut self.node) {
             Node::Leaf(items) => {
@@ -186,7 +186,7 @@ impl<T: TreeItem> Child<T> {
         (result, old, new)
     }
 
-    /// Inserts an item; where that took a new node, the new sibling behind this one.
+    /// Inserts an item. If this node had to split, returns its new right sibling.
     pub(super) fn insert(&mut self, index: usize, item: T) -> Option<Child<T>> {
         let weight = item.weight();
         let sibling = match Arc::make_mut(&mut self.node) {
@@ -222,7 +222,7 @@ impl<T: TreeItem> Child<T> {
         *self = Child { len, weight, node: Arc::new(Node::Inner(children)) };
     }
 
-    /// Removes an item that is there. This node may be left without any.
+    /// Removes the item at a valid index. This node may end up empty.
     pub(super) fn remove(&mut self, index: usize) -> T {
         let item = match Arc::make_mut(&mut self.node) {
             Node::Leaf(items) => {
@@ -242,7 +242,7 @@ impl<T: TreeItem> Child<T> {
         item
     }
 
-    /// Adds the slots of the next sibling, which are few enough.
+    /// Merges the right sibling into this node. The slots must fit.
     fn absorb(&mut self, sibling: Child<T>) {
         self.len += sibling.len;
         self.weight += sibling.weight;
@@ -262,7 +262,7 @@ impl<T: TreeItem> Child<T> {
     }
 }
 
-/// Takes away a child that is empty, and merges one that is small with a neighbour.
+/// Removes the child at `at` if it is empty, or merges it with a neighbour if it is small.
 pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     if children[at].len == 0 {
         children.remove(at);
@@ -284,7 +284,7 @@ pub(super) fn rebalance<T: TreeItem>(children: &mut Vec<Child<T>>, at: usize) {
     }
 }
 
-/// Puts an entry into a node's slots; returns the upper part where they are too many then.
+/// Inserts into a node's slots. If they overflow, splits them and returns the upper part.
 pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Option<Vec<E>> {
     if slots.len() < SLOTS_MAX {
         if slots.len() == slots.capacity() {
@@ -294,7 +294,7 @@ pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Opt
         slots.insert(at, entry);
         return None;
     }
-    // What grows at an end leaves full nodes behind.
+    // Split at the insertion point when growing at either end, so that the old node stays full.
     if at == slots.len() {
         return Some(vec![entry]);
     }
@@ -312,14 +312,14 @@ pub(super) fn insert_or_split<E>(slots: &mut Vec<E>, at: usize, entry: E) -> Opt
     Some(upper)
 }
 
-/// Returns memory that a node's slots no longer need.
+/// Releases excess capacity.
 pub(super) fn shrink_excess<E>(slots: &mut Vec<E>) {
     if slots.capacity() > 2 * slots.len() + 4 {
         slots.shrink_to_fit();
     }
 }
 
-/// The slot in which a number falls when each covers `size` of them, and the rest.
+/// Returns the slot that contains an offset, and the offset within it. `size` gives the extent of each slot.
 pub(super) fn locate<E>(slots: &[E], mut offset: usize, size: impl Fn(&E) -> usize) -> (usize, usize) {
     for (at, slot) in slots.iter().enumerate() {
         match offset.checked_sub(size(slot)) {

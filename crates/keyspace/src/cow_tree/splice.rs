@@ -1,4 +1,4 @@
-//! Cutting a tree in two and joining two trees, along one path from the root each.
+//! Splitting a tree and joining two trees, each along one path from the root.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use super::TreeItem;
 use super::node::{Child, Node, insert_or_split, locate, rebalance};
 
 impl<T: TreeItem> Child<T> {
-    /// Cuts before an index, which is neither 0 nor the end; returns the upper part, of the same
-    /// height. Both may have roots of one child.
+    /// Splits before an interior index and returns the upper part, at the same height. Either root may have a single
+    /// child.
     pub(super) fn split(&mut self, at: usize) -> Child<T> {
         let upper = match Arc::make_mut(&mut self.node) {
             Node::Leaf(items) => {
@@ -32,7 +32,7 @@ impl<T: TreeItem> Child<T> {
         Child::new(upper)
     }
 
-    /// One tree of two, in this order.
+    /// Concatenates two trees.
     pub(super) fn join(mut lower: Child<T>, mut upper: Child<T>) -> Child<T> {
         let (lower_height, upper_height) = (lower.height(), upper.height());
         let sibling = if lower_height >= upper_height {
@@ -51,8 +51,7 @@ impl<T: TreeItem> Child<T> {
         lower
     }
 
-    /// Joins a tree that is no higher to an end of this one; where that took a new node, the new
-    /// sibling behind this one.
+    /// Attaches a tree of at most this height to one end. If this node had to split, returns its new right sibling.
     fn graft(&mut self, height: u32, other: Child<T>, other_height: u32, end: End) -> Option<Child<T>> {
         if height == other_height {
             return Some(match end {

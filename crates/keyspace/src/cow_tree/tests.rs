@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::node::SLOTS_MAX;
 use super::*;
 
-/// Weighs what its number says.
+/// An item whose weight is derived from its number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Weighted(usize);
 
@@ -19,7 +19,7 @@ impl TreeItem for Weighted {
 
 type Tree = CowTree<Weighted>;
 
-/// Contents by every way to read them, and the invariants of the shape.
+/// Checks the contents through every accessor, and the invariants of the shape.
 fn check_equal(tree: &Tree, model: &[Weighted]) {
     assert_eq!((tree.len(), tree.is_empty()), (model.len(), model.is_empty()));
     assert!(tree.iter().eq(model));
@@ -111,7 +111,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Makes the step on both; `next` numbers the new items.
+/// Applies the step to the tree and the model. `next` numbers the new items.
 fn apply(step: &Step, tree: &mut Tree, model: &mut Vec<Weighted>, next: &mut usize) {
     let mut new = || {
         *next += 1;
@@ -272,7 +272,7 @@ fn appending_fills_nodes() {
 
 #[test]
 fn shrinking_releases_memory() {
-    // Every tenth stays: neighbours of few items must find each other.
+    // Keep every tenth item, so that small neighbours must merge.
     let mut tree: Tree = (0..100_000).map(Weighted).collect();
     for at in 0..10_000 {
         (0..9).for_each(|_| {

@@ -1,4 +1,4 @@
-//! An entry while it is changed: account and index follow when it is let go.
+//! A write guard for an entry.
 
 use std::ops::{Deref, DerefMut};
 
@@ -7,13 +7,13 @@ use crate::garbage::GarbageBin;
 use crate::keyspace::Garbage;
 use crate::{Blob, CowTree, Entry, Millis, Value};
 
-/// An entry open for changes; settles the memory account when it goes.
+/// A mutable entry. Dropping it updates the memory accounting and the field expiry index.
 #[derive(Debug)]
 pub struct EntryMut<'a> {
     pub(super) entry: &'a mut Entry,
     pub(super) key: &'a [u8],
     pub(super) before_bytes: usize,
-    /// When the first field expired before the change, if this is a hash and any did.
+    /// The earliest field expiry before the change, if any.
     pub(super) fields_before: Option<Millis>,
     pub(super) field_expiries: &'a mut CowTree<(Millis, Blob)>,
     pub(super) accounted_bytes: &'a mut usize,
@@ -22,13 +22,13 @@ pub struct EntryMut<'a> {
 }
 
 impl EntryMut<'_> {
-    /// Puts another value in the place of the old one; the expiry stays.
+    /// Replaces the value and keeps the expiry.
     pub fn replace(&mut self, value: Value) {
         let old = std::mem::replace(self.entry.value_mut(), value);
         self.discard(old);
     }
 
-    /// Takes what a change has left over, to be freed elsewhere if that is slow.
+    /// Disposes of data that the change removed. It is freed on another thread if that is slow.
     pub fn discard(&mut self, rest: Value) {
         if rest.is_slow_to_free() {
             let others_bytes = *self.accounted_bytes - self.before_bytes;

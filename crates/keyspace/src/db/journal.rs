@@ -43,7 +43,7 @@ pub enum Scope<'s, 'e> {
     Ranks(Range<usize>),
 }
 
-/// What is needed to undo the changes of one database.
+/// The undo records of one database.
 #[derive(Debug)]
 pub(super) struct Journal {
     keys: CowMap<SavedKey>,
@@ -69,7 +69,8 @@ struct SavedEntry {
     version: Version,
     expires: Option<Millis>,
     accessed: u32,
-    /// The value after `patches`, if it was then changed in another way. Otherwise the database has it.
+    /// A clone of the value, saved after `patches` for a change that no patch can undo. `None`: the patches apply to
+    /// the current value.
     value: Option<Value>,
     /// Oldest first.
     patches: Vec<Patch>,
@@ -103,14 +104,14 @@ struct Usage {
     own_bytes: usize,
     /// The size of the cloned values, which at first share all their memory with the database.
     cloned_bytes: usize,
-    /// How much of them the database has since replaced or removed, at most.
+    /// An upper bound on how much of the clones the database has since replaced or removed.
     unshared_bytes: usize,
     /// The size of the database before the last change, if that was a change of a cloned value.
     before_bytes: Option<usize>,
 }
 
 impl Usage {
-    /// [`Usage::unshared_bytes`], with what the last change has removed.
+    /// Returns [`Usage::unshared_bytes`] plus the bytes that the last change removed.
     fn unshared_bytes(&self, db_bytes: usize) -> usize {
         self.unshared_bytes + self.before_bytes.map_or(0, |before| before.saturating_sub(db_bytes))
     }
@@ -123,7 +124,7 @@ impl Usage {
 }
 
 impl Db {
-    /// Starts a journal, unless there is one; whether it is new.
+    /// Starts a journal unless there is one, and returns whether it is new.
     pub(crate) fn begin_journal(&mut self) -> bool {
         let is_new = self.journal.is_none();
         self.journal.get_or_insert_with(|| {
@@ -223,7 +224,7 @@ impl Db {
         }
     }
 
-    /// Notes the removal of a key for `WATCH`.
+    /// Records the removal of a key for `WATCH`.
     pub(super) fn record_removal(&mut self, hash: u64, version: Version) {
         if let Some(journal) = self.journal.as_mut().filter(|journal| journal.all.is_none()) {
             let old = self.removals.get(hash);
@@ -236,7 +237,7 @@ impl Db {
 }
 
 impl Journal {
-    /// Saves a key before a change; whether the journal has a clone that the change may copy from.
+    /// Saves a key before a change. Returns whether the journal holds a clone, which makes the change copy on write.
     fn save(&mut self, hash: u64, key: &[u8], entry: Option<&Entry>, scope: Scope<'_, '_>) -> bool {
         if self.all.is_some() {
             return true;
@@ -258,7 +259,7 @@ impl Journal {
     }
 }
 
-/// What a saved key and a patch count as. These are constants, because they decide results.
+/// The accounted sizes of a saved key and of a patch. They are fixed, because replicated results depend on them.
 const RECORD_BYTES: usize = 128;
 const PATCH_BYTES: usize = 64;
 
@@ -268,7 +269,7 @@ impl SavedEntry {
         SavedEntry { version, expires, accessed, value: None, patches: Vec::new(), patch_bytes: 0 }
     }
 
-    /// Saves `scope` of the current value; whether a change of it is a change of a cloned value.
+    /// Saves `scope` of the current value. Returns whether the journal holds a clone of the value.
     fn save(&mut self, value: &Value, scope: Scope<'_, '_>, usage: &mut Usage) -> bool {
         if matches!(scope, Scope::Metadata) {
             return false;

@@ -96,7 +96,7 @@ fn watch_sees_what_redis_sees() {
     assert!(flushed > removed);
 }
 
-/// What WATCH sees of a key in two databases around a change of both, as Redis decides it.
+/// Checks that WATCH reacts to a flush or a swap as in Redis.
 #[test]
 fn flushing_and_swapping_change_the_keys_that_exist() {
     const T: Millis = Millis(150);
@@ -196,7 +196,7 @@ fn large_values_are_freed_lazily() {
     assert!(!keyspace.take_garbage().is_empty());
 }
 
-/// The account of memory does not know of them: an entry could allocate any multiple of what the limit allows.
+/// Memory accounting ignores garbage, so without a bound one entry could allocate any multiple of the memory limit.
 #[test]
 fn temporary_values_do_not_pile_up_as_garbage() {
     const LARGE: usize = 16 << 20;
@@ -220,14 +220,14 @@ fn temporary_values_do_not_pile_up_as_garbage() {
     }
     let garbage = keyspace.take_garbage();
     assert_eq!(garbage.iter().filter(|garbage| matches!(garbage, Garbage::Value(_))).count(), 4);
-    // What was there before takes no more memory than it did: all of it may wait.
+    // Values that were stored before add no memory, so all of them may be deferred.
     (0..10).for_each(|key| set(keyspace.db_mut(DB), key));
     keyspace.take_garbage();
     (0..10).for_each(|key| {
         keyspace.db_mut(DB).remove(key.to_string().as_bytes(), Millis(0), Version(5));
     });
     assert_eq!(keyspace.take_garbage().len(), 10);
-    // So may a large one beside much that is new.
+    // So may one large value, even after many new ones were stored.
     set(keyspace.db_mut(DB), 0);
     keyspace.take_garbage();
     (1..10).for_each(|key| set(keyspace.db_mut(DB), key));
@@ -356,7 +356,7 @@ fn timed_hash(fields: &[(&str, Option<i64>)]) -> Value {
 #[test]
 fn fields_expire_in_order_and_in_slices() {
     let mut keyspace = keyspace();
-    let other = DbIndex::new(3).expect("there is");
+    let other = DbIndex::new(3).expect("a valid index");
     let db = keyspace.db_mut(DB);
     db.set(b"all", timed_hash(&[("a", Some(5)), ("b", Some(7))]), None, Version(1));
     db.set(b"some", timed_hash(&[("a", Some(6)), ("b", None)]), None, Version(2));
@@ -374,7 +374,7 @@ fn fields_expire_in_order_and_in_slices() {
     assert_eq!(expire(7, 9), [("\"all\"".into(), 1, true)]);
     assert_eq!(expire(7, 9), []);
     assert_eq!((keyspace.db(DB).len(), keyspace.next_expiry()), (1, Some(Millis(11))));
-    // However many fields it has, what is over goes at once.
+    // A hash whose fields have all expired is removed at once, whatever its size.
     let many: Vec<String> = (0..200).map(|n| n.to_string()).collect();
     let many: Vec<(&str, Option<i64>)> = many.iter().map(|field| (field.as_str(), Some(8))).collect();
     keyspace.db_mut(DB).set(b"many", timed_hash(&many), None, Version(9));
@@ -401,7 +401,7 @@ fn a_hash_without_live_fields_does_not_exist() {
     assert_eq!((db.len(), db.expiring_fields_len(), db.memory_bytes()), (0, 0, 0));
 }
 
-/// Whether it is still stored or not, and whatever removes it.
+/// This holds whether or not the field is still stored, and however it is removed.
 #[test]
 fn watch_sees_each_field_expire() {
     let mut keyspace = keyspace();

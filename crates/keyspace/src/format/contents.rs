@@ -1,7 +1,6 @@
-//! What a value is to the format: bytes that lie in one piece, or pieces one after the other.
+//! The serialised contents of a value, for snapshots and digests: contiguous bytes, or a sequence of pieces.
 //!
-//! A walk can begin after any piece, so that a writer of a large value, a block at a time, keeps
-//! a [`Place`] between blocks and no iterator. The same pieces make the digest.
+//! A walk can resume after any piece, so the encoder keeps a [`WalkPosition`] between blocks instead of an iterator.
 
 use crate::cow_map::Iter;
 use crate::cow_tree::{CowTree, TreeItem, TreeIter};
@@ -17,7 +16,7 @@ use super::{
     SET_TABLE, STREAM, TABLE, TIMED_PACK, TIMED_TABLE,
 };
 
-/// What a snapshot and a digest see of a value.
+/// The serialised contents of a value.
 pub(crate) enum Contents<'a> {
     /// A number.
     Number([u8; 8]),
@@ -27,7 +26,7 @@ pub(crate) enum Contents<'a> {
     Pieces(Walk<'a>, usize),
 }
 
-/// Between two pieces of a value.
+/// A position between two pieces of a value.
 #[derive(Clone, Debug)]
 pub(crate) enum WalkPosition {
     /// Before the first.
@@ -40,7 +39,7 @@ pub(crate) enum WalkPosition {
     Stream(StreamPosition),
 }
 
-/// The pieces of a value from some place on.
+/// An iteration over the pieces of a value.
 pub(crate) enum Walk<'a> {
     Pairs(MapWalk<'a, Blob>),
     Records(MapWalk<'a, Blob>, &'a TimedTable),
@@ -93,7 +92,7 @@ impl Value {
         }
     }
 
-    /// What is in the value, from a place on if it has pieces.
+    /// Returns the value's contents. Pieces start at `from`.
     pub(crate) fn contents(&self, from: &WalkPosition) -> Contents<'_> {
         match self {
             Value::String(StringValue::Int(number)) => Contents::Number(number.to_le_bytes()),
@@ -168,7 +167,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Where a walk begins that goes on after the last piece; `None` if there was none.
+    /// Returns the position after the last piece written. For a map, `None` if no piece was written.
     pub(crate) fn position(&self) -> Option<WalkPosition> {
         match self {
             Walk::Pairs(walk) | Walk::Records(walk, _) => walk.position(),

@@ -1,4 +1,4 @@
-//! Builds a keyspace from blocks, one at a time. Never trusts a length, and never panics on bytes.
+//! Streaming snapshot decoder. It trusts no length and never panics on malformed input.
 
 use super::{
     ACCESSED, BYTES, DATABASE, END, ENTRY, EXPIRES, HEADER, INTEGER, LIST_BLOCKS, LIST_PACKED, MAGIC, MORE,
@@ -19,7 +19,7 @@ use crate::{
 /// Reads the blocks of an [`crate::Encoder`] in their order.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    /// There once the header was read.
+    /// Set once the header has been read.
     keyspace: Option<Keyspace>,
     version: u16,
     db: Option<DbIndex>,
@@ -43,7 +43,7 @@ impl Decoder {
         Decoder::default()
     }
 
-    /// Takes the next block. After an error the decoder is of no use.
+    /// Decodes the next block. After an error, the decoder must be discarded.
     pub fn push(&mut self, block: &[u8]) -> Result<(), Error> {
         let mut bytes = BlockReader(block);
         while let Some(kind) = bytes.next_kind() {
@@ -184,7 +184,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Where entries go.
+    /// Returns the keyspace and the database that is being decoded.
     fn current_db(&mut self) -> Result<(&mut Keyspace, DbIndex), Error> {
         match (&mut self.keyspace, self.db) {
             (Some(keyspace), Some(db)) => Ok((keyspace, db)),
@@ -193,7 +193,7 @@ impl Decoder {
     }
 }
 
-/// An entry of which some is still to come.
+/// An entry that is only partly decoded.
 #[derive(Debug)]
 struct Partial {
     expires: Option<Millis>,
@@ -205,27 +205,28 @@ struct Partial {
     value: ValueDecoder,
 }
 
-/// The announced length of a value is believed once this much of it has arrived.
+/// A value's declared length is trusted once this many of its bytes have arrived.
 const PROVEN_BYTES_MIN: usize = 1 << 20;
-/// No more is reserved at once: the length of the longest string.
+/// The largest single reservation: the length of the longest string.
 const RESERVED_BYTES_MAX: u64 = 512 << 20;
 
-/// A value in the making. Up to [`PROVEN_BYTES_MIN`] it grows with the bytes that came, not with what a length announced.
+/// A value being decoded. Up to [`PROVEN_BYTES_MIN`], its buffer grows with the bytes received, not the declared
+/// length.
 #[derive(Debug)]
 struct ValueDecoder {
     tag: u8,
     parts: Parts,
-    /// Bytes that are not among the parts yet.
+    /// The bytes not yet parsed into `parts`.
     rest: Vec<u8>,
 }
 
-/// What was made of the pieces of a value.
+/// The pieces parsed so far.
 #[derive(Debug)]
 enum Parts {
     /// Nothing: the value comes in one piece.
     None,
     Pairs(CowMap<Blob>),
-    /// Pairs, and when those fields expire that do.
+    /// The pairs, and the expiries of the fields that have one.
     Records(CowMap<Blob>, Vec<(Blob, Millis)>),
     Members(CowMap<()>),
     Blocks(Blocks),
@@ -297,7 +298,7 @@ impl ValueDecoder {
 }
 
 impl Parts {
-    /// Takes a piece off the front, if all of it is there; how long it was.
+    /// Consumes the first piece and returns its length, or `None` if it is incomplete.
     fn take(&mut self, bytes: &[u8]) -> Result<Option<usize>, Error> {
         match self {
             Parts::None => Ok(None),
@@ -340,7 +341,7 @@ impl Parts {
     }
 }
 
-/// The value of a type that comes in one piece.
+/// Decodes a value whose type is stored in one piece.
 fn decode_contiguous(tag: u8, bytes: Vec<u8>) -> Result<Value, Error> {
     match tag {
         INTEGER => {
@@ -368,7 +369,7 @@ fn split_pair(data: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     Some((field, value, rest))
 }
 
-/// What is left of a block.
+/// The unread part of a block.
 struct BlockReader<'a>(&'a [u8]);
 
 impl<'a> BlockReader<'a> {
@@ -396,7 +397,7 @@ impl<'a> BlockReader<'a> {
         Err(Error::Corrupt("an unterminated varint"))
     }
 
-    /// At most `left` bytes off the front, and so many fewer left.
+    /// Reads at most `left` bytes, and subtracts their number from `left`.
     fn up_to(&mut self, left: &mut u64) -> &'a [u8] {
         let len = usize::try_from(*left).unwrap_or(usize::MAX).min(self.0.len());
         let (bytes, rest) = self.0.split_at(len);

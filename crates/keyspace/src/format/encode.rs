@@ -1,7 +1,7 @@
-//! Turns a snapshot into blocks, one at a time, without ever holding more than one.
+//! Streaming snapshot encoder, which holds one block at a time.
 //!
-//! Between blocks it remembers the last key written and looks for its successor: a capture never
-//! changes. A value that does not fit is written piece by piece.
+//! Between blocks it remembers the last key written and resumes after it; a snapshot never changes. A value that does
+//! not fit in a block is written piece by piece.
 
 use super::{
     ACCESSED, BLOCK_BYTES_MAX, Contents, DATABASE, END, ENTRY, EXPIRES, HEADER, MAGIC, MORE,
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Blob, DATABASES, Entry, Snapshot, Value};
 
-/// Writes a [`Snapshot`] as blocks. An iterator of blocks, for who needs no buffer of their own.
+/// Writes a [`Snapshot`] as blocks, into the caller's buffer or as an iterator.
 #[derive(Debug)]
 pub struct Encoder {
     snapshot: Snapshot,
@@ -107,7 +107,7 @@ impl Encoder {
         self.stage = Stage::Removals(index);
     }
 
-    /// False where the block has no room for them.
+    /// Writes the removal versions. Returns false if they do not fit in the block.
     fn removals(&self, index: usize, out: &mut Vec<u8>) -> bool {
         let (.., removals) = &self.snapshot.dbs[index];
         let count = removals.above_floor().count();
@@ -209,7 +209,7 @@ struct Partial {
     key_written: usize,
     /// Bytes of a value that lies in one piece.
     value_written: usize,
-    /// Of a value in pieces: where those begin that are neither written nor pending.
+    /// For a value in pieces: the first piece that is neither written nor pending.
     position: WalkPosition,
     /// A piece, and how much of it is written.
     pending: Vec<u8>,
@@ -254,7 +254,7 @@ impl Partial {
     }
 }
 
-/// Copies what is not yet written, as far as the block has room; true once all is.
+/// Copies as many of the unwritten bytes as fit in the block. Returns true once all are written.
 fn copy(bytes: &[u8], written: &mut usize, out: &mut Vec<u8>) -> bool {
     let end = bytes.len().min(*written + (BLOCK_BYTES_MAX - out.len()));
     out.extend_from_slice(&bytes[*written..end]);

@@ -58,17 +58,17 @@ pub use encode::Encoder;
 
 pub(crate) use contents::{Contents, WalkPosition};
 
-/// A block's bound.
+/// The largest block.
 const BLOCK_BYTES_MAX: usize = 64 * 1024;
-/// A record is begun only where this much room is left: more than any but `removals` needs.
+/// A record starts only if this many bytes are free in the block. Only `removals` can need more.
 const RECORD_BYTES_MIN: usize = 64;
 
 const MAGIC: &[u8; 4] = b"QKEY";
-/// The highest version of the keyspace in snapshots that this program writes.
+/// The highest keyspace format version that this binary writes.
 pub const VERSION: u16 = 3;
 /// The version with only the default databases.
 const VERSION_WITH_DEFAULT_DATABASES: u16 = 2;
-/// The version without hashes whose fields expire, which older programs read as well.
+/// The version without hash field expiry, which older binaries can also read.
 const VERSION_WITHOUT_TIMED_HASHES: u16 = 1;
 
 const HEADER: u8 = 0x01;

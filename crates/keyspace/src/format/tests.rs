@@ -1,4 +1,4 @@
-//! Snapshots there and back, and what damaged ones do.
+//! Round trips of snapshots, and decoding of corrupt ones.
 
 use proptest::prelude::*;
 
@@ -219,8 +219,8 @@ fn errors_say_what_is_wrong() {
     assert_eq!(Keyspace::decode(none).map(|k| k.seed()), Err(Error::Truncated("the sequence of blocks")));
 }
 
-/// Values of every type are in a fixture of `quorate-commands`; this has what stands around them, and a value that takes
-/// more than one block.
+/// A fixture of `quorate-commands` covers every value type. This one covers the surrounding records, and a value that
+/// spans blocks.
 #[test]
 fn blocks_are_those_of_the_released_version() {
     let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));
@@ -242,7 +242,7 @@ fn blocks_are_those_of_the_released_version() {
     check_round_trip(&keyspace);
 }
 
-/// Hashes of which fields expire, in both forms and in pieces, are what version 2 is for.
+/// Version 2 adds hashes with expiring fields. This covers both encodings, and a hash that spans blocks.
 #[test]
 fn hashes_with_expiring_fields_are_written_as_version_2() {
     let mut keyspace = Keyspace::new(Seed(*b"0123456789abcdef"));

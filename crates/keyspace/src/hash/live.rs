@@ -1,11 +1,11 @@
-//! A hash as it is at a time: fields that have expired are not there, though they may still be stored.
+//! A view of a hash that hides expired fields, which may still be stored.
 
 use super::timed_pack::TimedIter;
 use super::{HashValue, TimedTable, View};
 use crate::packed::PackedIter;
 use crate::{Blob, CursorFormat, Iter, Millis, Rng};
 
-/// What readers see of a hash. A plain one costs no more than without a time.
+/// The live fields of a hash at a given time. It adds no cost for a hash without expiries.
 #[derive(Clone, Copy, Debug)]
 pub struct LiveHash<'a> {
     hash: &'a HashValue,
@@ -19,7 +19,7 @@ impl<'a> LiveHash<'a> {
         LiveHash { hash, now, expired: hash.expired_len(now) }
     }
 
-    /// How many fields.
+    /// Returns the number of live fields.
     pub fn len(self) -> usize {
         self.hash.len() - self.expired
     }
@@ -39,7 +39,7 @@ impl<'a> LiveHash<'a> {
         self.get(field).is_some()
     }
 
-    /// When a field expires: the outer `None` where there is no such field.
+    /// Returns a field's expiry. The outer `None` means that there is no such field.
     pub fn expires(self, field: &[u8]) -> Option<Option<Millis>> {
         self.hash.expires(field).filter(|expires| expires.is_none_or(|at| at > self.now))
     }
@@ -49,7 +49,7 @@ impl<'a> LiveHash<'a> {
         HashIter::new(self.hash.view(), (self.expired > 0).then_some(self.now))
     }
 
-    /// As [`HashValue::scan`]. What has expired is left out but counted as work.
+    /// Like [`HashValue::scan`]. Expired fields are skipped, but count towards `count`.
     pub fn scan(
         self,
         cursor: u64,
@@ -64,7 +64,7 @@ impl<'a> LiveHash<'a> {
         })
     }
 
-    /// A pair, each being as likely as any other.
+    /// Returns a uniformly random pair.
     pub fn random(self, rng: &mut Rng) -> Option<(&'a [u8], &'a [u8])> {
         let stored = self.hash.len();
         for _ in 0..DRAWS_MAX {
@@ -77,7 +77,7 @@ impl<'a> LiveHash<'a> {
         self.ranks().get(rng.index(self.len()))
     }
 
-    /// Its fields by rank, for drawing many of them.
+    /// Returns an index of the fields by rank, for sampling many of them.
     pub fn ranks(self) -> HashRanks<'a> {
         let gaps = match self.hash.view() {
             View::TimedTable(timed) => timed.first_ranks(self.expired),
@@ -86,7 +86,7 @@ impl<'a> LiveHash<'a> {
         HashRanks { hash: self.hash, gaps }
     }
 
-    /// Whether something that is stored has expired.
+    /// Whether any stored field has expired.
     pub fn has_expired_fields(self) -> bool {
         self.expired > 0
     }
@@ -96,11 +96,11 @@ impl<'a> LiveHash<'a> {
     }
 }
 
-/// The fields of a [`LiveHash`] by their ranks.
+/// The fields of a [`LiveHash`], indexed by rank.
 #[derive(Debug)]
 pub struct HashRanks<'a> {
     hash: &'a HashValue,
-    /// The ranks in what is stored of those that have expired, ascending.
+    /// The ranks of the expired fields among the stored ones, ascending.
     gaps: Vec<usize>,
 }
 
@@ -117,7 +117,7 @@ impl<'a> HashRanks<'a> {
     }
 }
 
-/// Draws before `draw` looks where the expired fields are.
+/// The draws after which `random` falls back to locating the expired fields.
 const DRAWS_MAX: usize = 100;
 
 /// The pairs of a [`HashValue`].
@@ -129,7 +129,7 @@ enum Pairs<'a> {
     Packed(PackedIter<'a>),
     Table(Iter<'a, Blob>),
     TimedPack(TimedIter<'a>),
-    /// Without those that have expired at this time.
+    /// Skips the fields that have expired at this time.
     TimedTable(Iter<'a, Blob>, &'a TimedTable, Millis),
 }
 
@@ -141,7 +141,7 @@ impl<'a> HashIter<'a> {
             (View::Table(table), _) => Pairs::Table(table.map.iter()),
             (View::TimedPack(records), None) => Pairs::TimedPack(records),
             (View::TimedPack(mut records), Some(now)) => {
-                // They are the first.
+                // Expired records come first.
                 let mut rest = records.clone();
                 while records.next().is_some_and(|record| record.has_expired(now)) {
                     rest = records.clone();

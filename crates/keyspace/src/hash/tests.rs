@@ -78,7 +78,7 @@ proptest! {
             now += passed;
             let field = field.to_string().into_bytes();
             match kind {
-                // What has expired is removed before its field is written, as every caller does it.
+                // Like every caller, remove an expired field before writing it.
                 0..=3 => {
                     if hash.at(Millis(now)).get(&field).is_none() {
                         hash.remove(&field);
@@ -143,7 +143,7 @@ proptest! {
             let (field, _) = live.random(&mut Rng::from_u64(seed)).expect("a field");
             prop_assert!(model.contains_key(field));
         }
-        // The account is a function of contents.
+        // The accounted size depends only on the contents.
         if let HashContents::TimedTable(map, _) = hash.contents() {
             let expiries = stored.iter().filter_map(|(f, (_, at))| Some((Blob::new(f), Millis((*at)?))));
             let again = HashValue::from_timed_table(map.clone(), expiries.collect()).expect("a timed hash");
@@ -189,7 +189,7 @@ proptest! {
             if cursor == 0 { break }
         }
         prop_assert_eq!(&scanned, &model);
-        // The account and the length in a snapshot are functions of contents.
+        // The accounted and encoded sizes depend only on the contents.
         if let HashContents::Table(map, encoded_bytes) = hash.contents() {
             let again = HashValue::from_table(map.clone());
             prop_assert_eq!(again.heap_bytes(), hash.heap_bytes());

@@ -1,19 +1,18 @@
-//! Fields, values and expiries in one allocation: a small hash of which fields expire.
+//! The packed encoding of a small hash with expiring fields: fields, values and expiries in one allocation.
 //!
 //! ```text
 //! record  := field value expires      the first two as in `packed.rs`
-//! expires := 0x00 | 0x01 at:i64       milliseconds since the Unix epoch, at most 2^46 - 1; 0x00: it stays
+//! expires := 0x00 | 0x01 at:i64       milliseconds since the Unix epoch, at most 2^46 - 1; 0x00: no expiry
 //! ```
 //!
-//! Ordered by expiry, and those that stay last; those that are equal in this, in the order in which they got so: as Redis'
-//! listpack with expiries. The same bytes are the hash's payload in a snapshot, so loading one checks every length and
-//! the order.
+//! As in Redis' `listpackex`, records are sorted by expiry, with persistent fields last. Ties are in the order in which
+//! the expiries were set. Snapshots store the same bytes, so loading checks every length and the order.
 
 use super::FIELD_EXPIRY_MAX;
 use crate::packed::{Packed, push, split_one};
 use crate::{Millis, size_class};
 
-/// A list of records; look-ups walk it.
+/// A list of records, searched linearly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimedPack {
     data: Vec<u8>,
@@ -28,7 +27,7 @@ pub(crate) struct Record<'a> {
     pub(crate) expires: Option<Millis>,
 }
 
-/// A record and where it lies in the data.
+/// A record and its byte range.
 struct RecordSpan<'a> {
     record: Record<'a>,
     start: usize,
@@ -43,8 +42,8 @@ impl TimedPack {
         TimedPack { data, fields: packed.len() as u32 }
     }
 
-    /// These bytes as a list, where they are whole records in order, of which one expires. That no field is there twice
-    /// is not checked: see [`Packed::from_data`].
+    /// Loads a list. The bytes must be complete, sorted records, at least one of them with an expiry. Duplicate fields
+    /// are not detected: see [`Packed::from_data`].
     pub(super) fn from_data(data: Vec<u8>) -> Option<TimedPack> {
         let mut records = TimedIter { rest: &data };
         let (mut fields, mut last) = (0, None);
@@ -62,7 +61,7 @@ impl TimedPack {
         Some(TimedPack { data, fields })
     }
 
-    /// The plain list, where no field expires.
+    /// Converts to a plain list, if no field expires.
     pub(super) fn to_plain(&self) -> Option<Packed> {
         if self.first_expiry().is_some() {
             return None;
@@ -95,12 +94,13 @@ impl TimedPack {
         self.iter().next()?.expires
     }
 
-    /// How many fields have expired: they are the first.
+    /// Returns the number of expired fields, which come first.
     pub(super) fn expired_len(&self, now: Millis) -> usize {
         self.iter().take_while(|record| record.has_expired(now)).count()
     }
 
-    /// Sets a field with its expiry; true where it is new. It keeps its place if the expiry stays.
+    /// Sets a field and its expiry, and returns whether it is new. The field keeps its position if the expiry is
+    /// unchanged.
     pub(super) fn insert(&mut self, field: &[u8], value: &[u8], expires: Option<Millis>) -> bool {
         let mut record = Vec::new();
         Record { field, value, expires }.push(&mut record);
@@ -123,7 +123,7 @@ impl TimedPack {
         place.is_none()
     }
 
-    /// Gives a field another expiry, or none; whether it is there.
+    /// Sets or clears a field's expiry, and returns whether the field exists.
     pub(super) fn set_expires(&mut self, field: &[u8], expires: Option<Millis>) -> bool {
         let Some(value) = self.get(field).map(|record| record.value.to_vec()) else { return false };
         self.insert(field, &value, expires);
@@ -138,7 +138,7 @@ impl TimedPack {
         true
     }
 
-    /// Removes the first fields, so many of them.
+    /// Removes the first `count` fields.
     pub(super) fn remove_first(&mut self, count: usize) {
         let mut rest = self.iter();
         let removed = rest.by_ref().take(count).count();
@@ -160,7 +160,7 @@ impl TimedPack {
     }
 }
 
-/// Where a field with this expiry belongs.
+/// Returns the sort key for an expiry.
 fn sort_key(expires: Option<Millis>) -> (bool, Option<Millis>) {
     (expires.is_none(), expires)
 }
@@ -185,7 +185,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// One record off the front; `None` where it is not all there, or none.
+    /// Splits off the first record. Returns `None` if it is incomplete or malformed.
     pub(crate) fn split(data: &'a [u8]) -> Option<(Record<'a>, &'a [u8])> {
         let (field, rest) = split_one(data)?;
         let (value, rest) = split_one(rest)?;
@@ -202,13 +202,13 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// How many bytes `push` appends for pairs of so many bytes in all.
+    /// Returns the encoded size of `fields` records whose pairs take `pairs_bytes`.
     pub(super) fn encoded_bytes(pairs_bytes: usize, fields: usize, expiring: usize) -> usize {
         pairs_bytes + fields + size_of::<i64>() * expiring
     }
 }
 
-/// The records in order. Also reads bytes that did not come from here: it ends at the first that is none.
+/// Iterates over the records. It accepts untrusted bytes, and ends at the first malformed record.
 #[derive(Clone, Debug)]
 pub(crate) struct TimedIter<'a> {
     rest: &'a [u8],

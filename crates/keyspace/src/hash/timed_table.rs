@@ -1,18 +1,18 @@
-//! A large hash of which fields expire: its table as it is without, and beside it the fields that do, by when.
+//! The encoding of a large hash with expiring fields: the plain table, plus an index of the fields by expiry.
 
 use super::Table;
 use super::timed_pack::Record;
 use crate::{Millis, Seed, SortedSetLimits, SortedSetValue};
 
-/// A table with expiries. Giving one to a field of a table takes no longer than the table is large, as both stay apart.
+/// A table with expiries. They are stored separately, so setting the first one does not rebuild the table.
 #[derive(Clone, Debug)]
 pub(crate) struct TimedTable {
     pub(super) table: Table,
-    /// Fields that expire, scored by when. Every such time is a whole number that a double holds; see [`super::LATEST`].
+    /// The expiring fields, scored by expiry. A double holds each time exactly; see [`super::FIELD_EXPIRY_MAX`].
     times: SortedSetValue,
 }
 
-/// The fields are a tree from the first on, so that a look-up never walks them.
+/// Limits that force the tree encoding from the first field on, so that lookups are never linear.
 const TREE: SortedSetLimits = SortedSetLimits { entries_max: 0, value_bytes_max: 0 };
 
 impl TimedTable {
@@ -25,7 +25,7 @@ impl TimedTable {
         self.times.score(field).map(time)
     }
 
-    /// Gives a field that is there another expiry, or none.
+    /// Sets or clears the expiry of an existing field.
     pub(super) fn set_expires(&mut self, field: &[u8], expires: Option<Millis>) {
         match expires {
             Some(at) => self.times.insert(field, at.0 as f64, TREE, self.seed()),
@@ -49,7 +49,7 @@ impl TimedTable {
         }
     }
 
-    /// Where in the table's order the fields are that expire first, so many of them.
+    /// Returns the sorted table ranks of the `count` fields that expire first.
     pub(super) fn first_ranks(&self, count: usize) -> Vec<usize> {
         let rank =
             |(field, _)| self.table.map.rank(field).expect("every field with an expiry is in the table");
@@ -58,7 +58,7 @@ impl TimedTable {
         ranks
     }
 
-    /// Removes the fields that expire first, so many of them.
+    /// Removes the `count` fields that expire first.
     pub(super) fn remove_first(&mut self, count: usize) {
         for (field, _) in self.times.range(0..count) {
             self.table.remove(field);
@@ -66,7 +66,7 @@ impl TimedTable {
         self.times.remove_range(0..count);
     }
 
-    /// The next record's bytes of a snapshot.
+    /// Returns a field's snapshot record.
     pub(crate) fn record<'a>(&self, field: &'a [u8], value: &'a [u8]) -> Record<'a> {
         Record { field, value, expires: self.expires(field) }
     }

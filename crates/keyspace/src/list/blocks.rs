@@ -1,9 +1,8 @@
-//! A sequence of listpacks, counted, so that an index is found in logarithmic time.
+//! The quicklist encoding: a counted tree of listpacks, with logarithmic access by index.
 //!
-//! What is pushed at an end goes into the block there until that is full; a full block in the middle
-//! is divided where something is inserted, and small neighbours are merged then, as Redis' quicklist
-//! does. Where blocks begin and end is part of the replicated state: it tells when a list is small
-//! enough to be one listpack, so snapshots keep it.
+//! As in Redis' quicklist, pushes fill the block at that end, an insertion splits a full block, and small neighbours
+//! are then merged. Block boundaries are part of the replicated state, because they decide when a list shrinks back
+//! into one listpack. Snapshots therefore keep them.
 
 use std::sync::Arc;
 
@@ -32,7 +31,7 @@ impl TreeItem for Block {
     }
 }
 
-/// Blocks, none of them empty, with what they amount to.
+/// Non-empty blocks, with their accounted sizes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocks {
     tree: CowTree<Block>,
@@ -41,9 +40,9 @@ pub(crate) struct Blocks {
     encoded_bytes: usize,
 }
 
-/// A block's allocations and its place in the tree.
+/// The overhead of a block: its allocations and its slot in the tree.
 const BLOCK_BYTES: usize = 72;
-/// Redis' guess of what an entry takes beside its text.
+/// Redis' estimate of an entry's overhead.
 const ENTRY_BYTES_GUESS: usize = 8;
 
 impl Blocks {
@@ -86,7 +85,7 @@ impl Blocks {
         self.put(self.tree.len(), pack);
     }
 
-    /// The only block, if there is one alone.
+    /// Returns the block, if there is exactly one.
     pub(super) fn only_block(&self) -> Option<&Listpack> {
         if self.tree.len() == 1 { self.pack(0) } else { None }
     }
@@ -114,7 +113,7 @@ impl Blocks {
         ListBackIter { items, blocks: Some(blocks) }
     }
 
-    /// Puts an element before the one of this index, or at the end.
+    /// Inserts an element before `index`, or at the end.
     pub(super) fn insert(&mut self, index: usize, element: &[u8], limit: ListLimit) {
         // Between two blocks it goes to the end of the first.
         let (at, rest) = match index.checked_sub(1).and_then(|before| self.tree.find_weight(before)) {
@@ -147,7 +146,7 @@ impl Blocks {
         }
     }
 
-    /// Puts another element in the place of the one of this index, which is there.
+    /// Replaces the element at a valid index.
     pub(super) fn replace(&mut self, index: usize, element: &[u8], limit: ListLimit) {
         let (at, rest) = self.tree.find_weight(index).expect("the element to replace exists");
         let (bytes, len) = self.edit(at, |pack| {
@@ -157,7 +156,7 @@ impl Blocks {
         if len == 1 || !limit.is_exceeded(bytes, len) {
             return;
         }
-        // It has become too large: a block for what is before it, for it, and for what is behind it.
+        // The block is now too large: split it before and after the element.
         let upper = self.edit(at, |pack| pack.split_off(rest + 1));
         if !upper.is_empty() {
             self.put(at + 1, upper);
@@ -168,7 +167,7 @@ impl Blocks {
         }
     }
 
-    /// Removes the elements from `start` up to `end`; returns whole blocks that went.
+    /// Removes the elements in `start..end`, and returns the blocks that were removed whole.
     pub(super) fn remove_range(&mut self, start: usize, end: usize) -> Option<Blocks> {
         assert!(start <= end && end <= self.len(), "the elements to remove exist");
         if start == end {
@@ -182,7 +181,7 @@ impl Blocks {
             self.cut(first, before, kept);
             return None;
         }
-        // From the back, so that indexes stay what they are.
+        // Work from the back, so that the indexes stay valid.
         self.cut(last, 0, kept);
         let to = self.pack(first).map_or(0, Listpack::len);
         let whole_from = first + usize::from(before > 0);
@@ -200,7 +199,7 @@ impl Blocks {
         (!removed_blocks.is_empty()).then_some(removed_blocks)
     }
 
-    /// Removes the first `max` elements that equal this one as seen from an end; how many they were.
+    /// Removes at most `max` matching elements, searching from one end, and returns their number.
     pub(super) fn remove_equal(&mut self, wanted: Item<'_>, from: End, max: usize) -> usize {
         let mut left = max;
         let mut hit = Vec::new();
@@ -219,7 +218,7 @@ impl Blocks {
             End::Head => while numbered.next().is_some_and(&mut count_matches) {},
             End::Tail => while numbered.next_back().is_some_and(&mut count_matches) {},
         }
-        // From the back, so that indexes stay what they are.
+        // Work from the back, so that the indexes stay valid.
         hit.sort_unstable_by(|a, b| b.cmp(a));
         for (at, found) in hit {
             let is_empty = self.edit(at, |pack| {
@@ -233,7 +232,7 @@ impl Blocks {
         max - left
     }
 
-    /// Removes the elements of a block from `start` up to `end`, and the block with the last.
+    /// Removes the elements `start..end` of a block, and the block if it becomes empty.
     fn cut(&mut self, at: usize, start: usize, end: usize) {
         if start == 0 && self.pack(at).is_some_and(|pack| pack.len() == end) {
             self.take(at);
@@ -242,7 +241,7 @@ impl Blocks {
         }
     }
 
-    /// Merges a block and those about it as far as they fit into one.
+    /// Merges a block with its neighbours, as far as the limit allows.
     fn merge_around(&mut self, at: usize, limit: ListLimit) {
         let from = at.saturating_sub(2);
         let mut lower = from;
@@ -263,7 +262,7 @@ impl Blocks {
         self.tree.get(at).map(Block::pack)
     }
 
-    /// Puts a block before the one of this index, or at the end.
+    /// Inserts a block before index `at`, or at the end.
     fn put(&mut self, at: usize, pack: Listpack) {
         self.add_size(&pack);
         self.tree.insert(at, Block::new(pack));
@@ -304,7 +303,7 @@ impl Blocks {
     }
 }
 
-/// Removes the first `max` elements that equal this one as seen from an end; how many they were.
+/// Removes at most `max` matching elements, searching from one end, and returns their number.
 pub(super) fn remove_equal(pack: &mut Listpack, wanted: Item<'_>, from: End, max: usize) -> usize {
     let found = pack.iter().filter(|item| *item == wanted).count();
     let removed = found.min(max);

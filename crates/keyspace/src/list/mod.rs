@@ -1,6 +1,6 @@
-//! The list type: a listpack while it is small, a sequence of listpacks once it is not.
+//! The list type: one listpack while it is small, then a sequence of listpacks.
 //!
-//! It leaves to others where in time blocks are freed: what a range takes away comes back.
+//! Removing a range returns the removed blocks, so that the caller can free them on another thread.
 
 mod blocks;
 #[cfg(test)]
@@ -25,7 +25,7 @@ enum Repr {
     Blocks(Blocks),
 }
 
-/// What a snapshot and a digest see of a list.
+/// The contents of a list, for snapshots and digests.
 pub(crate) enum ListContents<'a> {
     Packed(&'a [u8]),
     Blocks(&'a Blocks),
@@ -34,24 +34,24 @@ pub(crate) enum ListContents<'a> {
 /// Either end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The first element's.
+    /// The left end.
     Head,
-    /// The last element's.
+    /// The right end.
     Tail,
 }
 
 /// How large a listpack may be: the setting `list-max-listpack-size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListLimit {
-    /// So many bytes, Redis' header included.
+    /// A size in bytes, including Redis' header.
     Bytes(usize),
-    /// So many elements, as long as they are no more bytes than is sane.
+    /// A number of elements. A safety limit of 8 KiB also applies.
     Elements(usize),
 }
 
-/// What -1 to -5 stand for.
+/// The byte limits for the settings -1 to -5.
 const BYTE_CLASSES: [usize; 5] = [4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10];
-/// Bytes beyond which no number of elements keeps a list compact.
+/// The byte limit that applies in addition to an element limit.
 const COUNTED_BYTES_MAX: usize = 8 << 10;
 
 impl ListLimit {
@@ -87,7 +87,7 @@ impl Default for ListLimit {
     }
 }
 
-/// What `OBJECT ENCODING` says of a list.
+/// The `OBJECT ENCODING` of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListEncoding {
     /// One listpack.
@@ -97,7 +97,7 @@ pub enum ListEncoding {
 }
 
 impl ListEncoding {
-    /// Redis' name of it.
+    /// Returns Redis' name for the encoding.
     pub fn name(self) -> &'static str {
         match self {
             ListEncoding::Listpack => "listpack",
@@ -107,7 +107,7 @@ impl ListEncoding {
 }
 
 impl ListValue {
-    /// An empty list. A keyspace holds none: the command that empties one removes its key.
+    /// Creates an empty list. A keyspace never stores one: the command that empties a list removes its key.
     pub fn new() -> ListValue {
         ListValue { repr: Repr::Packed(Listpack::default()) }
     }
@@ -126,7 +126,7 @@ impl ListValue {
         }
     }
 
-    /// How many elements.
+    /// Returns the number of elements.
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Packed(pack) => pack.len(),
@@ -153,8 +153,8 @@ impl ListValue {
         self.iter_from(0).position(|item| item == wanted)
     }
 
-    /// Makes a sequence of a listpack that these elements would make too large. Redis decides it for
-    /// all elements of a request before it adds the first.
+    /// Converts a listpack to a quicklist if these elements would make it too large. Redis decides this for all
+    /// elements of a request before it adds the first.
     pub fn convert_for(&mut self, elements: &[&[u8]], limit: ListLimit) {
         let Repr::Packed(pack) = &mut self.repr else { return };
         let bytes = elements.iter().map(|element| element.len()).sum::<usize>();
@@ -163,7 +163,7 @@ impl ListValue {
         }
     }
 
-    /// Puts an element at an end. Call [`ListValue::expect`] first.
+    /// Pushes an element at one end. Call [`ListValue::convert_for`] first.
     pub fn push(&mut self, end: End, element: &[u8], limit: ListLimit) {
         match (&mut self.repr, end) {
             (Repr::Packed(pack), End::Head) => pack.insert(0, element),
@@ -173,7 +173,7 @@ impl ListValue {
         }
     }
 
-    /// Removes and returns the element at an end. Call [`ListValue::shrink`] at last.
+    /// Removes and returns the element at one end. Call [`ListValue::shrink`] after the last pop.
     pub fn pop(&mut self, end: End) -> Option<Blob> {
         let index = match end {
             End::Head => 0,
@@ -189,7 +189,7 @@ impl ListValue {
         Some(element)
     }
 
-    /// Makes a listpack of a sequence that is one and has shrunk enough.
+    /// Converts a quicklist back to a listpack, if it has one block that is small enough.
     pub fn shrink(&mut self, limit: ListLimit) {
         let Repr::Blocks(blocks) = &self.repr else { return };
         let Some(pack) = blocks.only_block() else { return };
@@ -198,7 +198,7 @@ impl ListValue {
         }
     }
 
-    /// Puts an element before the one of this index, or at the end. Call [`ListValue::expect`] first.
+    /// Inserts an element before `index`, or at the end. Call [`ListValue::convert_for`] first.
     pub fn insert(&mut self, index: usize, element: &[u8], limit: ListLimit) {
         match &mut self.repr {
             Repr::Packed(pack) => pack.insert(index, element),
@@ -206,10 +206,10 @@ impl ListValue {
         }
     }
 
-    /// Puts another element in the place of the one of this index. Call [`ListValue::expect`] first.
+    /// Replaces the element at `index`. Call [`ListValue::convert_for`] first.
     ///
     /// # Panics
-    /// If there is none.
+    /// If the index is out of bounds.
     pub fn replace(&mut self, index: usize, element: &[u8], limit: ListLimit) {
         match &mut self.repr {
             Repr::Packed(pack) => pack.replace(index, element),
@@ -218,11 +218,10 @@ impl ListValue {
         self.shrink(limit);
     }
 
-    /// Removes the elements from `start` up to `end`. What comes back is slow to free if they are many;
-    /// it is of no other use.
+    /// Removes the elements in `start..end`. Returns the removed blocks, only so that the caller can free them lazily.
     ///
     /// # Panics
-    /// If there are not as many.
+    /// If the range is out of bounds.
     pub fn remove_range(&mut self, start: usize, end: usize, limit: ListLimit) -> Option<ListValue> {
         match &mut self.repr {
             Repr::Packed(pack) => {
@@ -237,7 +236,7 @@ impl ListValue {
         }
     }
 
-    /// Removes the first elements with this text as seen from an end, at most `max`; how many they were.
+    /// Removes at most `max` matching elements, searching from one end, and returns their number.
     pub fn remove_equal(&mut self, element: &[u8], from: End, max: usize, limit: ListLimit) -> usize {
         let removed = match &mut self.repr {
             Repr::Packed(pack) => blocks::remove_equal(pack, Item::new(element), from, max),
@@ -265,7 +264,7 @@ impl ListValue {
         }
     }
 
-    /// What `OBJECT ENCODING` says.
+    /// Returns the `OBJECT ENCODING`.
     pub fn encoding(&self) -> ListEncoding {
         match &self.repr {
             Repr::Packed(_) => ListEncoding::Listpack,
@@ -282,7 +281,7 @@ impl ListValue {
             }
     }
 
-    /// How many allocations hold the elements, about.
+    /// Returns the approximate number of allocations that hold the elements.
     pub(crate) fn allocation_count(&self) -> usize {
         match &self.repr {
             Repr::Packed(_) => 1,
@@ -297,7 +296,7 @@ impl ListValue {
         }
     }
 
-    /// A list of these entries; `None` where they are none.
+    /// Loads a packed list. Returns `None` if the bytes are malformed or empty.
     pub(crate) fn from_packed(data: Vec<u8>) -> Option<ListValue> {
         Some(ListValue { repr: Repr::Packed(Listpack::from_data(data)?) })
     }
@@ -320,7 +319,7 @@ const HEAD_BYTES: usize = 48;
 #[derive(Clone, Debug)]
 pub struct ListIter<'a> {
     items: ListpackIter<'a>,
-    /// Those after the one whose elements are under way.
+    /// The blocks after the current one.
     blocks: Option<TreeIter<'a, Block>>,
 }
 
@@ -341,7 +340,7 @@ impl<'a> Iterator for ListIter<'a> {
 #[derive(Clone, Debug)]
 pub struct ListBackIter<'a> {
     items: ListpackIter<'a>,
-    /// Those before the one whose elements are under way.
+    /// The blocks before the current one.
     blocks: Option<TreeIter<'a, Block>>,
 }
 

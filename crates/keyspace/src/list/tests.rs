@@ -103,7 +103,7 @@ fn check(list: &ListValue, model: &[Vec<u8>]) {
         before.reverse();
         assert_eq!(before, &model[..at.min(model.len())]);
     }
-    // The account is a function of what is in the blocks.
+    // The accounted sizes depend only on the blocks' contents.
     if let ListContents::Blocks(blocks) = list.contents() {
         let mut again = Blocks::default();
         blocks.tree().iter().for_each(|block| again.push_block(block.pack().clone()));
@@ -114,7 +114,7 @@ fn check(list: &ListValue, model: &[Vec<u8>]) {
     }
 }
 
-/// What remains of a model without the first `max` equal elements as seen from an end.
+/// Removes at most `max` matching elements from the model, searching from one end.
 fn remove_from_model(model: &mut Vec<Vec<u8>>, element: &[u8], from: End, max: usize) -> usize {
     let mut places: Vec<usize> = (0..model.len()).filter(|at| model[*at] == element).collect();
     if from == End::Tail {

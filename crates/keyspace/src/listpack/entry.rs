@@ -26,10 +26,9 @@ const INT_24_BITS: u8 = 0xf2;
 const INT_32_BITS: u8 = 0xf3;
 const INT_64_BITS: u8 = 0xf4;
 
-/// Where the content of an entry lies and how it is read.
+/// The decoded header of an entry: its type and lengths.
 struct Head {
     kind: Kind,
-    /// Of the head.
     head_bytes: usize,
     content_bytes: usize,
 }
@@ -48,7 +47,7 @@ impl Head {
         self.head_bytes + self.content_bytes
     }
 
-    /// `None` where these bytes begin no entry; the content need not be there.
+    /// Returns `None` if the bytes do not start with a valid header. The content may be missing.
     fn read(data: &[u8]) -> Option<Head> {
         let head = |kind, head_bytes, content_bytes| Some(Head { kind, head_bytes, content_bytes });
         let first = *data.first()?;
@@ -88,28 +87,28 @@ impl Head {
     }
 }
 
-/// The first entry of bytes that need not be entries, and its length; `None` where it is not whole, or does not end in
-/// its length.
+/// Parses the first entry of untrusted bytes, and returns it with its length. Returns `None` if it is incomplete or its
+/// back length is wrong.
 pub(crate) fn read(data: &[u8]) -> Option<(Item<'_>, usize)> {
     let head = Head::read(data)?;
     let bytes = head.bytes();
     let len = bytes.checked_add(back_bytes(bytes))?;
-    // What reads backwards relies on the length behind the content.
+    // Backward iteration relies on the length after the content.
     is_back_len(data.get(bytes..len)?, bytes).then(|| (head.item(data), len))
 }
 
-/// The element that whole entries begin with.
+/// Returns the first element of valid entries.
 pub(super) fn item(data: &[u8]) -> Item<'_> {
     Head::read(data).expect("a listpack holds whole entries").item(data)
 }
 
-/// How long the first of whole entries is.
+/// Returns the length of the first of valid entries.
 pub(super) fn len(data: &[u8]) -> usize {
     let bytes = Head::read(data).expect("a listpack holds whole entries").bytes();
     bytes + back_bytes(bytes)
 }
 
-/// How long the last of whole entries is.
+/// Returns the length of the last of valid entries.
 pub(super) fn len_before(data: &[u8]) -> usize {
     let mut bytes = 0;
     for (i, &byte) in data.iter().rev().enumerate() {
@@ -121,13 +120,12 @@ pub(super) fn len_before(data: &[u8]) -> usize {
     panic!("a listpack holds whole entries");
 }
 
-/// How long the first entry is, where it is whole and in its shortest form.
+/// Returns the length of the first entry, if it is complete and canonically encoded.
 pub(super) fn checked_len(data: &[u8]) -> Option<usize> {
     let bytes = Head::read(data)?.bytes();
     let len = bytes.checked_add(back_bytes(bytes))?;
     let found = data.get(..len)?;
-    // What is read is written again: a number that could be shorter, or bytes that spell one, would
-    // be found by no look-up.
+    // Re-encode and compare. Lookups would miss an integer that is stored too wide or as a string.
     let mut shortest = Vec::with_capacity(len);
     push(&mut shortest, item(found).text(&mut itoa::Buffer::new()));
     (shortest == found).then_some(len)
@@ -199,7 +197,7 @@ fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// How many bytes the length at the back takes. Redis' bounds, which it also reads by.
+/// Returns the size of the back length. The thresholds are those that Redis reads and writes with.
 fn back_bytes(len: usize) -> usize {
     match len {
         0..=127 => 1,

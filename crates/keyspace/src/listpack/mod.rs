@@ -1,11 +1,9 @@
-//! Elements in one allocation, in order, walked from either end: a small set, a small list, and a
-//! node of a long list.
+//! A listpack: a double-ended sequence in one allocation, for small sets, small lists and the blocks of long lists.
 //!
-//! The entries are those of Redis' listpack, byte for byte, so that they take the same memory and
-//! the limits in bytes (`list-max-listpack-size`) mean the same; its header and end mark are left
-//! out. See [`entry`].
+//! The entries match Redis' byte for byte (see [`entry`]), so they take the same memory and `list-max-listpack-size`
+//! has the same meaning. Redis' header and end marker are omitted.
 //!
-//! It leaves limits to its owners. Invariant: the data are whole entries, each in its shortest form.
+//! The owner enforces size limits. Invariant: the data consists of complete, canonically encoded entries.
 
 pub(crate) mod entry;
 #[cfg(test)]
@@ -13,7 +11,7 @@ mod tests;
 
 use crate::{Item, size_class};
 
-/// A list of elements; look-ups walk it.
+/// A list of elements, searched linearly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listpack {
     data: Vec<u8>,
@@ -39,7 +37,7 @@ impl Listpack {
         REDIS_FRAME_BYTES + self.data.len()
     }
 
-    /// The list of bytes that are whole entries.
+    /// Wraps bytes that are known to be valid entries.
     pub(crate) fn of(data: Vec<u8>) -> Listpack {
         let len = ListpackIter::new(&data).count();
         Listpack { data, len: u32::try_from(len).expect("elements are counted before they are kept") }
@@ -49,7 +47,7 @@ impl Listpack {
         self.data
     }
 
-    /// These bytes as a list, where they are whole entries and at least one.
+    /// Loads untrusted bytes. Returns `None` if they are malformed or empty.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<Listpack> {
         let mut rest = &data[..];
         let mut len = 0;
@@ -92,7 +90,7 @@ impl Listpack {
         self.len += 1;
     }
 
-    /// Puts an element before the one of this index, or at the end.
+    /// Inserts an element before `index`, or at the end.
     pub(crate) fn insert(&mut self, index: usize, text: &[u8]) {
         let offset = self.offset(index);
         if offset == self.data.len() {
@@ -102,10 +100,10 @@ impl Listpack {
         self.len += 1;
     }
 
-    /// Puts another element in the place of the one of this index.
+    /// Replaces the element at `index`.
     ///
     /// # Panics
-    /// If there is none.
+    /// If the index is out of bounds.
     pub(crate) fn replace(&mut self, index: usize, text: &[u8]) {
         let (start, end) = self.bounds(index);
         self.replace_bytes(start, end, text);
@@ -119,10 +117,10 @@ impl Listpack {
         self.remove_range(index, index + 1);
     }
 
-    /// Removes the elements from `start` up to `end`.
+    /// Removes the elements in `start..end`.
     ///
     /// # Panics
-    /// If there are not as many.
+    /// If the range is out of bounds.
     pub(crate) fn remove_range(&mut self, start: usize, end: usize) {
         assert!(start <= end && end <= self.len(), "the elements to remove exist");
         let offsets = self.offset(start)..self.offset(end);
@@ -148,7 +146,7 @@ impl Listpack {
         self.shrink_excess();
     }
 
-    /// Takes away the elements from this index on.
+    /// Splits off the elements from this index on.
     pub(crate) fn split_off(&mut self, index: usize) -> Listpack {
         let offset = self.offset(index);
         let index = index.min(self.len());
@@ -195,7 +193,7 @@ impl Listpack {
         self.shrink_excess();
     }
 
-    /// Small lists are many: no more room than the allocator gives anyway.
+    /// Grows only to the next size class, because small lists are numerous.
     fn reserve(&mut self, bytes: usize) {
         if self.data.capacity() - self.data.len() < bytes {
             self.data.reserve_exact(size_class::round_up(self.data.len() + bytes) - self.data.len());
@@ -218,7 +216,7 @@ pub(crate) struct ListpackIter<'a> {
 }
 
 impl<'a> ListpackIter<'a> {
-    /// The elements of whole entries.
+    /// Iterates over valid entries.
     pub(crate) fn new(data: &'a [u8]) -> ListpackIter<'a> {
         ListpackIter { rest: data }
     }

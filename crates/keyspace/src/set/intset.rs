@@ -14,11 +14,11 @@ use crate::size_class;
 /// Sorted integers.
 #[derive(Clone, Debug)]
 pub(crate) struct Intset {
-    /// As above; the width is always there.
+    /// In the format above. The width byte is always present.
     data: Vec<u8>,
 }
 
-/// Sorted integers to read.
+/// A borrowed view of an intset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ints<'a> {
     data: &'a [u8],
@@ -26,7 +26,7 @@ pub(crate) struct Ints<'a> {
 
 /// The widths that numbers may have.
 const WIDTHS: [usize; 3] = [2, 4, 8];
-/// Of the width in front of the numbers.
+/// The size of the width byte.
 const HEAD_BYTES: usize = 1;
 
 impl Intset {
@@ -34,7 +34,7 @@ impl Intset {
         Intset { data: vec![WIDTHS[0] as u8] }
     }
 
-    /// The set of bytes that are one.
+    /// Wraps bytes that are known to be a valid intset.
     pub(crate) fn of(data: Vec<u8>) -> Intset {
         Intset { data }
     }
@@ -52,7 +52,7 @@ impl Intset {
         Ints { data: &self.data }
     }
 
-    /// These bytes as a set; `None` where the numbers are not ascending, not whole, or none.
+    /// Loads untrusted bytes. Returns `None` if the numbers are unsorted, incomplete or missing.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<Intset> {
         let (width, numbers) = data.split_first()?;
         let width = usize::from(*width);
@@ -99,7 +99,7 @@ impl Intset {
 }
 
 impl<'a> Ints<'a> {
-    /// The set of bytes that are one.
+    /// Wraps bytes that are known to be a valid intset.
     pub(crate) fn new(data: &'a [u8]) -> Ints<'a> {
         Ints { data }
     }
@@ -138,7 +138,7 @@ impl<'a> Ints<'a> {
         HEAD_BYTES + rank * self.width()
     }
 
-    /// Where the number is, or where it belongs.
+    /// Returns the number's index or its insertion point.
     fn rank(self, number: i64) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len());
         while low < high {

@@ -1,5 +1,4 @@
-//! The set type: sorted integers while it holds nothing else, a listpack while it is small, a table
-//! once it is not.
+//! The set type: an intset while it holds only integers, a listpack while it is small, then a hash table.
 
 mod intset;
 mod shared;
@@ -16,27 +15,27 @@ use crate::small::{MutableForm, Repr};
 use crate::string::canonical_integer;
 use crate::{Blob, CowMap, CursorFormat, Item, Iter, Seed, size_class};
 
-/// A set. It begins as integers, becomes a listpack or a table with the first member that is none,
-/// and never goes back. A clone takes constant time.
+/// A set. It starts as an intset and becomes a listpack or a table at the first non-integer member. Insertions and
+/// removals never convert it back. A clone takes constant time.
 #[derive(Clone, Debug)]
 pub struct SetValue {
-    /// A small one is an intset or a listpack, and behind it a byte that says which of the two.
+    /// A small set is an intset or a listpack, followed by a tag byte.
     repr: Repr<Shared>,
 }
 
-/// Behind the bytes of a small set of integers.
+/// The tag of a small intset.
 const SMALL_INTS: u8 = 0;
-/// Behind the bytes of a small listpack.
+/// The tag of a small listpack.
 const SMALL_PACKED: u8 = 1;
 
-/// A set to read.
+/// A read-only view of any encoding.
 enum View<'a> {
     Ints(Ints<'a>),
     Packed(ListpackIter<'a>),
     Table(&'a Table),
 }
 
-/// What a snapshot and a digest see of a set.
+/// The contents of a set, for snapshots and digests.
 pub(crate) enum SetContents<'a> {
     /// See [`intset`].
     Ints(&'a [u8]),
@@ -63,7 +62,7 @@ impl Default for SetLimits {
     }
 }
 
-/// What `OBJECT ENCODING` says of a set.
+/// The `OBJECT ENCODING` of a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetEncoding {
     /// Sorted integers.
@@ -75,7 +74,7 @@ pub enum SetEncoding {
 }
 
 impl SetEncoding {
-    /// Redis' name of it.
+    /// Returns Redis' name for the encoding.
     pub fn name(self) -> &'static str {
         match self {
             SetEncoding::Intset => "intset",
@@ -86,13 +85,12 @@ impl SetEncoding {
 }
 
 impl SetValue {
-    /// An empty set. A keyspace holds none: the command that empties one removes its key.
+    /// Creates an empty set. A keyspace never stores one: the command that empties a set removes its key.
     pub fn new() -> SetValue {
         SetValue { repr: Repr::of(Shared::Ints(Intset::new())) }
     }
 
-    /// An empty set in the form that Redis gives one that is about to get `count` members, of which
-    /// this is the first.
+    /// Creates an empty set in the encoding that Redis chooses for `count` members, of which `member` is the first.
     pub fn with_first(member: &[u8], count: usize, limits: SetLimits, seed: Seed) -> SetValue {
         let set = if canonical_integer(member).is_some() && count <= limits.ints_max {
             Shared::Ints(Intset::new())
@@ -104,7 +102,7 @@ impl SetValue {
         SetValue { repr: Repr::of(set) }
     }
 
-    /// Makes a table of a set that is about to get more members than its form may have.
+    /// Converts to a table if `count` members would exceed the limit of the current encoding.
     pub fn convert_for(&mut self, count: usize, limits: SetLimits, seed: Seed) {
         let full = match self.view() {
             View::Ints(_) => count > limits.ints_max,
@@ -118,7 +116,7 @@ impl SetValue {
         }
     }
 
-    /// How many members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Small(_) => match self.view() {
@@ -144,7 +142,7 @@ impl SetValue {
         }
     }
 
-    /// Whether the member is there, as another set stores it.
+    /// Like `contains`, for a member of another set.
     pub fn contains_item(&self, member: Item<'_>) -> bool {
         match (self.view(), member) {
             (View::Ints(ints), Item::Int(number)) => ints.contains(number),
@@ -212,7 +210,7 @@ impl SetValue {
         }
     }
 
-    /// Makes integers of a set that holds nothing else, if there are few enough.
+    /// Converts to an intset if all members are integers and there are few enough.
     pub fn try_convert_to_intset(&mut self, limits: SetLimits) {
         if matches!(self.view(), View::Ints(_)) || self.len() > limits.ints_max {
             return;
@@ -225,7 +223,7 @@ impl SetValue {
         self.repr = Repr::of(Shared::Ints(ints));
     }
 
-    /// What `OBJECT ENCODING` says.
+    /// Returns the `OBJECT ENCODING`.
     pub fn encoding(&self) -> SetEncoding {
         match self.view() {
             View::Ints(_) => SetEncoding::Intset,
@@ -242,7 +240,7 @@ impl SetValue {
         }
     }
 
-    /// How many allocations hold the members, about.
+    /// Returns the approximate number of allocations that hold the members.
     pub(crate) fn allocation_count(&self) -> usize {
         match self.view() {
             View::Ints(_) | View::Packed(_) => 1,
@@ -264,13 +262,13 @@ impl SetValue {
         }
     }
 
-    /// A set of these integers with their width; `None` where they are none.
+    /// Loads an intset. Returns `None` if the bytes are malformed or empty.
     pub(crate) fn from_ints(data: Vec<u8>) -> Option<SetValue> {
         Some(SetValue { repr: Repr::of(Shared::Ints(Intset::from_data(data)?)) })
     }
 
-    /// A set of these entries; `None` where they are none. That no member is there twice is not
-    /// checked: it would cost more than reading the rest of a snapshot.
+    /// Loads a packed set. Returns `None` if the bytes are malformed or empty. Duplicate members are not detected: the
+    /// check would cost more than the rest of loading a snapshot.
     pub(crate) fn from_packed(data: Vec<u8>) -> Option<SetValue> {
         Some(SetValue { repr: Repr::of(Shared::Packed(Listpack::from_data(data)?)) })
     }
@@ -296,7 +294,7 @@ impl SetValue {
     }
 }
 
-/// Which form the members of a small set have, and their bytes.
+/// Splits a small set into its tag and its members.
 fn split_tag(data: &[u8]) -> (u8, &[u8]) {
     let (form, members) = data.split_last().expect("a small set has a known encoding");
     (*form, members)

@@ -1,4 +1,4 @@
-//! What clones of a set share, and what a set is while it is changed.
+//! The mutable encodings of a set. Large sets are stored in them, and small ones use them during a change.
 
 use itoa::Buffer;
 
@@ -8,17 +8,17 @@ use crate::listpack::Listpack;
 use crate::string::canonical_integer;
 use crate::{Blob, CowMap, Seed, packed, size_class};
 
-/// What clones share until it is changed.
+/// The reference-counted, copy-on-write encodings.
 #[derive(Clone, Debug)]
 pub(super) enum Shared {
-    /// More bytes than a small set has, unless it is being changed.
+    /// Too large for a small value, except during a change.
     Ints(Intset),
-    /// As well.
+    /// Likewise.
     Packed(Listpack),
     Table(Box<Table>),
 }
 
-/// Members in a table, with what they amount to.
+/// A hash table with its accounted sizes.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
     pub(super) map: CowMap<()>,
@@ -42,7 +42,7 @@ impl Shared {
             match canonical_integer(member) {
                 Some(number) => {
                     let added = ints.insert(number);
-                    // Redis looks at the number after the insertion, here and only here.
+                    // Only for intsets does Redis check the count after the insertion.
                     if ints.ints().len() > limits.ints_max {
                         self.make_table(seed);
                     }
@@ -94,7 +94,7 @@ impl Shared {
         *self = Shared::Packed(pack);
     }
 
-    /// Makes a table of it, if it is none.
+    /// Converts to a table, unless the set already is one.
     pub(super) fn make_table(&mut self, seed: Seed) -> &mut Table {
         if !matches!(self, Shared::Table(_)) {
             let mut table = Table::new(seed);
@@ -118,7 +118,7 @@ impl Shared {
     }
 }
 
-/// Whether a listpack may hold these integers and the first member that is none.
+/// Whether these integers and a first non-integer member fit in a listpack.
 fn fits_listpack(ints: Ints<'_>, member: &[u8], limits: SetLimits) -> bool {
     let len = ints.len();
     if len >= limits.entries_max || member.len() > limits.value_bytes_max {
@@ -167,5 +167,5 @@ fn member_bytes(len: usize) -> usize {
     MEMBER_BYTES + Blob::heap_bytes(len)
 }
 
-/// Member and hash in a bucket, with its spare room.
+/// Member and hash in a bucket, plus a share of its spare capacity.
 const MEMBER_BYTES: usize = 36;

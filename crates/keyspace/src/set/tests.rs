@@ -159,7 +159,7 @@ proptest! {
                 if cursor == 0 { break }
             }
             prop_assert_eq!(&scanned, &model);
-            // The account and the length in a snapshot are functions of contents.
+            // The accounted and encoded sizes depend only on the contents.
             if let SetContents::Table(map, encoded_bytes) = set.contents() {
                 let again = SetValue::from_table(map.clone());
                 prop_assert_eq!(again.heap_bytes(), set.heap_bytes());

@@ -1,9 +1,8 @@
-//! The sorted set type: a packed list of scored members while it is small, a tree and a table once
-//! it is not.
+//! The sorted set type: a packed list while it is small, then a tree and a hash table.
 //!
-//! Both forms are ordered by (score, member), where -0 and 0 are one score. A member has a *rank*,
-//! its place in this order; ranges of scores, names and ranks are all ranges of ranks, those of scores
-//! found with [`SortedSetValue::partition_point`]. The tree and the table share the bytes of long members.
+//! Both encodings are ordered by (score, member), with -0 equal to 0. A member's *rank* is its index in this order.
+//! Ranges by score, name or rank all reduce to ranges of ranks; see [`SortedSetValue::partition_point`]. The tree and
+//! the table share the bytes of long members.
 
 mod packed_scores;
 #[cfg(test)]
@@ -28,21 +27,21 @@ pub struct SortedSetValue {
     repr: Repr<Shared>,
 }
 
-/// What clones share until it is changed.
+/// The reference-counted, copy-on-write encodings.
 #[derive(Clone, Debug)]
 enum Shared {
-    /// More bytes than a small set has.
+    /// Packed, but too large to be stored as a small value.
     Packed(PackedScores),
     Tree(Box<Tree>),
 }
 
-/// A sorted set to read.
+/// A read-only view of any encoding.
 enum View<'a> {
     Packed(PackedScoresIter<'a>),
     Tree(&'a Tree),
 }
 
-/// Scored members in order, and the score of each, with what they amount to.
+/// The members in order, a map from member to score, and their accounted sizes.
 #[derive(Clone, Debug)]
 struct Tree {
     order: CowTree<Scored>,
@@ -52,7 +51,7 @@ struct Tree {
     encoded_bytes: usize,
 }
 
-/// A member with its score, which is no NaN.
+/// A member and its score, which is never NaN.
 #[derive(Clone, Debug)]
 pub(crate) struct Scored {
     pub(crate) score: f64,
@@ -61,7 +60,7 @@ pub(crate) struct Scored {
 
 impl TreeItem for Scored {}
 
-/// What a snapshot and a digest see of a sorted set.
+/// The contents of a sorted set, for snapshots and digests.
 pub(crate) enum SortedSetContents<'a> {
     Packed(&'a [u8]),
     /// The scored members and their length in a snapshot.
@@ -83,7 +82,7 @@ impl Default for SortedSetLimits {
     }
 }
 
-/// What `OBJECT ENCODING` says of a sorted set.
+/// The `OBJECT ENCODING` of a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SortedSetEncoding {
     /// Packed.
@@ -93,7 +92,7 @@ pub enum SortedSetEncoding {
 }
 
 impl SortedSetEncoding {
-    /// Redis' name of it.
+    /// Returns Redis' name for the encoding.
     pub fn name(self) -> &'static str {
         match self {
             SortedSetEncoding::Listpack => "listpack",
@@ -103,12 +102,12 @@ impl SortedSetEncoding {
 }
 
 impl SortedSetValue {
-    /// An empty sorted set. A keyspace holds none: the command that empties one removes its key.
+    /// Creates an empty sorted set. A keyspace never stores one: the command that empties a set removes its key.
     pub fn new() -> SortedSetValue {
         SortedSetValue { repr: Repr::Small(Box::default()) }
     }
 
-    /// How many members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         match &self.repr {
             Repr::Small(data) => PackedScoresIter::new(data).count(),
@@ -166,7 +165,7 @@ impl SortedSetValue {
                     return packed.set(found, member, score);
                 }
             }
-            // Redis, too, looks before a new member is added, and never at one that is there.
+            // Like Redis, check the limits before adding a new member, and never for an existing one.
             set.make_tree(seed).insert(member, score)
         })
     }
@@ -187,8 +186,8 @@ impl SortedSetValue {
         });
     }
 
-    /// How many members at the front satisfy the predicate, which must hold for none behind one for
-    /// which it does not: else the answer differs between sets that are equal.
+    /// Returns the number of leading members that satisfy the predicate. The members must be partitioned by it, or the
+    /// result may differ between equal sets.
     pub fn partition_point(&self, mut predicate: impl FnMut(&[u8], f64) -> bool) -> usize {
         match self.view() {
             View::Packed(members) => members.take_while(|(member, score)| predicate(member, *score)).count(),
@@ -196,10 +195,10 @@ impl SortedSetValue {
         }
     }
 
-    /// The members of a range of ranks, in order. What lies beyond the end is left out.
+    /// Iterates over a range of ranks, clamped to the length.
     pub fn range(&self, ranks: Range<usize>) -> SortedSetIter<'_> {
         SortedSetIter(match self.view() {
-            // Gathered, because lengths lead forward only.
+            // Collect them, because the packed encoding can only be read forwards.
             View::Packed(members) => {
                 let found: Vec<_> = members.skip(ranks.start).take(ranks.len()).collect();
                 IterRepr::Packed(found.into_iter())
@@ -238,7 +237,7 @@ impl SortedSetValue {
         }
     }
 
-    /// What `OBJECT ENCODING` says.
+    /// Returns the `OBJECT ENCODING`.
     pub fn encoding(&self) -> SortedSetEncoding {
         match self.view() {
             View::Packed(_) => SortedSetEncoding::Listpack,
@@ -270,7 +269,7 @@ impl SortedSetValue {
         }
     }
 
-    /// A packed set of these bytes; `None` where they are no scored members in order, or none.
+    /// Loads a packed sorted set. Returns `None` if the bytes are malformed, unsorted or empty.
     pub(crate) fn from_packed(data: Vec<u8>) -> Option<SortedSetValue> {
         Some(SortedSetValue { repr: Repr::of(Shared::Packed(PackedScores::from_data(data)?)) })
     }
@@ -280,7 +279,7 @@ impl SortedSetValue {
         SortedSetValue { repr: Repr::of(Shared::Tree(Box::new(Tree::new(seed)))) }
     }
 
-    /// Adds a member behind all others; false, and nothing is done, where it does not belong there.
+    /// Appends a member. Returns false and changes nothing if it does not sort last or is a duplicate.
     pub(crate) fn push_last(&mut self, member: &[u8], score: f64) -> bool {
         let Repr::Shared(shared) = &mut self.repr else { return false };
         let Shared::Tree(tree) = Arc::make_mut(shared) else { return false };
@@ -334,7 +333,7 @@ impl MutableForm for Shared {
 }
 
 impl Shared {
-    /// Makes a tree of it, if it is none.
+    /// Converts to a tree, unless the set already is one.
     fn make_tree(&mut self, seed: Seed) -> &mut Tree {
         if let Shared::Packed(packed) = self {
             let mut tree = Tree::new(seed);
@@ -424,7 +423,7 @@ fn member_bytes(member_bytes: usize) -> usize {
     MEMBER_BYTES + Blob::shared_heap_bytes(member_bytes)
 }
 
-/// Member and score in a leaf, and both with their hash in a bucket, with spare room.
+/// Member and score in a leaf, and again with their hash in a bucket, plus spare capacity.
 const MEMBER_BYTES: usize = 80;
 
 /// The members of a [`SortedSetValue`] with their scores, from either end.

@@ -16,14 +16,14 @@ use std::ops::Range;
 use super::compare;
 use crate::{packed, size_class};
 
-/// A list of scored members; look-ups walk it.
+/// A list of scored members, searched linearly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PackedScores {
     data: Vec<u8>,
     members: u32,
 }
 
-/// Where one member is.
+/// The rank, score and byte range of one member.
 pub(crate) struct MemberSpan {
     pub(crate) rank: usize,
     pub(crate) score: f64,
@@ -39,7 +39,7 @@ impl PackedScores {
         &self.data
     }
 
-    /// The list of bytes that are whole members in order.
+    /// Wraps bytes that are known to be valid, sorted members.
     pub(crate) fn of(data: Vec<u8>) -> PackedScores {
         let members = PackedScoresIter::new(&data).count();
         PackedScores {
@@ -52,8 +52,8 @@ impl PackedScores {
         self.data
     }
 
-    /// These bytes as a list, where they are whole members in order and at least one. That no member
-    /// is there with two scores is not checked: it would cost more than reading the rest.
+    /// Loads untrusted bytes. Returns `None` if they are malformed, unsorted or empty. A member that appears with two
+    /// scores is not detected: the check would cost more than the rest of loading.
     pub(crate) fn from_data(data: Vec<u8>) -> Option<PackedScores> {
         let mut members = PackedScoresIter::new(&data);
         let mut last: Option<(&[u8], f64)> = None;
@@ -131,8 +131,7 @@ const SCORE_BYTES_MAX: usize = 9;
 /// Longest length prefix.
 const LENGTH_BYTES_MAX: usize = 5;
 
-/// The scored members in order. Also reads bytes that did not come from here: it ends at the first
-/// that are none.
+/// Iterates over the scored members. It accepts untrusted bytes, and ends at the first malformed member.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedScoresIter<'a> {
     rest: &'a [u8],
@@ -143,7 +142,7 @@ impl<'a> PackedScoresIter<'a> {
         PackedScoresIter { rest: data }
     }
 
-    /// Where a member is among those to come.
+    /// Searches the remaining members.
     pub(crate) fn find_member(mut self, member: &[u8]) -> Option<MemberSpan> {
         let total = self.rest.len();
         let mut rank = 0;
@@ -186,7 +185,7 @@ fn score_bytes(score: f64) -> usize {
     8 - (score.to_bits().trailing_zeros() / 8) as usize
 }
 
-/// One scored member off the front; `None` where it is not all there, or none.
+/// Splits off the first scored member. Returns `None` if it is incomplete or malformed.
 pub(crate) fn split_scored(data: &[u8]) -> Option<(&[u8], f64, &[u8])> {
     let (&count, rest) = data.split_first()?;
     let (significant, rest) = rest.split_at_checked(usize::from(count))?;

@@ -115,7 +115,7 @@ fn check_equal(set: &SortedSetValue, model: &Model) {
         assert_eq!(set.get(rank), Some((*member, *score)));
     }
     assert_eq!((set.rank(b"no"), set.score(b"no"), set.get(order.len())), (None, None, None));
-    // The account and the length in a snapshot are functions of contents.
+    // The accounted and encoded sizes depend only on the contents.
     if let SortedSetContents::Tree(_, encoded_bytes) = set.contents() {
         let mut again = SortedSetValue::new_tree(SEED);
         let mut encoded = Vec::new();

@@ -1,15 +1,15 @@
-//! A run of entries in one listpack, laid out byte for byte as Redis does.
+//! A block of stream entries in one listpack, laid out byte for byte as in Redis.
 //!
 //! ```text
 //! block := live deleted fields field* 0 entry*          the fields are those of the first entry
 //! entry := flags ms seq ( value* | fields ( field value )* ) elements
 //! ```
 //!
-//! `ms` and `seq` are differences to the block's id. Flag 2 says that the fields are the block's and left
-//! out, flag 1 that the entry was deleted. `elements` counts those before it in the entry.
+//! `ms` and `seq` are deltas from the block's id. Flag 2 means that the entry has the block's fields and omits them;
+//! flag 1 marks it as deleted. `elements` counts the entry's preceding elements.
 //!
-//! Invariants: a block has a live entry, and its ids grow; [`Block::load`] checks bytes from elsewhere whole,
-//! so that all else may rely on them.
+//! Invariants: a block has a live entry, and its ids increase. [`Block::load`] fully validates external bytes, so that
+//! all other code can rely on them.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ use crate::redis_listpack::{self as listpack, Elements};
 
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
-/// The shortest form of any flags, the only one in which they are written and read: the number and its length.
+/// The size of the flags element: the number and its back length. Only this shortest encoding is written or accepted.
 const FLAGS_BYTES: usize = 2;
 
 /// Some entries of a stream.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
-    /// That of the entry that was the first.
+    /// The id of the entry that started the block (Redis' master id).
     pub(super) id: StreamId,
     data: Arc<Vec<u8>>,
     live: u32,
@@ -42,7 +42,7 @@ impl TreeItem for Block {
 pub struct StreamEntry<'a> {
     id: StreamId,
     deleted: bool,
-    /// Where the flags are.
+    /// The byte offset of the flags.
     at: usize,
     len: usize,
     /// The block's fields, where the entry has them.
@@ -90,7 +90,7 @@ impl Block {
         Block { id, data: Arc::new(pack), live: 1 }
     }
 
-    /// The block of these bytes, whatever they are; nothing where they are none, or hold no live entry.
+    /// Loads untrusted bytes. Returns `None` if they are malformed or hold no live entry.
     pub(super) fn load(id: StreamId, data: Vec<u8>) -> Option<Block> {
         let mut block = Block { id, data: Arc::new(data), live: 0 };
         let mut walk = listpack::elements(&block.data)?;
@@ -136,7 +136,7 @@ impl Block {
         push_entry(Arc::make_mut(&mut self.data), (ms, seq), pairs, same);
     }
 
-    /// Gives back the room for more entries.
+    /// Releases the spare capacity of a full block.
     pub(super) fn close(&mut self) {
         // Where a snapshot shares the block, the copy for this would cost more than it saves.
         if let Some(data) = Arc::get_mut(&mut self.data) {
@@ -144,7 +144,7 @@ impl Block {
         }
     }
 
-    /// Deletes an entry, unless it is the last one alive; true if it was live and is gone.
+    /// Marks an entry as deleted, unless it is the last live one. Returns whether it did.
     pub(super) fn delete(&mut self, id: StreamId) -> bool {
         let found = self.entries().find(|entry| entry.id == id).filter(|entry| !entry.deleted);
         let Some(at) = found.map(|entry| entry.at).filter(|_| self.live > 1) else { return false };
@@ -162,7 +162,7 @@ impl Block {
         marked.len()
     }
 
-    /// Forgets the deleted entries behind the last one alive.
+    /// Drops the deleted entries after the last live one.
     pub(super) fn truncate_deleted_tail(&mut self) {
         let (mut forgotten, mut end) = (0, 0);
         let mut entries = self.entries();
@@ -223,7 +223,7 @@ impl Block {
         u32::try_from(deleted).expect("a block's bytes bound its entries")
     }
 
-    /// Flags entries as deleted, which are live and given in order.
+    /// Marks the live entries at these ascending byte offsets as deleted.
     fn mark_deleted(&mut self, offsets: &[usize]) {
         if offsets.is_empty() {
             return;
@@ -231,7 +231,7 @@ impl Block {
         let data = Arc::make_mut(&mut self.data);
         for &at in offsets {
             let flags = Elements::from(data, at).integer().expect("an entry begins with its flags");
-            // Flags have one length whatever they are, so that no place moves.
+            // All flags have the same encoded length, so no offset changes.
             listpack::replace_integer(data, at, flags | DELETED);
         }
         let count = offsets.len() as u32;
@@ -265,7 +265,7 @@ fn push_entry(pack: &mut Vec<u8>, (ms, seq): (u64, u64), pairs: &[&[u8]], same_f
     }
 }
 
-/// The entries of a block. It ends at the first that is damaged.
+/// Iterates over the entries of a block, and ends at the first corrupt one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entries<'a> {
     block: StreamId,
@@ -283,7 +283,7 @@ impl<'a> Entries<'a> {
     ) -> Option<StreamEntry<'a>> {
         let at = rest.at();
         let flags = rest.integer().filter(|flags| (0..=SAME_FIELDS | DELETED).contains(flags))?;
-        // What marks an entry relies on it: other flags must not move what is behind them.
+        // `mark_deleted` relies on this: rewriting the flags must not move the bytes after them.
         if rest.at() - at != FLAGS_BYTES {
             return None;
         }

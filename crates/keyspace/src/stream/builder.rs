@@ -1,25 +1,25 @@
-//! Makes a stream of parts that come from elsewhere, and checks each.
+//! Builds a stream from untrusted parts, and validates each.
 
 use super::block::Block;
 use super::{Group, Producers, StreamEntries, StreamId, StreamValue};
 
-/// A stream in the making: blocks and groups in their order, and the ids once.
+/// A stream under construction. Add the blocks and groups in order, and set the ids once.
 #[derive(Debug, Default)]
 pub struct StreamBuilder {
     stream: StreamValue,
 }
 
 impl StreamBuilder {
-    /// A stream without anything.
+    /// Starts an empty stream.
     pub fn new() -> StreamBuilder {
         StreamBuilder::default()
     }
 
-    /// Adds a block, a listpack of entries as Redis packs them. `None`: the bytes are none, or out of order.
+    /// Adds a listpack of entries in Redis' format. Returns `None` if it is malformed or out of order.
     pub fn block(&mut self, id: StreamId, data: Vec<u8>) -> Option<()> {
         let entries = &mut self.stream.entries;
         let mut block = Block::load(id, data)?;
-        // Redis may have added the next id after one that was deleted at the end and came back.
+        // Redis may have reused the id of an entry that was deleted at the end of the previous block.
         if let Some(before) = entries.blocks.len().checked_sub(1)
             && entries.blocks.get(before).is_some_and(|block| block.last_id() >= id)
         {
@@ -40,12 +40,12 @@ impl StreamBuilder {
             StreamEntries { last_id, max_deleted_id, added, ..std::mem::take(&mut self.stream.entries) };
     }
 
-    /// Adds a group. `None`: there is one of its name.
+    /// Adds a group. Returns `None` if the name is taken.
     pub fn group(&mut self, group: Group) -> Option<()> {
         self.stream.add_group(group).then_some(())
     }
 
-    /// Sets what producers have added lately.
+    /// Sets the deduplication state of idempotent producers.
     pub fn producers(&mut self, producers: Producers) {
         self.stream.producers = Some(producers);
     }

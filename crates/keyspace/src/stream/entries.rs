@@ -1,10 +1,10 @@
-//! A stream's entries: blocks in the order of their ids, and what is remembered of those that are gone.
+//! A stream's entries: blocks in id order, plus the ids and counters that outlive deleted entries.
 
 use super::block::{Block, StreamEntry};
 use super::{StreamId, StreamLimits};
 use crate::CowTree;
 
-/// The entries of a stream. A clone is cheap and keeps what it holds.
+/// The entries of a stream. A clone is cheap and unaffected by later changes.
 #[derive(Clone, Debug, Default)]
 pub struct StreamEntries {
     pub(super) blocks: CowTree<Block>,
@@ -17,7 +17,7 @@ pub struct StreamEntries {
 }
 
 impl StreamEntries {
-    /// How many entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.blocks.weight()
     }
@@ -27,7 +27,7 @@ impl StreamEntries {
         self.len() == 0
     }
 
-    /// How many blocks they lie in.
+    /// Returns the number of blocks.
     pub fn blocks(&self) -> usize {
         self.blocks.len()
     }
@@ -42,12 +42,12 @@ impl StreamEntries {
         self.first_id
     }
 
-    /// The last id that was given out, or set.
+    /// Returns the last id that was generated or set.
     pub fn last_id(&self) -> StreamId {
         self.last_id
     }
 
-    /// The largest id that was deleted by name, 0-0 where none was.
+    /// Returns the largest id that was deleted explicitly (not trimmed), or 0-0.
     pub fn max_deleted_id(&self) -> StreamId {
         self.max_deleted_id
     }
@@ -74,8 +74,8 @@ impl StreamEntries {
         StreamRange { entries: self, start, end, blocks, front: None, back: None }
     }
 
-    /// Adds an entry of fields and values in turn. The caller has seen that the id is greater than the last,
-    /// and that the bytes are within [`super::ENTRY_BYTES_MAX`].
+    /// Appends an entry of alternating fields and values. The caller has checked that the id is greater than the last,
+    /// and that the size is within [`super::ENTRY_BYTES_MAX`].
     ///
     /// # Panics
     /// If the id is not greater than the last.
@@ -106,7 +106,7 @@ impl StreamEntries {
         }
     }
 
-    /// Deletes the entry of this id by name; whether it was there.
+    /// Deletes an entry explicitly, as XDEL does, and returns whether it existed.
     pub fn delete(&mut self, id: StreamId) -> bool {
         let deleted = self.trim_one(id);
         if deleted {
@@ -115,7 +115,7 @@ impl StreamEntries {
         deleted
     }
 
-    /// Takes the entry of this id away as a trim does, which is not remembered; whether it was there.
+    /// Removes an entry as a trim does, without updating the largest deleted id. Returns whether it existed.
     pub fn trim_one(&mut self, id: StreamId) -> bool {
         if self.get(id).is_none() {
             return false;
@@ -132,10 +132,10 @@ impl StreamEntries {
         true
     }
 
-    /// Sets what XSETID sets. The caller has seen that no entry's id is greater than the last one.
+    /// Applies XSETID. The caller has checked that no entry's id is greater than `last_id`.
     pub fn set_ids(&mut self, last_id: StreamId, added: Option<u64>, max_deleted_id: Option<StreamId>) {
         if last_id < self.last_id && !self.is_empty() {
-            // What is added next may have an id that was deleted behind the last entry.
+            // The next entry may reuse the id of a deleted entry after the last live one.
             self.change(self.blocks() - 1, Block::truncate_deleted_tail);
         }
         self.last_id = last_id;
@@ -143,12 +143,12 @@ impl StreamEntries {
         self.max_deleted_id = max_deleted_id.unwrap_or(self.max_deleted_id);
     }
 
-    /// The blocks: listpacks of entries as Redis packs them, and the id that theirs count from.
+    /// Iterates over the blocks as Redis listpacks, each with its master id.
     pub fn packed_blocks(&self) -> impl ExactSizeIterator<Item = (StreamId, &[u8])> {
         self.blocks.iter().map(|block| (block.id, block.data()))
     }
 
-    /// Whether an entry from `start` on was deleted by name, as far as is known.
+    /// Whether an entry at or after `start` may have been deleted explicitly.
     pub fn has_deleted_from(&self, start: StreamId) -> bool {
         !self.is_empty()
             && self.max_deleted_id != StreamId::MIN
@@ -156,7 +156,7 @@ impl StreamEntries {
             && start <= self.max_deleted_id
     }
 
-    /// How many entries were ever added up to this id, where that can be told.
+    /// Returns the number of entries ever added up to this id, if that can be determined.
     pub fn added_up_to(&self, id: StreamId) -> Option<u64> {
         if self.added == 0 {
             return Some(0);
@@ -172,7 +172,7 @@ impl StreamEntries {
         Some(before.wrapping_add(u64::from(id == self.first_id)))
     }
 
-    /// The block that an id belongs to, if it is anywhere.
+    /// Returns the index of the block that would contain an id.
     fn block_of(&self, id: StreamId) -> usize {
         self.blocks_up_to(id).saturating_sub(1)
     }
@@ -204,10 +204,10 @@ pub struct StreamRange<'a> {
     entries: &'a StreamEntries,
     start: StreamId,
     end: StreamId,
-    /// Those not yet begun.
+    /// The blocks not yet visited.
     blocks: std::ops::Range<usize>,
     front: Option<super::block::Entries<'a>>,
-    /// From behind, a block's entries are found from the front first.
+    /// For reverse iteration: the current block's entries, collected front to back.
     back: Option<Vec<StreamEntry<'a>>>,
 }
 
@@ -231,7 +231,7 @@ impl<'a> Iterator for StreamRange<'a> {
 }
 
 impl<'a> StreamRange<'a> {
-    /// The last entry that was not yet returned. A range is walked from one end only.
+    /// Returns the last entry not yet returned. Do not mix it with `next` on one range.
     pub fn next_back(&mut self) -> Option<StreamEntry<'a>> {
         loop {
             if let Some(entry) = self.back.as_mut().and_then(Vec::pop) {

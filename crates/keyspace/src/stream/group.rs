@@ -1,6 +1,7 @@
-//! Consumer groups: who was given which entry, and has not confirmed it yet.
+//! Consumer groups and their pending entries lists (PEL).
 //!
-//! Invariants: an entry is pending for one consumer of a group at most, which is in the group; both know of it.
+//! Invariant: a pending entry belongs to exactly one consumer of the group, and is in both the group's and that
+//! consumer's list.
 
 use std::sync::Arc;
 
@@ -24,26 +25,26 @@ struct State {
     consumers: CowTree<Consumer>,
 }
 
-/// An entry that was given to a consumer and not confirmed.
+/// An entry that was delivered to a consumer and not yet acknowledged.
 #[derive(Clone, Debug)]
 pub struct Pending {
     /// The entry, which may be gone from the stream.
     pub id: StreamId,
-    /// Who has it.
+    /// The consumer that owns it.
     pub consumer: Blob,
-    /// When it was last given out.
+    /// The time of the last delivery.
     pub delivered: Millis,
-    /// How often it was given out.
+    /// The number of deliveries.
     pub deliveries: u64,
 }
 
-/// One who reads on behalf of a group.
+/// A consumer in a group.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     name: Blob,
     seen: Millis,
     active: Option<Millis>,
-    /// The ids of what is pending, in order.
+    /// The ids of its pending entries, in order.
     pending: CowTree<StreamId>,
 }
 
@@ -72,13 +73,13 @@ impl TreeItem for Group {
 const GROUP_BYTES: usize = 160;
 /// A consumer in its tree.
 const CONSUMER_BYTES: usize = 88;
-/// A pending entry in the group's tree, which is mostly filled from behind.
+/// A pending entry in the group's tree, which mostly grows at the end.
 const PENDING_BYTES: usize = 52;
 /// A pending entry in its consumer's tree.
 const OWNED_BYTES: usize = 18;
 
 impl Consumer {
-    /// A consumer that was made, or last asked for something, at this time.
+    /// Creates a consumer with the given seen time and active time.
     pub fn new(name: &[u8], seen: Millis, active: Option<Millis>) -> Consumer {
         Consumer { name: Blob::shared(name), seen, active, pending: CowTree::new() }
     }
@@ -88,12 +89,12 @@ impl Consumer {
         &self.name
     }
 
-    /// When it last asked for something.
+    /// Returns the time of its last attempted read or claim.
     pub fn seen(&self) -> Millis {
         self.seen
     }
 
-    /// When it last was given something, if ever.
+    /// Returns the time of its last successful read or claim, if any.
     pub fn active(&self) -> Option<Millis> {
         self.active
     }
@@ -121,17 +122,17 @@ impl Group {
         &self.name
     }
 
-    /// The last entry that was given out.
+    /// Returns the id of the last delivered entry.
     pub fn last_id(&self) -> StreamId {
         self.state.last_id
     }
 
-    /// How many entries of the stream were ever added up to the last given out, where that is known.
+    /// Returns the number of entries ever added up to the last delivered one, if known.
     pub fn entries_read(&self) -> Option<u64> {
         self.state.entries_read
     }
 
-    /// How many entries are still to be given out, where that can be told.
+    /// Returns the number of entries not yet delivered, if that can be determined.
     pub fn lag(&self, entries: &StreamEntries) -> Option<i64> {
         let State { last_id, entries_read, .. } = &*self.state;
         let read = match entries_read {
@@ -172,14 +173,14 @@ impl Group {
         self.state.consumers.get(self.consumer_index(name)).filter(|consumer| *consumer.name == *name)
     }
 
-    /// Sets up to where the group has read.
+    /// Sets the last delivered id and the count of entries read.
     pub fn set_position(&mut self, last_id: StreamId, entries_read: Option<u64>) {
         let state = self.state();
         state.last_id = last_id;
         state.entries_read = entries_read;
     }
 
-    /// Notes that an entry is given out, in the order of their ids.
+    /// Records the delivery of a new entry. Entries must be delivered in id order.
     pub fn advance(&mut self, entries: &StreamEntries, id: StreamId) {
         if id <= self.last_id() {
             return;
@@ -202,17 +203,17 @@ impl Group {
         true
     }
 
-    /// Notes that a consumer, which exists, asked for something.
+    /// Updates the seen time of an existing consumer.
     pub fn mark_seen(&mut self, name: &[u8], now: Millis) {
         self.change_consumer(name, |consumer| consumer.seen = now);
     }
 
-    /// Notes that a consumer, which exists, was given something.
+    /// Updates the active time of an existing consumer.
     pub fn mark_active(&mut self, name: &[u8], now: Millis) {
         self.change_consumer(name, |consumer| consumer.active = Some(now));
     }
 
-    /// Removes a consumer with all that is pending for it; how much that was.
+    /// Removes a consumer and its pending entries, and returns their number.
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         self.consumer(name)?;
         let at = self.consumer_index(name);
@@ -225,7 +226,7 @@ impl Group {
         Some(consumer.pending.len())
     }
 
-    /// Makes an entry pending for a consumer, which exists, and for nobody else.
+    /// Makes an entry pending for an existing consumer, taking it from any previous owner.
     pub fn assign(&mut self, id: StreamId, consumer: &[u8], delivered: Millis, deliveries: u64) {
         let owner = self.consumer(consumer).expect("the consumer exists").name.clone();
         let before = self.pending(id).map(|pending| pending.consumer.clone());
@@ -247,7 +248,7 @@ impl Group {
         });
     }
 
-    /// Notes that a pending entry was given out once more.
+    /// Records another delivery of a pending entry.
     pub fn redeliver(&mut self, id: StreamId, now: Millis) {
         if self.pending(id).is_none() {
             return;
@@ -259,7 +260,7 @@ impl Group {
         }
     }
 
-    /// Confirms an entry; whether it was pending.
+    /// Acknowledges an entry, and returns whether it was pending.
     pub fn acknowledge(&mut self, id: StreamId) -> bool {
         let Some(consumer) = self.pending(id).map(|pending| pending.consumer.clone()) else { return false };
         let at = self.pending_index(id);

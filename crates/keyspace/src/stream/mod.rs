@@ -1,6 +1,6 @@
-//! The stream type: entries in the order of their ids, and groups of consumers that read them.
+//! The stream type: entries in id order, and consumer groups.
 //!
-//! Entries lie in blocks as Redis packs them, blocks and groups in sequences that clone in constant time.
+//! Entries are stored in blocks in Redis' format. Blocks and groups are in copy-on-write trees.
 
 mod block;
 mod builder;
@@ -31,20 +31,20 @@ pub struct StreamValue {
     entries: StreamEntries,
     /// By name.
     groups: CowTree<Group>,
-    /// Nothing where no message ever had an id of its producer's.
+    /// `None` unless the stream has used idempotent producers.
     producers: Option<Producers>,
 }
 
 /// When a block is full: the settings `stream-node-max-bytes` and `-entries`.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamLimits {
-    /// Bytes from which a block takes no entry; 0: as many as may be.
+    /// The size at which a block accepts no more entries; 0 selects the maximum.
     pub node_bytes_max: usize,
     /// Most entries of a block, deleted ones included; 0: no limit.
     pub entries_max: usize,
 }
 
-/// What a block holds at most, whatever the setting says: the first write after a snapshot was taken copies it.
+/// The hard limit on a block's size, because the first write after a snapshot copies the block.
 const NODE_BYTES_MAX: usize = 1024 * 1024;
 
 impl StreamLimits {
@@ -106,22 +106,22 @@ impl StreamValue {
         self.groups.update(at, |group| change(&self.entries, group))
     }
 
-    /// What producers have added lately, if their messages have ids.
+    /// Returns the deduplication state of idempotent producers, if any.
     pub fn producers(&self) -> Option<&Producers> {
         self.producers.as_ref()
     }
 
-    /// The same, to be changed, or set for the first time.
+    /// Returns the deduplication state mutably, creating it if needed.
     pub fn producers_mut(&mut self) -> &mut Producers {
         self.producers.get_or_insert_default()
     }
 
-    /// Whether a group still has to read an entry of this id, or to confirm it.
+    /// Whether any group has yet to read or acknowledge the entry with this id.
     pub fn is_referenced(&self, id: StreamId) -> bool {
         self.groups.iter().any(|group| group.last_id() < id || group.pending(id).is_some())
     }
 
-    /// Confirms an entry for all groups for which it is pending.
+    /// Acknowledges an entry in every group in which it is pending.
     pub fn acknowledge_in_all_groups(&mut self, id: StreamId) {
         for at in 0..self.groups.len() {
             if self.groups.get(at).is_some_and(|group| group.pending(id).is_some()) {
@@ -136,14 +136,14 @@ impl StreamValue {
         self.groups.remove(self.group_index(name))
     }
 
-    /// A stream of what was taken from another, to be freed where nobody waits.
+    /// Wraps data removed from a stream, so that it can be freed lazily.
     pub fn from_removed(trimmed: Option<Trimmed>, group: Option<Group>) -> StreamValue {
         let blocks = trimmed.map(|trimmed| trimmed.blocks).unwrap_or_default();
         let entries = StreamEntries { blocks, ..StreamEntries::default() };
         StreamValue { entries, groups: group.into_iter().collect(), producers: None }
     }
 
-    /// How many parts there are to free, about.
+    /// Returns the approximate number of allocations to free.
     pub(crate) fn allocation_count(&self) -> usize {
         self.entries.blocks() + (self.groups.weight() + self.producers_bytes()) / BYTES_PER_ALLOCATION
     }
@@ -167,9 +167,9 @@ impl StreamValue {
 
 /// The shared allocation that holds a stream.
 const HEAD_BYTES: usize = 176;
-/// A block in its tree, and what its bytes cost beside themselves.
+/// The overhead of a block: its slot in the tree and its allocations.
 const BLOCK_BYTES: usize = 112;
-/// What is freed at once of a group.
+/// The bytes of group or producer state that count as one allocation.
 const BYTES_PER_ALLOCATION: usize = 1024;
 
 #[cfg(test)]

@@ -1,21 +1,21 @@
-//! A stream in a snapshot, piece by piece.
+//! The snapshot encoding of a stream, as a sequence of pieces.
 //!
 //! ```text
 //! stream   := head block* ( group consumer* pending* )* [ memory ( producer message* )* ]
 //! head     := 0x01 last:id max_deleted:id added:u64
 //! block    := 0x02 id bytes:u32 listpack                        see `block`
 //! group    := 0x03 name_bytes:u32 name last:id read:opt
-//! consumer := 0x04 name_bytes:u32 name seen:i64 active:opt      in the order of names, as groups
-//! pending  := 0x05 id consumer:u32 delivered:i64 deliveries:u64 the consumer's place among the group's
+//! consumer := 0x04 name_bytes:u32 name seen:i64 active:opt      sorted by name, like groups
+//! pending  := 0x05 id consumer:u32 delivered:i64 deliveries:u64 the consumer's index in the group
 //! memory   := 0x06 seconds:u64 messages_max:u64 added:u64 duplicates:u64
-//! producer := 0x07 name_bytes:u32 name                          in the order of names
-//! message  := 0x08 entry:id id_bytes:u32 id                     in the order of entries
+//! producer := 0x07 name_bytes:u32 name                          sorted by name
+//! message  := 0x08 entry:id id_bytes:u32 id                     sorted by entry
 //! id       := ms:u64 seq:u64                                    these two big-endian
-//! opt      := 0x00 | 0x01 number:i64                            8 zero bytes fill up the first form
+//! opt      := 0x00 | 0x01 number:i64                            the first form is padded with 8 zero bytes
 //! ```
 //!
-//! The last three are written where messages have ids of their producers, which older programs do not know, nor have in
-//! their clusters.
+//! `memory`, `producer` and `message` appear only with idempotent producers, which clusters with older versions never
+//! have.
 
 use super::producers::{ProducerMessage, ProducerRetention, Producers};
 use super::{Consumer, Group, StreamBuilder, StreamId, StreamValue};
@@ -39,7 +39,7 @@ const MEMORY_BYTES: usize = 33;
 const PRODUCER_BYTES: usize = 5;
 const MESSAGE_BYTES: usize = 21;
 
-/// Between two pieces: the next one. What is captured does not change, so indexes stay what they are.
+/// The next piece to write. A snapshot never changes, so the indexes stay valid.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum StreamPosition {
     #[default]
@@ -188,19 +188,19 @@ impl StreamValue {
     }
 }
 
-/// A stream in the making.
+/// Decodes a stream from its pieces.
 #[derive(Debug, Default)]
 pub(crate) struct StreamDecoder {
     builder: StreamBuilder,
     began: bool,
     /// The group whose consumers and pending entries come next.
     group: Option<Group>,
-    /// Comes last, and the name of the producer whose messages come next.
+    /// The producers, which come last, and the name of the one whose messages come next.
     producers: Option<(Producers, Blob)>,
 }
 
 impl StreamDecoder {
-    /// Takes a piece off the front, if all of it is there; how long it was.
+    /// Consumes the first piece and returns its length, or `None` if it is incomplete.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<Option<usize>, Error> {
         let Some((&kind, rest)) = bytes.split_first() else { return Ok(None) };
         let mut rest = PieceReader(rest);
@@ -327,7 +327,7 @@ fn push_option(out: &mut Vec<u8>, number: Option<i64>) {
     out.extend(number.unwrap_or(0).to_le_bytes());
 }
 
-/// What is left of a piece, or not yet there of it.
+/// The unread bytes of a piece, which may be incomplete.
 struct PieceReader<'a>(&'a [u8]);
 
 impl<'a> PieceReader<'a> {

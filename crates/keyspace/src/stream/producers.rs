@@ -1,10 +1,7 @@
-//! What producers have added to a stream lately, so that a message that comes again is not added again.
+//! Deduplication for idempotent stream producers (`XADD … IDMP`): a map from message ids to entry ids.
 //!
-//! For: the ids that producers give their messages (`XADD … IDMP`), and the entries that they became.
-//! Leaves to others: what a message's id is where the producer gives none.
-//!
-//! Invariants: of each producer the last messages are known, as many as the stream is set to, and none for longer than that;
-//! the time of a message is that of its entry, whose id was made of it. Both trees of a producer have the same messages.
+//! The caller derives a message id if the producer gives none. Each producer's most recent messages are retained, up to
+//! a count and an age. A message's age comes from its entry id. Both trees of a producer hold the same messages.
 
 use std::sync::Arc;
 
@@ -18,16 +15,16 @@ pub struct Producers(Arc<State>);
 #[derive(Clone, Debug)]
 struct State {
     retention: ProducerRetention,
-    /// Messages that were ever added, and that came again.
+    /// The total numbers of added and of duplicate messages.
     added: u64,
     duplicates: u64,
-    /// Messages that are known, of all producers.
+    /// The number of retained messages, over all producers.
     retained: usize,
     /// By name.
     producers: CowTree<Producer>,
 }
 
-/// How long, and how many, messages of a producer are known.
+/// How long and how many messages are retained for deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerRetention {
     /// Seconds.
@@ -42,7 +39,7 @@ impl Default for ProducerRetention {
     }
 }
 
-/// One who adds entries.
+/// An idempotent producer and its retained messages.
 #[derive(Clone, Debug)]
 pub struct Producer {
     name: Blob,
@@ -55,7 +52,7 @@ pub struct Producer {
 /// A message that became an entry.
 #[derive(Clone, Debug)]
 pub struct ProducerMessage {
-    /// What its producer calls it.
+    /// The producer's id for the message.
     pub id: Blob,
     /// The entry, which may be gone from the stream.
     pub entry: StreamId,
@@ -93,7 +90,7 @@ impl Producer {
         &self.name
     }
 
-    /// What is known of it, in the order in which it came.
+    /// Iterates over its retained messages, in arrival order.
     pub fn messages(&self) -> impl ExactSizeIterator<Item = &ProducerMessage> {
         self.by_entry.iter()
     }
@@ -122,7 +119,7 @@ impl Producer {
         }
     }
 
-    /// Forgets what is too old; how much that was.
+    /// Drops the expired messages, and returns their number.
     fn remove_expired(&mut self, memory: ProducerRetention, now: Millis) -> usize {
         let before = self.by_entry.len();
         while self.by_entry.first().is_some_and(|message| memory.is_expired(message.entry, now)) {
@@ -145,7 +142,7 @@ impl Default for Producers {
 }
 
 impl Producers {
-    /// Nobody yet, but for what was counted before.
+    /// Creates a state without producers, with the given counters.
     pub fn new(memory: ProducerRetention, added: u64, duplicates: u64) -> Producers {
         Producers(Arc::new(State {
             retention: memory,
@@ -156,7 +153,7 @@ impl Producers {
         }))
     }
 
-    /// How long, and how many, messages are known.
+    /// Returns the retention limits.
     pub fn retention(&self) -> ProducerRetention {
         self.0.retention
     }
@@ -166,12 +163,12 @@ impl Producers {
         self.0.added
     }
 
-    /// Messages that came again, and were not added.
+    /// Returns the number of duplicate messages that were not added.
     pub fn duplicates(&self) -> u64 {
         self.0.duplicates
     }
 
-    /// Messages that are known, of all producers.
+    /// Returns the number of retained messages, over all producers.
     pub fn retained(&self) -> usize {
         self.0.retained
     }
@@ -189,19 +186,18 @@ impl Producers {
         self.0.producers.weight()
     }
 
-    /// The entry that a message became, if it is known.
+    /// Returns the entry id of a message, if it is retained.
     pub fn find(&self, producer: &[u8], id: &[u8], now: Millis) -> Option<StreamId> {
         let found = self.0.producers.get(self.lower_bound(producer)).filter(|found| *found.name == *producer);
         found.and_then(|found| found.find(id)).filter(|entry| !self.0.retention.is_expired(*entry, now))
     }
 
-    /// Counts a message that came again.
+    /// Counts a duplicate message.
     pub fn record_duplicate(&mut self) {
         Arc::make_mut(&mut self.0).duplicates += 1;
     }
 
-    /// Notes the entry that a message has become, which is the last one of the stream; forgets what there is no room for, or
-    /// what is too old.
+    /// Records a message whose entry is now the last in the stream, and drops messages beyond the retention limits.
     pub fn record(&mut self, producer: &[u8], id: &[u8], entry: StreamId, now: Millis) {
         let memory = self.0.retention;
         self.change(producer, |producer| {
@@ -213,7 +209,7 @@ impl Producers {
         });
         let state = Arc::make_mut(&mut self.0);
         state.added += 1;
-        // Producers that say nothing any more go in turn: two are looked at for each message, which brings one at most.
+        // Clean up idle producers round-robin. Each message adds at most one producer and checks two.
         for step in 0..2 {
             let at = (state.added.wrapping_mul(2) + step) as usize % state.producers.len();
             let (forgotten, is_idle) = state
@@ -227,14 +223,15 @@ impl Producers {
         }
     }
 
-    /// Sets how much is known from now on. Another memory begins empty.
+    /// Sets the retention limits. A change drops all retained messages.
     pub fn set_retention(&mut self, memory: ProducerRetention) {
         if memory != self.0.retention {
             *self = Producers::new(memory, self.0.added, self.0.duplicates);
         }
     }
 
-    /// Adds a message as it was known elsewhere. `None`: it is known, or none of this producer's can follow the one before.
+    /// Restores a retained message. Returns `None` if it is a duplicate, or does not follow the producer's last
+    /// message.
     pub fn restore(&mut self, producer: &[u8], message: ProducerMessage) -> Option<()> {
         self.change(producer, |producer| {
             let follows = producer.by_entry.last().is_none_or(|last| last.entry < message.entry);
@@ -246,7 +243,7 @@ impl Producers {
         self.0.producers.partition_point(|producer| *producer.name < *name)
     }
 
-    /// Changes a producer, who may be a new one.
+    /// Changes a producer, creating it if needed.
     fn change<T>(&mut self, name: &[u8], change: impl FnOnce(&mut Producer) -> T) -> T {
         let at = self.lower_bound(name);
         let state = Arc::make_mut(&mut self.0);
@@ -302,7 +299,7 @@ mod tests {
         );
         assert!(!send(&mut producers, "q", "a", 5));
         assert_eq!((producers.retained(), producers.added(), producers.duplicates()), (6, 7, 2));
-        // The same memory changes nothing, another one forgets all but the counts.
+        // Setting the same limits changes nothing. Other limits drop everything but the counters.
         producers.set_retention(producers.retention());
         assert_eq!(producers.retained(), 6);
         producers.set_retention(ProducerRetention::default());

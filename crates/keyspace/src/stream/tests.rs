@@ -1,4 +1,4 @@
-//! Streams against a model, and what they must keep of Redis' way of packing.
+//! Streams against a model, and their compatibility with Redis' block layout.
 
 use std::collections::BTreeMap;
 
@@ -87,7 +87,7 @@ fn the_bytes_of_a_block_are_those_of_redis() {
     assert_eq!(block.data(), expected);
 }
 
-/// They would become shorter when the entry is deleted, and what lies behind them would move.
+/// Deleting the entry would shorten such flags, and move the bytes after them.
 #[test]
 fn flags_of_more_than_one_byte_are_refused() {
     let load = |flags: &[u8]| {

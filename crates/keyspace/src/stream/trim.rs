@@ -4,32 +4,32 @@ use super::block::Block;
 use super::{StreamEntries, StreamId};
 use crate::CowTree;
 
-/// What is to stay.
+/// The entries that a trim keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrimTo {
-    /// As many entries as this.
+    /// The newest entries, up to this number (MAXLEN).
     Len(u64),
-    /// Entries of this id and later ones.
+    /// The entries from this id on (MINID).
     Id(StreamId),
 }
 
-/// What to take away.
+/// The arguments of a trim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// What is to stay.
+    /// The entries to keep.
     pub to: TrimTo,
     /// Whole blocks only, which is cheaper.
     pub approximate: bool,
-    /// Most entries to take away, where it is approximate; 0: no limit.
+    /// The most entries that an approximate trim removes; 0 means no limit.
     pub limit: u64,
 }
 
-/// What a trim took away.
+/// The result of a trim.
 #[derive(Debug)]
 pub struct Trimmed {
-    /// How many entries.
+    /// The number of removed entries.
     pub count: usize,
-    /// The blocks that went whole; slow to free if there are many.
+    /// The blocks that were removed whole. Many of them are slow to free.
     pub(super) blocks: CowTree<Block>,
 }
 

@@ -27,7 +27,6 @@ use crate::{Connection, Databases, Error, OnConflict};
 const DATABASES_MIN: u32 = 16;
 /// No size limit of a target can be set below this.
 const SIZE_LIMIT_MIN: usize = 1 << 20;
-/// Keys per pipeline of `EXISTS`.
 const KEYS_PER_PIPELINE: usize = 1000;
 
 /// The limits on a request, with their defaults.

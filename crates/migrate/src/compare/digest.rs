@@ -1,7 +1,7 @@
-//! What a value holds, as one number: the same for two values that Redis would say are equal, however each is kept.
+//! Digests of values that do not depend on the encoding: two values that Redis considers equal have the same digest.
 //!
-//! What has no order has none here: members, fields and groups are added up. Times at which consumers were seen are
-//! left out, as no replica of Redis has them right.
+//! Unordered members, fields and groups are combined by addition. The times at which consumers were last seen are
+//! omitted, because no Redis replica has them right either.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -11,7 +11,7 @@ use quorate_keyspace::{Group, Seed, StreamId, StreamValue, Value};
 
 use crate::rdb::{Part, Type, repair_stream};
 
-/// What a value holds.
+/// A value's digest and the expiries of its fields.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Fingerprint {
     pub(super) digest: u64,
@@ -28,12 +28,12 @@ impl PartialEq for Fingerprint {
 }
 
 impl Fingerprint {
-    /// What was found in another way than from a payload. Both sides have to be looked at alike.
+    /// Wraps a digest that was not computed from a payload. Both sides must use the same method.
     pub(crate) fn from_digest(digest: u64) -> Fingerprint {
         Fingerprint { digest, first_expiry: None, end: None }
     }
 
-    /// Whether a field has expired, so that another side may have it no longer.
+    /// Whether a field has expired, so that the other side may no longer have it.
     pub(crate) fn has_expired_field(&self, now: i64) -> bool {
         self.first_expiry.is_some_and(|at| at <= now)
     }
@@ -43,13 +43,13 @@ impl Fingerprint {
         *self == Digest::new(Type::Hash).finish()
     }
 
-    /// Whether no field is left.
+    /// Whether all fields have expired.
     pub(crate) fn is_fully_expired(&self, now: i64) -> bool {
         self.end.is_some_and(|at| at <= now)
     }
 }
 
-/// A value's digest while it is made.
+/// Computes a digest incrementally.
 #[derive(Debug)]
 pub(crate) struct Digest {
     kind: Type,
@@ -94,7 +94,7 @@ impl Digest {
     }
 
     fn expiry(&mut self, field: &[u8], at: i64) {
-        // Not among the elements, whose number it is compared with.
+        // Does not increment `len`, with which `expiring` is compared.
         self.sum = self.sum.wrapping_add(hashed((field, at)));
         self.expiring += 1;
         self.first_expiry = self.first_expiry.min(at);
@@ -102,7 +102,7 @@ impl Digest {
     }
 
     fn score(&mut self, member: &[u8], score: f64) {
-        // Both noughts are one score.
+        // Adding 0.0 normalizes -0.0.
         self.unordered(hashed((member, (score + 0.0).to_bits())));
     }
 
@@ -122,16 +122,16 @@ impl Digest {
 }
 
 fn hashed(what: impl Hash) -> u64 {
-    // Its keys are fixed, so both sides get the same.
+    // The hasher's keys are fixed, so both sides get the same hash.
     let mut hasher = DefaultHasher::new();
     what.hash(&mut hasher);
     hasher.finish()
 }
 
-/// The digest of the value in a payload of `DUMP`.
+/// Returns the fingerprint of a `DUMP` payload.
 ///
 /// # Errors
-/// It holds no value.
+/// The payload is invalid.
 pub(crate) fn of_payload(payload: &[u8]) -> Result<Fingerprint, rdb::Error> {
     of_payload_with(payload, &Some)
 }

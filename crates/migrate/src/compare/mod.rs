@@ -1,9 +1,8 @@
-//! Whether two sides hold the same, key by key.
+//! Verifies an import key by key: an RDB file against a server, or two servers against each other.
 //!
-//! For: an RDB file and a server; two servers. Each value is fetched with `DUMP` and compared by what it holds
-//! ([`digest`]), each expiry as an absolute time.
-//! Leaves to others: that nothing changes meanwhile.
-//! Invariant: one value at a time is held, and [`KEYS_PER_TURN`] keys.
+//! Each value is fetched with `DUMP` and compared by its [`digest`]. Expiries are compared as absolute times. The
+//! caller ensures that nothing changes meanwhile.
+//! Invariant: memory holds one value and [`KEYS_PER_PIPELINE`] keys at a time.
 
 mod digest;
 mod servers;
@@ -20,23 +19,22 @@ use crate::error::quoted;
 use crate::rdb::{Item, Key, Reader};
 use crate::{Connection, Databases, Error, Observer, Progress};
 
-/// Keys that are asked for at once.
 const KEYS_PER_PIPELINE: usize = 64;
-/// Differences that are named one by one.
+/// The number of differences that are described individually.
 const EXAMPLES_MAX: usize = 20;
 
-/// What came of it.
+/// The result of a comparison.
 #[derive(Debug, Clone, Default)]
 pub struct Comparison {
-    /// Keys that were looked at.
+    /// Keys that were compared.
     pub keys: u64,
     /// Keys that are the same on both sides.
     pub same: u64,
-    /// Keys whose time was up on one side at least, or that of a field of theirs.
+    /// Keys that had expired, or had an expired field, on at least one side.
     pub expired: u64,
     /// Keys that differ, or are on one side only.
     pub different: u64,
-    /// The first of them, and how they differ.
+    /// Descriptions of the first differences.
     pub examples: Vec<String>,
 }
 
@@ -49,11 +47,11 @@ impl Comparison {
     }
 }
 
-/// A value's digest and expiry on one side; none where the key is not there.
+/// A key's fingerprint and expiry on one side; `None` if the key is missing.
 pub(crate) type Side = Option<(Fingerprint, Option<i64>)>;
 
 impl Comparison {
-    /// Takes up what another one has found.
+    /// Merges another comparison into this one.
     pub(crate) fn add(&mut self, more: Comparison) {
         self.keys += more.keys;
         self.same += more.same;
@@ -76,7 +74,7 @@ impl Comparison {
             (Some(_), Some(_)) if is_due(&left) && is_due(&right) => self.expired += 1,
             (_, None) => self.differs(db, key, "missing in the target"),
             (None, _) => self.differs(db, key, "present in the target but not in the source"),
-            // One side has a field no longer.
+            // An expired field may be gone on one side only.
             (Some((a, _)), Some((b, _)))
                 if a != b && (a.has_expired_field(now) || b.has_expired_field(now)) =>
             {
@@ -95,10 +93,10 @@ impl Comparison {
     }
 }
 
-/// Compares what a file holds with what a server does. Keys that the server has besides are not looked at.
+/// Compares a file with a server. Keys that only the server has are ignored.
 ///
 /// # Errors
-/// The file cannot be read, or the server refuses.
+/// The file cannot be read, or the server rejects a request.
 pub fn compare_file(
     reader: &mut Reader<impl Read>,
     server: &mut Connection,
@@ -181,15 +179,15 @@ fn compare_batch(
     Ok(())
 }
 
-/// Asks for a value and its expiry.
+/// Queues the requests for a key's expiry and value.
 fn queue_fetch(server: &mut Connection, key: &[u8], uses_pttl: bool) -> Result<(), Error> {
-    // Two looks at one moment: a key may expire between them, and then its value is none.
+    // The key may expire between the two requests; `DUMP` then returns nil.
     server.queue(&[if uses_pttl { b"PTTL" } else { b"PEXPIRETIME" }, key])?;
     server.queue(&[b"DUMP", key])
 }
 
-/// What the server says to [`ask`]. An old one says how long a key has to live, which stands in the expiry's place.
-/// With a `deferral`, expiries are reported as they will be once they are restored.
+/// Reads the replies to [`queue_fetch`]. With `uses_pttl`, the expiry is a time to live. With a `deferral`, expiries
+/// are reported as they will be once they are restored.
 fn read_fetch(
     server: &mut Connection,
     key: &[u8],
@@ -214,7 +212,7 @@ fn read_fetch(
     Ok(Some((digest, expires.map(|at| original(Scope::Key, at)))))
 }
 
-/// The time on a server, in milliseconds; asked before.
+/// Reads the reply to a queued `TIME`, in milliseconds.
 pub(crate) fn read_time(server: &mut Connection) -> Result<i64, Error> {
     let reply = server.receive()?;
     let reply = server.checked(reply, || "TIME".into())?;

@@ -1,7 +1,7 @@
-//! Two servers, key by key, in both directions.
+//! Compares two servers key by key, in both directions.
 //!
-//! Every key that either side walks through is asked of both. What a walk does not give, because it came or went
-//! meanwhile, is nobody's: the caller has made sure that nothing does.
+//! Every key that a `SCAN` of either side returns is fetched from both. A scan can miss keys that are created or
+//! deleted meanwhile, so the caller must have stopped all writes.
 
 use quorate_resp::Value;
 
@@ -10,7 +10,7 @@ use crate::deferral::{Deferral, Scope};
 use crate::live::PROGRESS_KEY;
 use crate::{Connection, Databases, Error, Observer, Progress};
 
-/// How far apart expiries may be of which one is a time to live, asked a little before or after, in milliseconds.
+/// Tolerance for an expiry that is computed from `PTTL`, which is read slightly earlier or later.
 const PTTL_TOLERANCE_MILLIS: u64 = 2000;
 
 /// Compares all keys of the source's databases with the target's, and the target's with the source's. The import's own
@@ -28,7 +28,7 @@ pub(crate) fn compare_servers(
     mut on_page: impl FnMut(&mut Connection) -> Result<(), Error>,
 ) -> Result<Comparison, Error> {
     let mut comparison = Comparison::default();
-    // PEXPIRETIME is of 7.0.
+    // PEXPIRETIME requires Redis 7.0.
     let uses_pttl = source.major_version()?.is_some_and(|major| major < 7);
     let mut dbs: Vec<u32> = source.databases()?.into_iter().map(|(db, _)| db).collect();
     dbs.extend(target.databases()?.into_iter().map(|(db, _)| db));
@@ -48,7 +48,7 @@ pub(crate) fn compare_servers(
                 let (next, mut keys) = parse_scan_page(&reply);
                 keys.retain(|key| !key.starts_with(PROGRESS_KEY));
                 if is_reverse {
-                    // The others have been looked at.
+                    // The forward pass has compared the others.
                     keys = only_in_target(source, keys)?;
                 }
                 for keys in keys.chunks(KEYS_PER_PIPELINE) {
@@ -74,7 +74,7 @@ pub(crate) fn parse_scan_page(reply: &Value) -> (Vec<u8>, Vec<Vec<u8>>) {
     (cursor, keys.iter().filter_map(Value::as_bytes).map(<[u8]>::to_vec).collect())
 }
 
-/// Those of the keys that the source does not have in the database that is selected.
+/// Returns those of `keys` that the source's selected database lacks.
 pub(crate) fn only_in_target(source: &mut Connection, keys: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Error> {
     for key in &keys {
         source.queue(&[b"EXISTS", key])?;
@@ -113,7 +113,7 @@ fn compare_batch(
     for key in keys {
         let (left, mut right) =
             (read_fetch(source, key, uses_pttl, None), read_fetch(target, key, false, Some(deferral))?);
-        // It was left out.
+        // A key of an unsupported type was skipped.
         if matches!(left, Err(Error::UnsupportedType(_))) {
             sides.push(None);
             continue;
@@ -127,7 +127,7 @@ fn compare_batch(
         }
         sides.push(Some((left, right)));
     }
-    // The earlier of two clocks would take a key that is due for one that is lost.
+    // With the earlier of the two clocks, an expired key could be reported as missing.
     let now = read_time(source)?.max(read_time(target)?);
     for (key, expires) in late {
         target.call(&[b"PEXPIREAT", key, Scope::Key.deferred(expires).to_string().as_bytes()])?;
@@ -139,15 +139,16 @@ fn compare_batch(
     Ok(())
 }
 
-/// Takes the expiry of an old source, whose commands say how long a key has to live and not until when, for that of the
-/// target, where these came later; gives it if the target is to be told.
+/// Aligns the target's expiry with the source's. A source before Redis 7 replicates relative times, which the target
+/// applies late. Returns the expiry if the target needs correcting.
 fn align(source: &Side, target: &mut Side) -> Option<i64> {
     match (source, target) {
         (Some((value, Some(there))), Some((same, Some(here)))) if value == same => {
             let difference = std::mem::replace(here, *there).abs_diff(*there);
             (difference > PTTL_TOLERANCE_MILLIS).then_some(*there)
         }
-        // Its time is up there. Here it goes by itself, as nothing tells it from a key that was not imported.
+        // The key has expired in the source. It is left to expire in the target, because it cannot be told apart from a
+        // key that was not imported.
         (None, Some((_, Some(here)))) => {
             *here = 0;
             None
@@ -168,7 +169,7 @@ mod tests {
     #[test]
     fn expiries_are_aligned_with_an_old_source() {
         let aligned = |source: Side, mut target: Side| (align(&source, &mut target), target);
-        // A minute late, and a moment.
+        // A minute late, then 3 ms late.
         assert_eq!(
             aligned(Some((fingerprint(1), Some(90_000))), Some((fingerprint(1), Some(150_000)))),
             (Some(90_000), Some((fingerprint(1), Some(90_000))))

@@ -1,14 +1,14 @@
-//! The source's commands on their way into the target, each exactly once.
+//! Applies the replication stream to the target in batches, each command exactly once.
 //!
 //! ```text
 //! MULTI · SELECT db · commands · SELECT 0 · SET quorate:import:progress "id offset db" · EXEC · WATCH quorate:import:progress
 //! ```
 //!
-//! For: batches. A batch and the place behind it take effect together or not at all, so an import that comes back after a
-//! broken connection, or a start of the import, finds out from the target how far it is. A batch whose connection broke
-//! may take effect a little later: so the import settles the progress first, and the batch has taken effect or never will.
-//! Invariants: a transaction of the source is never split over two batches; a connection watches the progress before a
-//! batch is sent on it.
+//! A batch and its end position take effect atomically, so after a lost connection or a restart the import reads its
+//! position from the target. A batch whose connection broke may still take effect later. The import therefore first
+//! rewrites the watched progress key, after which that batch has either taken effect or never will.
+//! Invariants: a transaction of the source is never split across batches; a connection watches the progress key before
+//! a batch is sent on it.
 
 use std::time::{Duration, Instant};
 
@@ -23,17 +23,18 @@ use crate::deferral::{Deferral, MARKER_KEY};
 use crate::rejection::Rejection;
 use crate::{Address, Connection, Databases, Error, Event, Observer};
 
-/// Where the target remembers how far it is.
+/// The key in which the target stores the replication position.
 pub(crate) const PROGRESS_KEY: &[u8] = b"quorate:import:progress";
-/// A batch is sent from this on.
+/// A batch is sent once it reaches either size.
 const BATCH_BYTES: usize = 512 * 1024;
 const BATCH_COMMANDS: usize = 1000;
-/// How long the target may be away.
+/// How long the target may be unreachable.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// How often a batch is sent to targets that answer before it and not after.
+/// Attempts per batch, in case the target accepts connections but fails on this batch every time.
 const TRIES_MAX: usize = 10;
-/// Batches that may take effect while the progress is settled; one connection leaves one behind.
+/// Attempts to rewrite the progress key. A late batch can abort one, and each lost connection leaves at most one such
+/// batch.
 const SETTLE_TRIES_MAX: usize = 10;
 
 /// Commands that take effect together.
@@ -50,7 +51,7 @@ impl Batch {
         self.commands.is_empty()
     }
 
-    /// Whether it may be sent.
+    /// Whether the batch ends outside a transaction, so that it may be sent.
     pub(super) fn is_whole(&self) -> bool {
         !self.in_transaction
     }
@@ -59,10 +60,10 @@ impl Batch {
         self.is_whole() && (self.bytes >= BATCH_BYTES || self.commands.len() >= BATCH_COMMANDS)
     }
 
-    /// Takes up a command of a database that is moved.
+    /// Adds a command for target database `db`.
     pub(super) fn push(&mut self, db: u32, request: Request) {
         self.bytes += request.frame_bytes();
-        // So a large string that follows can be sent ahead of its batch, unless both are of one transaction.
+        // End the batch here, so that a later large string can be staged, unless both are in one transaction.
         if affects_whole_database(&request) {
             self.bytes = self.bytes.max(BATCH_BYTES);
         }
@@ -74,27 +75,27 @@ impl Batch {
     }
 }
 
-/// Whether a command removes keys, as a source does with those that expire.
+/// Whether a command deletes keys. A source sends these for expired keys.
 pub(super) fn is_removal(request: &Request) -> bool {
     [&b"DEL"[..], b"UNLINK"].iter().any(|name| request.arg(0).eq_ignore_ascii_case(name))
 }
 
-/// Whether a command takes away, or elsewhere, what was sent ahead of its batch.
+/// Whether a command deletes or moves whole databases, including any staged strings.
 fn affects_whole_database(request: &Request) -> bool {
     let names = [&b"FLUSHALL"[..], b"FLUSHDB", b"SWAPDB"];
     names.iter().any(|name| request.arg(0).eq_ignore_ascii_case(name))
 }
 
-/// The target of a stream.
+/// Applies the stream to the target.
 pub(super) struct Applier {
     addresses: Vec<Address>,
     pub(super) connection: Connection,
-    /// The place up to which everything has taken effect.
+    /// The position up to which everything has taken effect.
     pub(super) applied: Position,
     pub(super) commands: u64,
-    /// Those of them that were not the removal of a key: a source that takes no writes still removes what expires.
+    /// Commands other than deletions. A source that accepts no writes still deletes expired keys.
     pub(super) writes: u64,
-    /// Commands for which their key was missing.
+    /// Commands that failed because their key was missing.
     missed: u64,
     /// Keys that are copied at the cut-over.
     pub(super) excluded: ExcludedKeys,
@@ -113,20 +114,20 @@ impl Applier {
         Applier { addresses, connection, applied, commands: 0, writes: 0, missed: 0, excluded, deferral }
     }
 
-    /// Notes a place behind commands that change nothing.
+    /// Advances the position past commands that change nothing.
     pub(super) fn skip_to(&mut self, position: &Position) {
         self.applied = position.clone();
     }
 
-    /// Where to go on over another connection to the target; nowhere if the target has forgotten how far it is.
+    /// Returns the position at which to resume on a new connection, or `None` if the target has lost its progress key.
     pub(super) fn settle(&self, target: &mut Connection) -> Result<Option<Position>, Error> {
         let settled = settle_progress(target)?;
-        // A batch that was on its way may have taken effect. Otherwise the target may know less than is known here, as it
-        // is not told of places behind commands that change nothing in it.
+        // An in-flight batch may have taken effect. Otherwise the target's position may lag ours, because commands that
+        // change nothing do not update it.
         Ok(settled.map(|place| if place.offset > self.applied.offset { place } else { self.applied.clone() }))
     }
 
-    /// Applies a batch that ends at a place, and empties it.
+    /// Applies a batch that ends at `position`, and empties it.
     pub(super) fn apply(
         &mut self,
         batch: &mut Batch,
@@ -150,17 +151,17 @@ impl Applier {
         Ok(())
     }
 
-    /// Sends large strings ahead, and puts what gives them their names into their places.
+    /// Stages large strings under temporary keys, and replaces their commands with renames.
     fn stage_large_strings(&mut self, batch: &mut Batch, observer: &mut dyn Observer) -> Result<(), Error> {
         let end = batch.commands.iter().position(|(_, request)| affects_whole_database(request));
-        // Counted from the end of the transaction, so that one that comes again after a new start has the same names.
+        // Numbered from the end, so that a transaction that is replayed after a restart uses the same temporary keys.
         let mut number = 0;
         for i in (0..end.unwrap_or(batch.commands.len())).rev() {
             let (db, request) = &batch.commands[i];
             let Some(large) = LargeString::of(request) else { continue };
             let (db, position) = (*db, self.applied.clone());
             let mut tries = 0;
-            // Parts do not move the progress, so it does not tell which of them have come: they begin anew.
+            // Chunks do not advance the position, so it is unknown which ones arrived. Start again from the first.
             while let Err(error) = large.parts(number).try_for_each(|part| {
                 self.send(&Batch { commands: vec![(db, part)], ..Batch::default() }, &position, observer)
             }) {
@@ -204,7 +205,7 @@ impl Applier {
         }
         let replies = connection.receive()?;
         let watched = connection.receive()?;
-        // What was not queued ends the whole transaction, so nothing of it has taken effect.
+        // A command that was not queued aborts the whole transaction.
         if let Some(text) = rejected {
             let request = "a replicated command".into();
             return Err(Error::Rejected { who: connection.name().to_owned(), request, text });
@@ -215,7 +216,7 @@ impl Applier {
         self.connection.checked(watched, || "WATCH".into()).map(drop)
     }
 
-    /// Looks for what has failed here and not in the source.
+    /// Checks for commands that succeeded in the source but failed in the target.
     fn check_replies(
         &mut self,
         batch: &Batch,
@@ -251,7 +252,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Connects again; true if the batch up to this place had taken effect before the connection broke.
+    /// Reconnects. Returns true if the batch that ends at `position` took effect before the connection broke.
     fn reconnect(&mut self, position: &Position) -> Result<bool, Error> {
         let deadline = Instant::now() + RECONNECT_TIMEOUT;
         loop {
@@ -278,7 +279,7 @@ impl Applier {
     }
 }
 
-/// Says whether a batch is to be sent once more, and gives the error otherwise.
+/// Returns `Ok` if the batch should be retried, otherwise the error to report.
 fn check_retry(error: Error, tries: usize, observer: &mut dyn Observer) -> Result<(), Error> {
     match error {
         error if error.is_transient() && tries < TRIES_MAX => {
@@ -298,8 +299,8 @@ fn check_retry(error: Error, tries: usize, observer: &mut dyn Observer) -> Resul
     }
 }
 
-/// How far an import into this target is, if there is one. Batches whose connection broke and that have not taken effect
-/// by then never will, as this changes what they watch. The connection is ready for the next batch.
+/// Returns the position stored in the target, if any, and leaves the connection watching it. Rewriting the key aborts
+/// any batch from a lost connection that has not taken effect yet.
 pub(super) fn settle_progress(target: &mut Connection) -> Result<Option<Position>, Error> {
     target.call(&[b"SELECT", b"0"])?;
     for _ in 0..SETTLE_TRIES_MAX {
@@ -327,7 +328,7 @@ fn concurrent_import_error() -> Error {
     )
 }
 
-/// Notes how far it is. The connection is ready for the next batch.
+/// Stores the position, and leaves the connection watching it.
 pub(super) fn write_progress(target: &mut Connection, position: &Position) -> Result<(), Error> {
     target.call(&[b"UNWATCH"])?;
     target.call(&[b"SELECT", b"0"])?;
@@ -335,7 +336,7 @@ pub(super) fn write_progress(target: &mut Connection, position: &Position) -> Re
     target.call(&[b"WATCH", PROGRESS_KEY]).map(drop)
 }
 
-/// Forgets it, wherever a `SWAPDB` of the source may have carried it.
+/// Deletes the import's own keys from every database, since a replicated `SWAPDB` may have moved them.
 pub(crate) fn delete_progress(target: &mut Connection) -> Result<(), Error> {
     for (db, _) in target.databases()? {
         target.call(&[b"SELECT", db.to_string().as_bytes()])?;
@@ -344,7 +345,8 @@ pub(crate) fn delete_progress(target: &mut Connection) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes a command into the batch, unless it is about the stream itself; true if it wants an acknowledgement.
+/// Adds a command to the batch, unless it only controls the stream. Returns true if the source requests an
+/// acknowledgement.
 pub(super) fn route(
     request: Request,
     position: &mut Position,
@@ -411,7 +413,7 @@ mod tests {
         Position { id: "x".into(), offset, db: 0 }
     }
 
-    /// Applies commands between two places; gives the result, and how many warnings there were.
+    /// Applies commands as one batch. Returns the result and the number of warnings.
     fn apply_to(target: &Fake, commands: &[&[&str]]) -> (Result<(), Error>, usize) {
         let connection = Connection::open(&target.address).expect("a connection");
         let aside = ExcludedKeys::new(&target.address);
@@ -445,7 +447,7 @@ mod tests {
     fn a_batch_that_takes_effect_after_its_connection_broke_is_not_sent_again() {
         let (result, sent, _) = apply(|request, ends| match (request, ends) {
             ("EXEC", 0) => String::new(),
-            // It takes effect behind the first look at the progress.
+            // The batch takes effect just after the first read of the progress key.
             ("EXEC", 1) => "*-1\r\n".into(),
             ("EXEC", _) => "*1\r\n+OK\r\n".into(),
             (_, 0 | 1) => bulk("x 10 0"),
@@ -464,7 +466,7 @@ mod tests {
         assert!(matches!(result, Err(Error::Diverged(_))), "{result:?}");
     }
 
-    /// What is sent for a transaction of the source, values as their first letter, without the frame of each batch.
+    /// Returns the commands sent for a transaction, without the batch's own, and with long values cut to one letter.
     fn sent(transaction: &[&[&str]]) -> Vec<String> {
         let target = Fake::start(|request| match request.split(' ').next().unwrap_or_default() {
             "EXEC" => "*0\r\n".into(),

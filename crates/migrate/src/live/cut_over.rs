@@ -1,9 +1,8 @@
-//! The moment at which the target takes over.
+//! The cutover of a live import: pauses the source, applies the rest of its stream, verifies both sides and fences it.
 //!
-//! For: a point in the source's history behind which there is nothing, and the proof that both sides are the same there.
-//! Invariants: the source takes no write between that point and the end, and none after it where it is fenced; if anything
-//! fails, it takes writes as before. The fence comes last, so that whatever ends us before leaves a pause that ends too.
-//! No Sentinel takes the source for dead meanwhile, or the cut-over fails.
+//! Invariants: the source accepts no write from the final offset to the end of the cutover, and none afterwards if it
+//! is fenced. If anything fails, it accepts writes as before. The fence comes last, so a crash before it leaves only a
+//! pause, which expires. The cutover fails if Sentinel starts a failover meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -17,32 +16,32 @@ use crate::deferral::{KeyExpiries, restore};
 use crate::others::database_pairs;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
-/// For how long writes are paused at once; the pause is renewed while there is work.
+/// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
 const PAUSE_DURATION: Duration = Duration::from_secs(60);
-/// For how long they stay paused in the end, where the source cannot be made to refuse all of them.
+/// The final pause of a source that cannot be fenced completely.
 const FINAL_PAUSE_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long a source that cannot pause writes has to be quiet.
+/// How long a source that cannot be paused must go without writes.
 const QUIET_DURATION: Duration = Duration::from_secs(3);
-/// How long the rest of the stream may take.
+/// Time limit for applying the rest of the stream.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
-/// The first Redis that refuses the writes of scripts too for want of replicas.
+/// The first major version of Redis in which `min-replicas-to-write` also rejects writes from scripts.
 const MAJOR_FENCED: u32 = 7;
 
 /// The first Redis that replicates every expiry as an absolute time.
 const MAJOR_ABSOLUTE_TIMES: u32 = 7;
 
-/// How the cut-over went.
+/// The result of a cutover.
 #[derive(Debug, Clone)]
 pub struct CutOver {
-    /// Whether the source's writes were paused; otherwise it had been quiet.
+    /// Whether writes were paused; otherwise the import waited for them to stop.
     pub paused: bool,
-    /// From the beginning of the pause until everything was applied.
+    /// The time from the start of the pause until the target had caught up.
     pub caught_up: Duration,
-    /// From the beginning of the pause to the end of it.
+    /// The duration of the pause.
     pub pause: Duration,
-    /// Whether the source refuses writes from now on.
+    /// Whether the source now rejects writes.
     pub fenced: bool,
-    /// For how long the source, which cannot refuse all writes, still holds back what it does not refuse.
+    /// How long the source stays paused, if it could not be fenced completely.
     pub paused_on: Option<Duration>,
     /// What the comparison found, if there was one.
     pub comparison: Option<Comparison>,
@@ -101,7 +100,7 @@ pub(super) fn cut_over(
     done.inspect_err(|_| release(&options.source, fence.as_ref(), observer))
 }
 
-/// The two ends while the source takes no writes, and what is to be undone if anything fails.
+/// The state of a cutover in progress, including what to undo if it fails.
 struct CutOverState<'a> {
     options: &'a LiveOptions,
     link: &'a mut Link,
@@ -109,18 +108,18 @@ struct CutOverState<'a> {
     control: &'a mut Connection,
     progress: &'a mut Progress,
     observer: &'a mut dyn Observer,
-    /// Whether the source pauses writes; otherwise it has to be quiet by itself.
+    /// Whether writes are paused; otherwise the source's clients must stop by themselves.
     paused: bool,
-    /// When the pause began anew.
+    /// When the pause was last renewed.
     renewed: Instant,
-    /// Whether Sentinels would replace the source if it stayed paused.
+    /// Whether Sentinels monitor the source, and would fail it over if it stayed paused.
     is_watched: bool,
-    /// What the source's fence has replaced.
+    /// The settings that the fence replaced.
     fence: Option<Fence>,
 }
 
 impl CutOverState<'_> {
-    /// What is done while the source takes no writes.
+    /// Runs the steps during which the source accepts no writes.
     fn compare_and_fence(&mut self) -> Result<CutOver, Error> {
         let start = Instant::now();
         self.catch_up()?;
@@ -139,7 +138,7 @@ impl CutOverState<'_> {
             return Err(cannot_fence_error());
         }
         let stays_paused = self.options.fence && !fenced && pause(self.control, FINAL_PAUSE_DURATION)?;
-        // Nothing has been written meanwhile, or it is not yet the end.
+        // Detect any write that arrived in the meantime.
         self.catch_up()?;
         let written = self.applier.writes - writes;
         if written > 0 && verify {
@@ -173,7 +172,7 @@ impl CutOverState<'_> {
         restored.map(drop)
     }
 
-    /// Copies the keys that were taken out of the stream.
+    /// Copies the keys that were excluded from the stream.
     fn copy_excluded(&mut self) -> Result<(), Error> {
         let CutOverState { options, link, applier, control, paused, renewed, .. } = self;
         let copied = applier.excluded.copy(options, &mut applier.connection, || {
@@ -187,7 +186,7 @@ impl CutOverState<'_> {
         Ok(())
     }
 
-    /// Makes the source refuse writes; true if it refuses all of them.
+    /// Fences the source. Returns true if it now rejects all writes.
     fn fence(&mut self) -> Result<bool, Error> {
         let set = Fence::new(self.control).and_then(|fence| self.fence.insert(fence).set(self.control));
         match set {
@@ -213,7 +212,7 @@ impl CutOverState<'_> {
             self.observer,
             |source| {
                 renew(source, self.paused, &mut self.renewed)?;
-                // The source is not to give its replica up meanwhile.
+                // Keep acknowledging, so that the source does not drop its replica.
                 self.link.acknowledge_if_due(self.link.position.offset)
             },
         )?;
@@ -228,7 +227,7 @@ impl CutOverState<'_> {
         Ok(found)
     }
 
-    /// Applies the stream up to where the source is now.
+    /// Applies the stream up to the source's current offset.
     fn catch_up(&mut self) -> Result<(), Error> {
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         let mut goal = source_offset(self.control)?;
@@ -282,8 +281,8 @@ fn correct_expiries(source: &mut Connection, db: u32, keys: &mut KeyExpiries) ->
     Ok(())
 }
 
-/// Whether a fence refuses all writes. Those of scripts it does not in a Redis before 7.0: a pause has to hold them back, or
-/// nobody may run any. That there were none so far has to do where Sentinels watch, which no pause can outlast.
+/// Whether the fence rejects all writes. Before Redis 7.0 it does not reject those of scripts, so a pause must block
+/// them. Under Sentinel a long pause is impossible; there it is enough that no script has run so far.
 pub(crate) fn fence_rejects_all(control: &mut Connection, is_watched: bool) -> Result<bool, Error> {
     if control.major_version()?.is_none_or(|major| major >= MAJOR_FENCED) {
         return Ok(true);
@@ -292,7 +291,7 @@ pub(crate) fn fence_rejects_all(control: &mut Connection, is_watched: bool) -> R
     Ok(is_watched && !control.info("commandstats")?.iter().any(runs))
 }
 
-/// Whether a source that is to refuse writes in the end will be able to; asked before anything is done.
+/// Checks, before the import starts, that a source under Sentinel can be fenced.
 pub(crate) fn check_fence(source: &Address, control: &mut Connection) -> Result<(), Error> {
     if Sentinels::discover(source, control)?.is_none() {
         return Ok(());
@@ -311,7 +310,7 @@ pub(crate) fn cannot_fence_error() -> Error {
     Error::Usage(what.into())
 }
 
-/// Makes the pause of a source longer where a good part of it is over.
+/// Renews the pause once a quarter of it has elapsed.
 fn renew(control: &mut Connection, is_paused: bool, since: &mut Instant) -> Result<(), Error> {
     if is_paused && since.elapsed() >= PAUSE_DURATION / 4 {
         *since = Instant::now();

@@ -1,22 +1,20 @@
-//! Keys that are taken out of a source's stream, because a command touched them that is not known here.
+//! Keys that are excluded from the replication stream because an unsupported command touched them.
 //!
 //! ```text
 //! SET k 1 · NEW.COMMAND k · APPEND k 2 · RENAME k l · SET m 3         the stream
-//! SET k 1                                             SET m 3         what is applied
-//!           k ─ aside ───────────────── l ─ aside ─►                  at the cut-over: k and l as the source has them
+//! SET k 1                                             SET m 3         applied to the target
+//!           k ─ excluded ────────────── l ─ excluded ─►               at the cutover: k and l are copied from the source
 //! ```
 //!
-//! What such a command does cannot be said in commands, and what the source has now is of a later moment than the command's
-//! place in the stream: the commands in between are in that value already, and would take effect twice. So a key that was
-//! touched takes no part in the stream from there on, and neither does any key that a later command names together with it,
-//! as that may have got something of it. At the cut-over the source stands still, its whole stream is applied, and what it
-//! has is the end of that stream: there each of these keys is copied. So every key is either what all commands of the stream
-//! have made of it, each once, or a copy of the same end.
+//! The effect of such a command cannot be replayed. Nor can the key be copied right away: the source's current value
+//! already includes later commands of the stream, which would then take effect twice. So the key is excluded from that
+//! point on, and so is every key that a later command names together with it, since data may flow between them. At the
+//! cutover (`cut_over`) the source is paused and its whole stream is applied; then each excluded key is copied. Every
+//! key is thus either the result of all commands of the stream, each applied once, or a copy of the same final state.
 //!
-//! For: which commands are applied, and copying the rest. Leaves to others: when the source stands still (`cut_over`).
-//! Invariants: the target remembers the keys that are aside, and learns of each together with the place behind the command
-//! that put it there, so an import that goes on leaves them out too; they stay aside until the cut-over is done, as one that
-//! fails goes on with the stream.
+//! Invariants: the target stores the excluded keys, each atomically with the position after the command that excluded
+//! it, so a resumed import excludes them too. They stay excluded until the cutover is complete, because a failed
+//! cutover resumes the stream.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -31,9 +29,8 @@ use crate::rejection::Rejection;
 use crate::scan::copy_keys;
 use crate::{Address, Connection, Databases, Error, Event, Observer};
 
-/// Where the target remembers them. It begins as [`PROGRESS_KEY`] does, which comparisons leave out.
+/// The set in which the target stores them. Its name starts with [`PROGRESS_KEY`], so comparisons skip it.
 pub(super) const EXCLUDED_SET_KEY: &[u8] = b"quorate:import:progress:aside";
-/// Keys that may be aside.
 const EXCLUDED_KEYS_MAX: usize = 1_000_000;
 /// The types whose values can be copied.
 const TYPES: [&str; 7] = ["none", "string", "list", "set", "hash", "zset", "stream"];
@@ -41,17 +38,17 @@ const TYPES: [&str; 7] = ["none", "string", "list", "set", "hash", "zset", "stre
 /// A key with its database in the source.
 type Key = (u32, Vec<u8>);
 
-/// The keys that are aside.
+/// Tracks the excluded keys.
 pub(super) struct ExcludedKeys {
     source: Address,
     keys: BTreeSet<Key>,
-    /// What the target is to be told of them.
+    /// Pending updates of the target's set.
     pending_updates: Vec<Request>,
-    /// Commands and values that were named.
+    /// Commands and types for which a warning was shown.
     warned: HashSet<String>,
-    /// Writes that were left out since somebody has counted them.
+    /// Writes skipped since the last `take_skipped_writes`.
     skipped_writes: u64,
-    /// Where keys are asked for.
+    /// A connection to the source, for `COMMAND GETKEYS` and `TYPE`.
     control: Option<Connection>,
 }
 
@@ -67,7 +64,7 @@ impl ExcludedKeys {
         }
     }
 
-    /// Takes up what an earlier connection to the target has left there.
+    /// Loads the set that an earlier connection stored in the target.
     pub(super) fn load(&mut self, target: &mut Connection) -> Result<(), Error> {
         target.call(&[b"SELECT", b"0"])?;
         let reply = target.call(&[b"SMEMBERS", EXCLUDED_SET_KEY])?;
@@ -80,7 +77,7 @@ impl ExcludedKeys {
         Ok(())
     }
 
-    /// Gives a command back if it is to be applied.
+    /// Returns the command if it is to be applied. Otherwise excludes its keys.
     pub(super) fn filter(
         &mut self,
         db: u32,
@@ -124,18 +121,18 @@ impl ExcludedKeys {
         Ok(None)
     }
 
-    /// How many writes were left out since the last call: a source that takes some does not stand still.
+    /// Returns the number of writes skipped since the last call. They show that the source is still being written.
     pub(super) fn take_skipped_writes(&mut self) -> u64 {
         std::mem::take(&mut self.skipped_writes)
     }
 
-    /// Has the target remember what has changed, behind the command that changed it.
+    /// Appends the pending updates to the batch, after the command that caused them.
     pub(super) fn push_updates(&mut self, batch: &mut Batch) {
         self.pending_updates.drain(..).for_each(|request| batch.push(0, request));
     }
 
-    /// Whether a command changes whole databases, as which they are changed here too. One that is emptied has no key that
-    /// differs; and the target's own list may be emptied or moved with it.
+    /// Handles a flush or swap of databases, and returns whether the command is one. A flushed database has no
+    /// differing keys. The target's set may be flushed or moved too, so it is rewritten.
     fn apply_flush_or_swap(&mut self, db: u32, args: &[&[u8]]) -> bool {
         let number = |i: usize| args.get(i).and_then(|db| std::str::from_utf8(db).ok()?.parse::<u32>().ok());
         match args[0].to_ascii_uppercase().as_slice() {
@@ -160,7 +157,7 @@ impl ExcludedKeys {
         true
     }
 
-    /// The keys of a command that is not known here, by the source.
+    /// Queries the source for the keys of an unsupported command.
     fn query_keys(
         &mut self,
         db: u32,
@@ -206,14 +203,14 @@ impl ExcludedKeys {
         Ok(found)
     }
 
-    /// The type of a key's value in the source, if it has no counterpart here.
+    /// Returns the key's type in the source, if Quorate does not support it.
     fn unsupported_type(&mut self, db: u32, key: &[u8]) -> Result<Option<String>, Error> {
         self.call(&[b"SELECT", db.to_string().as_bytes()])?;
         let kind = self.call(&[b"TYPE", key])?.as_str().unwrap_or_default().to_owned();
         Ok(Some(kind).filter(|kind| !TYPES.contains(&kind.as_str())))
     }
 
-    /// Asks the source, over a new connection if the old one was idle for too long.
+    /// Sends a request to the source, reconnecting if the idle connection was closed.
     fn call(&mut self, args: &[&[u8]]) -> Result<quorate_resp::Value, Error> {
         if let Some(control) = &mut self.control {
             match control.call(args) {
@@ -224,7 +221,7 @@ impl ExcludedKeys {
         self.control.insert(Connection::open(&self.source)?).call(args)
     }
 
-    /// Makes the keys of the target what they are in the source, which stands still.
+    /// Copies the excluded keys from the source, which must be paused.
     pub(super) fn copy(
         &mut self,
         options: &LiveOptions,
@@ -235,7 +232,7 @@ impl ExcludedKeys {
         for (db, key) in self.keys.clone() {
             let Some(to) = options.databases.to(db) else { continue };
             if options.skip_unsupported && self.unsupported_type(db, &key)?.is_some() {
-                // It may have been another value before.
+                // The target may still hold an earlier value.
                 target.call(&[b"SELECT", to.to_string().as_bytes()])?;
                 target.call(&[b"DEL", &key])?;
             } else {
@@ -253,7 +250,7 @@ fn set_member((db, key): &Key) -> Vec<u8> {
     [db.to_string().as_bytes(), b" ", key].concat()
 }
 
-/// The keys of a command that is known here, each in every database that it names.
+/// Returns the keys of a supported command, in each database that it names.
 fn keys_of(db: u32, args: &[&[u8]]) -> Vec<Key> {
     let Ok(command) = resolve(Args::new(args)) else { return Vec::new() };
     let found = keys(command, Args::new(args)).unwrap_or_default();
@@ -276,7 +273,7 @@ mod tests {
     use super::*;
     use crate::fake::{Fake, Recorder, bulk};
 
-    /// What is applied of a stream, and what was said; `NEW` is a command that is not known here.
+    /// Returns the applied commands and the warnings for a stream. `NEW` is an unsupported command.
     fn applied(stream: &[&str]) -> (Vec<String>, Vec<String>) {
         let source = Fake::start(|request| match request {
             "COMMAND GETKEYS NEW" => "-ERR The command has no key arguments\r\n".into(),

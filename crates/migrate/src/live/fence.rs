@@ -1,19 +1,19 @@
-//! What keeps a source's clients from writing: a pause that ends by itself, and a fence that stays.
+//! Two ways to stop writes on a source: a pause (`CLIENT PAUSE WRITE`), which expires, and a fence
+//! (`min-replicas-to-write`), which persists.
 //!
-//! For: setting both and taking them back. Leaves to others: when (`cut_over`).
-//! Invariant: what a fence replaces is known before it is set, so it can be taken back whatever has become of the
-//! connection meanwhile.
+//! Invariant: the previous settings are read before the fence is set, so it can be undone even if the connection is
+//! lost.
 
 use std::time::Duration;
 
 use super::with_retries;
 use crate::{Address, Connection, Error, Event, Observer};
 
-/// A number of replicas that no source has: it refuses every write for want of them. Where it is found, it is the fence of
-/// an import that was killed, and not what the source's owner had set.
+/// More replicas than any source has, so that it rejects every write. If a source already has this value, a killed
+/// import left it.
 const FENCE_REPLICAS: &str = "1000000";
 const REPLICAS: &str = "min-replicas-to-write";
-/// The lag, in seconds, with which a replica counts as one. Nought has the source count none and refuse nothing.
+/// The maximum lag at which a replica counts. A value of 0 disables the check, and with it the fence.
 const LAG: &str = "min-replicas-max-lag";
 const LAG_DEFAULT: &str = "10";
 
@@ -25,7 +25,7 @@ pub(crate) struct Fence {
 }
 
 impl Fence {
-    /// Looks at what is to be replaced.
+    /// Reads the current settings.
     pub(crate) fn new(control: &mut Connection) -> Result<Fence, Error> {
         let mut setting = |name: &str| {
             let pair = control.call(&[b"CONFIG", b"GET", name.as_bytes()])?;
@@ -37,7 +37,7 @@ impl Fence {
         Ok(Fence { replicas, lag })
     }
 
-    /// The source refuses writes from now on.
+    /// Makes the source reject writes.
     pub(crate) fn set(&self, control: &mut Connection) -> Result<(), Error> {
         if self.lag == "0" {
             configure(control, LAG, LAG_DEFAULT)?;
@@ -55,7 +55,7 @@ fn configure(control: &mut Connection, name: &str, value: &str) -> Result<(), Er
     control.call(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()]).map(drop)
 }
 
-/// Pauses writes, or makes a pause longer; false if the source cannot.
+/// Starts or renews a pause of writes. Returns false if the source rejects the command.
 pub(crate) fn pause(control: &mut Connection, time: Duration) -> Result<bool, Error> {
     let millis = time.as_millis().to_string();
     match control.call(&[b"CLIENT", b"PAUSE", millis.as_bytes(), b"WRITE"]) {
@@ -65,13 +65,13 @@ pub(crate) fn pause(control: &mut Connection, time: Duration) -> Result<bool, Er
     }
 }
 
-/// Has the source take writes as before. On a connection of its own: the one before may have broken, or owe replies.
+/// Removes the fence and the pause. Uses a new connection, because the old one may be broken or have replies pending.
 pub(crate) fn release(source: &Address, fence: Option<&Fence>, observer: &mut dyn Observer) {
     let release = || {
         let mut control = Connection::open(source)?;
         fence.map_or(Ok(()), |fence| fence.undo(&mut control))?;
         match control.call(&[b"CLIENT", b"UNPAUSE"]) {
-            // It is of 6.2, as the pause of writes is.
+            // Like the pause of writes, the command requires Redis 6.2.
             Err(Error::Rejected { .. }) => Ok(()),
             result => result.map(drop),
         }
@@ -116,7 +116,7 @@ mod tests {
         let source = Fake::start(move |request| match request {
             "CONFIG GET min-replicas-to-write" => format!("*2\r\n{}{}", bulk(REPLICAS), bulk(FENCE_REPLICAS)),
             "CONFIG GET min-replicas-max-lag" => format!("*2\r\n{}{}", bulk(LAG), bulk("0")),
-            // The first connection on which it is taken back breaks.
+            // The first attempt to undo the fence loses its connection.
             "CONFIG SET min-replicas-to-write 0" if !broke.swap(true, Ordering::Relaxed) => String::new(),
             _ => "+OK\r\n".into(),
         });

@@ -1,31 +1,31 @@
-//! Strings that are too large for one transaction of the target.
+//! Splits a `SET` that is too large for one transaction of the target: the value is staged under a temporary key, then
+//! renamed.
 //!
 //! ```text
 //! SET key value PXAT t      becomes      SET part v · APPEND part v …      RENAME part key · PEXPIREAT key t
 //! ```
 //!
-//! For: which commands these are, and what stands for them. Leaves to others: sending both (`apply`), in this order.
+//! `apply` sends both groups of commands, in this order.
 
 use quorate_resp::Request;
 
 use crate::target::staging_key;
 
-/// Bytes of a command from which on its value is sent ahead; with the rest of a batch this is well below what any
-/// target takes at once (32 MiB at least).
+/// A command of this size is staged. Even with the rest of a batch, that is well below any target's limit (at least 32
+/// MiB).
 const COMMAND_BYTES: usize = 8 << 20;
-/// Bytes of each part of it.
 const PART_BYTES: usize = 4 << 20;
 
 /// A command that sets a large string.
 pub(super) struct LargeString<'r> {
     key: &'r [u8],
     value: &'r [u8],
-    /// The command and the number that give it its expiry.
+    /// The command that sets the expiry, and its argument.
     expires: Option<(&'static str, &'r [u8])>,
 }
 
 impl LargeString<'_> {
-    /// Looks whether a command is one.
+    /// Returns `Some` if the command sets a large string that can be staged.
     pub(super) fn of(request: &Request) -> Option<LargeString<'_>> {
         if request.frame_bytes() < COMMAND_BYTES {
             return None;
@@ -40,7 +40,7 @@ impl LargeString<'_> {
                         b"PX" => "PEXPIRE",
                         b"EXAT" => "EXPIREAT",
                         b"PXAT" => "PEXPIREAT",
-                        // A new name has no old expiry.
+                        // `RENAME` would discard the old expiry.
                         b"KEEPTTL" => return None,
                         _ => continue,
                     };
@@ -58,8 +58,8 @@ impl LargeString<'_> {
         }
     }
 
-    /// What builds the value under another name, from the start. The number tells it from others of its batch, which may
-    /// be values of the same key.
+    /// Returns the commands that stage the value. `number` distinguishes the values of one batch, which may share a
+    /// key.
     pub(super) fn parts(&self, number: usize) -> impl Iterator<Item = Request> {
         let part = self.part_name(number);
         self.value.chunks(PART_BYTES).enumerate().map(move |(i, bytes)| {
@@ -68,7 +68,7 @@ impl LargeString<'_> {
         })
     }
 
-    /// What stands in the command's place then.
+    /// Returns the commands that replace the original one in its batch.
     pub(super) fn replacement(&self, number: usize) -> Vec<Request> {
         let mut rest = vec![Request::from_args([b"RENAME", &self.part_name(number)[..], self.key])];
         rest.extend(self.expires.map(|(command, at)| Request::from_args([command.as_bytes(), self.key, at])));
@@ -80,7 +80,7 @@ impl LargeString<'_> {
     }
 }
 
-/// Whether a command gives a value that was built its name, so that there has to be one.
+/// Whether a command renames a staged value, which must therefore exist.
 pub(super) fn is_staged_rename(request: &Request) -> bool {
     request.arg(0) == b"RENAME" && request.arg(1).starts_with(&staging_key(b""))
 }

@@ -1,12 +1,10 @@
-//! The connection over which a Redis feeds a replica.
+//! The replica side of Redis' replication protocol: the `PSYNC` handshake, the snapshot and the command stream.
 //!
 //! ```text
 //! us      PING · REPLCONF listening-port … capa eof capa psync2 · REPLCONF version … · PSYNC id offset
 //! source  +FULLRESYNC id offset, then "$" len CRLF rdb, or "$EOF:" mark CRLF rdb mark      or +CONTINUE [id]
 //! source  commands, each counted by its bytes: the offset      us   REPLCONF ACK offset
 //! ```
-//!
-//! For: asking, and taking commands off the stream with the offset behind each. Leaves to others: what is done with them.
 
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -19,36 +17,35 @@ use crate::rdb::Reader;
 use crate::stream::Stream;
 use crate::{Address, Connection, Error};
 
-/// The port that a replica tells of. It is none, so that Sentinels, which read of replicas what their master says, do not
-/// take it up in their settings.
+/// The port to announce. It is invalid on purpose, so that Sentinels, which discover replicas through their master, do
+/// not add this one to their configuration.
 const LISTENING_PORT: &str = "65536";
-/// The version that a replica tells of. Valkey sends nothing to one that would not know its types, and ends the connection;
-/// here they are looked at one by one. It is what both call their newest.
+/// The version to announce: the highest possible. Valkey disconnects a replica that is too old for its types, whereas
+/// the import checks each type itself.
 const VERSION: &[u8] = b"255.255.255";
-/// The marks around an RDB file whose length is not known.
+/// The length of the EOF mark around an RDB transfer of unknown size.
 pub(super) const MARK_BYTES: usize = 40;
-/// How much is read at once.
 const READ_BYTES: usize = 64 * 1024;
-/// How long a stream may be silent before others have their turn.
+/// How long a read of the stream blocks before other work runs.
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
-/// Between two acknowledgements. A source may begin its stream at the second one: it passes over the first if that comes
-/// before it has noticed that its copy is sent.
+/// Acknowledgements must repeat. A source ignores one that arrives before it has noticed the end of its transfer, and
+/// starts the stream only at the next.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long the source may be silent within an RDB file.
+/// Read timeout during the RDB transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A place in a source's history.
+/// A position in a source's replication stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Position {
     pub(super) id: String,
-    /// Bytes of the history up to here.
+    /// The replication offset.
     pub(super) offset: u64,
-    /// The database of what comes next.
+    /// The database that is selected at this offset.
     pub(super) db: u32,
 }
 
 impl Position {
-    /// As it is kept in the target.
+    /// Formats the position as it is stored in the target.
     pub(super) fn to_text(&self) -> String {
         format!("{} {} {}", self.id, self.offset, self.db)
     }
@@ -60,27 +57,27 @@ impl Position {
     }
 }
 
-/// What the source says to a replica that asks to be fed.
+/// The reply to `PSYNC`.
 pub(super) enum PsyncReply {
-    /// It begins with a copy of everything, which follows on this connection.
+    /// A full resync; the snapshot follows on this connection.
     Full { connection: Connection, end: TransferEnd, position: Position },
-    /// It goes on where the replica is.
+    /// A partial resync.
     Continue(Link),
 }
 
-/// How the end of the copy is known.
+/// How the end of the snapshot is recognized.
 pub(super) enum TransferEnd {
     Len(u64),
     Mark(Vec<u8>),
 }
 
-/// What follows the answer: a copy, or the stream.
+/// A [`PsyncReply`] whose snapshot is ready to be parsed.
 pub(super) enum Resync {
     Full(Dump),
     Continue(Link),
 }
 
-/// A copy of everything, and the stream that follows it.
+/// A snapshot, and the stream that follows it.
 pub(super) struct Dump {
     pub(super) reader: Reader<Stream>,
     end: TransferEnd,
@@ -88,21 +85,21 @@ pub(super) struct Dump {
     name: String,
 }
 
-/// A stream of commands.
+/// The replication stream.
 pub(super) struct Link {
     stream: Stream,
     received: BytesMut,
     decoder: Decoder,
-    /// Where the last command that was taken ends.
+    /// The position after the last command that was returned.
     pub(super) position: Position,
-    /// Bytes that came before those in `received`.
+    /// The offset of the first byte of `received`.
     base: u64,
-    /// When the source was last told how far its stream has taken effect.
+    /// When the last `REPLCONF ACK` was sent.
     acknowledged: Option<Instant>,
     name: String,
 }
 
-/// Asks a source to feed us, from a place on or from the start.
+/// Starts replication at `from`, or with a full resync.
 pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync, Error> {
     let (connection, bound, place) = match psync(source, from)? {
         PsyncReply::Continue(link) => return Ok(Resync::Continue(link)),
@@ -114,7 +111,7 @@ pub(super) fn resync(source: &Address, from: Option<&Position>) -> Result<Resync
     Ok(Resync::Full(Dump { reader: Reader::with_ahead(stream, ahead)?, end: bound, position: place, name }))
 }
 
-/// As [`ask`], with the copy still to be read.
+/// Performs the handshake, and leaves the snapshot unread.
 pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncReply, Error> {
     let mut connection = Connection::open(source)?;
     let name = connection.name().to_owned();
@@ -125,7 +122,7 @@ pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncRe
         &[b"REPLCONF", b"version", VERSION],
     ] {
         match connection.call(args) {
-            // Old ones do not know all of it.
+            // Older servers reject some of these.
             Ok(_) | Err(Error::Rejected { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -166,7 +163,7 @@ pub(super) fn psync(source: &Address, from: Option<&Position>) -> Result<PsyncRe
     }
 }
 
-/// The next line that is not empty: a source that is busy sends empty ones.
+/// Reads the next non-empty line. A busy source sends empty lines as keepalives.
 fn text_line(connection: &mut Connection) -> Result<String, Error> {
     loop {
         let line = connection.line()?;
@@ -176,7 +173,7 @@ fn text_line(connection: &mut Connection) -> Result<String, Error> {
     }
 }
 
-/// How the end of the copy that follows is known.
+/// Reads the header of the RDB transfer.
 fn read_transfer_header(connection: &mut Connection) -> Result<TransferEnd, Error> {
     let line = text_line(connection)?;
     let bound = match line.strip_prefix("$EOF:") {
@@ -191,7 +188,7 @@ fn read_transfer_header(connection: &mut Connection) -> Result<TransferEnd, Erro
 }
 
 impl Dump {
-    /// Bytes of the copy, where they are known.
+    /// The snapshot's length, if the source announced it.
     pub(super) fn bytes_total(&self) -> Option<u64> {
         match self.end {
             TransferEnd::Len(len) => Some(len),
@@ -199,7 +196,7 @@ impl Dump {
         }
     }
 
-    /// The stream behind the copy, which has been read to its end.
+    /// Returns the stream that follows the snapshot, which must have been read to its end.
     pub(super) fn finish(self) -> Result<Link, Error> {
         let Dump { reader, end: bound, position: place, name } = self;
         let read = reader.offset();
@@ -242,7 +239,7 @@ impl Link {
         })
     }
 
-    /// The next command that has come whole; `place` stands behind it then.
+    /// Returns the next complete command in the buffer, and advances `position` past it.
     pub(super) fn next(&mut self) -> Result<Option<Request>, Error> {
         let before = self.received.len();
         let request = self.decoder.decode(&mut self.received);
@@ -255,7 +252,7 @@ impl Link {
         Ok(request)
     }
 
-    /// Waits a moment for more bytes.
+    /// Waits briefly for more bytes.
     pub(super) fn wait(&mut self) -> Result<(), Error> {
         let at = self.received.len();
         self.received.resize(at + READ_BYTES, 0);
@@ -275,7 +272,7 @@ impl Link {
         .map_err(Error::lost(format!("reading from {}", self.name)))
     }
 
-    /// Tells the source how far its stream has taken effect, where it is time to: it gives up a replica that is silent.
+    /// Acknowledges `offset` if an acknowledgement is due. A source drops a replica that sends none.
     pub(super) fn acknowledge_if_due(&mut self, offset: u64) -> Result<(), Error> {
         if self.acknowledged.is_some_and(|at| at.elapsed() < ACK_INTERVAL) {
             return Ok(());
@@ -283,7 +280,7 @@ impl Link {
         self.acknowledge(offset)
     }
 
-    /// As [`Self::keep_up`], at once.
+    /// Sends `REPLCONF ACK`.
     pub(super) fn acknowledge(&mut self, offset: u64) -> Result<(), Error> {
         self.acknowledged = Some(Instant::now());
         let mut out = BytesMut::new();

@@ -1,16 +1,16 @@
-//! A running Redis becomes a cluster: its data first, then its stream of commands, until it is cut over.
+//! Live import by replication: loads a snapshot of a running Redis, then follows its command stream until the cutover.
 //!
 //! ```text
-//!  ask ──► copy ──► load ──► follow ──(cut over)──► pause writes ──► drain ──► compare ──► fence ──► restore expiries
-//!   ▲                          │
-//!   └──── broken: go on ───────┘
+//!  PSYNC ──► snapshot ──► load ──► follow ──(cut over)──► pause writes ──► drain ──► compare ──► fence ──► restore expiries
+//!   ▲                                │
+//!   └──── connection lost: resume ───┘
 //! ```
 //!
-//! For: the order of things, and what happens when a connection breaks. Leaves to others: the stream (`link`), the
-//! target (`apply`), the cut-over (`cut_over`), how the source is held (`fence`), who watches it (`sentinels`), what is
-//! said before it begins (`preflight`), commands that are not known here (`aside`).
-//! Invariants: what the source has done takes effect once and in its order; a place is acknowledged after it has taken
-//! effect in the target.
+//! This module sequences the steps and handles reconnects. Submodules: the replication protocol (`link`), writing to
+//! the target (`apply`), checks before the start (`preflight`), unsupported commands (`excluded`), and the cutover
+//! (`cut_over`, `fence`, `sentinels`).
+//! Invariants: the source's commands take effect exactly once and in order; an offset is acknowledged only after it has
+//! taken effect in the target.
 
 mod apply;
 pub(crate) mod cut_over;
@@ -40,39 +40,37 @@ use crate::{
     TargetOptions,
 };
 
-/// Between two questions for the source's place.
 const LAG_POLL_INTERVAL: Duration = Duration::from_millis(1000);
-/// Between two tries to reach a source, and for how long.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Copies that are taken in a row while connections break; each is work for the source.
+/// Limit on consecutive full resyncs after lost connections; each one loads the source.
 const FULL_SYNCS_MAX: u32 = 3;
 
-/// What is to be done.
+/// Options of a live import.
 #[derive(Debug, Clone)]
 pub struct LiveOptions {
     /// The Redis.
     pub source: Address,
     /// Nodes of the cluster.
     pub targets: Vec<Address>,
-    /// What is done about keys that are there already.
+    /// What to do about keys that already exist.
     pub on_conflict: OnConflict,
-    /// Which databases are moved.
+    /// The database mapping.
     pub databases: Databases,
-    /// Cut over by itself once fewer bytes of the stream are open than this.
+    /// Cut over automatically once the replication lag is below this number of bytes.
     pub cut_over_below_bytes: Option<u64>,
     /// Compare every key while the source's writes are paused.
     pub verify: bool,
-    /// Leave the source refusing writes.
+    /// Leave the source rejecting writes.
     pub fence: bool,
-    /// Leave out what has no counterpart here.
+    /// Skip keys of unsupported types.
     pub skip_unsupported: bool,
 }
 
-/// What came of it.
+/// The result of a live import.
 #[derive(Debug, Clone)]
 pub struct LiveReport {
-    /// What the source's copy held; of the last one where it took several.
+    /// The contents of the last snapshot.
     pub loaded: Loaded,
     /// Commands of the stream.
     pub commands: u64,
@@ -80,11 +78,11 @@ pub struct LiveReport {
     pub cut_over: CutOver,
 }
 
-/// Follows a source until it is cut over.
+/// Replicates from a source until the cutover is complete.
 ///
 /// # Errors
-/// The source or the target is away for long or refuses, or they differ in the end; the source takes writes then as
-/// before.
+/// The source or the target stays unreachable or rejects a request, or the verification fails. The source then accepts
+/// writes as before.
 pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result<LiveReport, Error> {
     if options.on_conflict == OnConflict::Skip {
         let what = "--on-conflict skip cannot be used with --from, because replicated commands would modify the \
@@ -131,7 +129,7 @@ pub fn import_live(options: &LiveOptions, observer: &mut dyn Observer) -> Result
     })
 }
 
-/// A source that does not feed us can be copied all the same.
+/// Turns a rejected `PSYNC` into an error that suggests `--by-scan`.
 fn with_scan_hint(error: Error) -> Error {
     match error {
         Error::Rejected { who, request, text } if request == "PSYNC" => Error::PsyncRejected { who, text },
@@ -139,7 +137,7 @@ fn with_scan_hint(error: Error) -> Error {
     }
 }
 
-/// Tries again for a while what fails for want of a connection, or because the source is not ready.
+/// Retries `work` on transient errors, until `RECONNECT_TIMEOUT`.
 pub(crate) fn with_retries<T>(mut work: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
@@ -152,12 +150,12 @@ pub(crate) fn with_retries<T>(mut work: impl FnMut() -> Result<T, Error>) -> Res
     }
 }
 
-/// What does not change over several connections.
+/// The state that outlives connections.
 struct Import<'o> {
     options: &'o LiveOptions,
     was_empty: bool,
     loaded: Loaded,
-    /// Whether the target holds a copy, or a part of one.
+    /// Whether the target holds all or part of a snapshot.
     has_loaded: bool,
     progress: Progress,
 }
@@ -186,7 +184,7 @@ impl Import<'_> {
                         &mut self.progress,
                         observer,
                     )?;
-                    // It is done, whatever becomes of this.
+                    // The import has succeeded, even if this cleanup fails.
                     if let Err(error) = delete_progress(&mut applier.connection) {
                         let what = format!(
                             "cannot delete the keys quorate:import:progress* from the target ({error}); delete them manually"
@@ -217,7 +215,7 @@ impl Import<'_> {
         }
     }
 
-    /// Goes on at a place, or takes a copy.
+    /// Resumes at `position`, or loads a snapshot.
     fn begin(
         &mut self,
         mut target: Target,
@@ -261,7 +259,7 @@ impl Import<'_> {
                 &mut self.progress,
                 observer,
             );
-            // What is read here is a connection, not a file.
+            // The reader's input is a connection, not a file.
             let loaded = loaded.map_err(|error| match error {
                 Error::Io { what, source } => Error::Lost { what, source },
                 other => other,
@@ -304,7 +302,7 @@ impl Import<'_> {
         }
     }
 
-    /// A new copy takes the place of all that came from the source before.
+    /// Flushes previously imported data before a new snapshot is loaded.
     fn flush_earlier_import(
         &mut self,
         target: &mut Target,
@@ -328,7 +326,7 @@ impl Import<'_> {
         connection.call(&[b"FUNCTION", b"FLUSH"]).map(drop)
     }
 
-    /// Applies the stream until it is to be cut over.
+    /// Applies the stream until the cutover is requested.
     fn follow(
         &mut self,
         link: &mut Link,
@@ -362,7 +360,7 @@ fn into_connection(mut target: Target) -> Result<Connection, Error> {
     Ok(target.into_connection())
 }
 
-/// Applies what has come, and tells the source how far that is.
+/// Applies the buffered commands, and acknowledges the applied offset.
 fn drain(
     link: &mut Link,
     applier: &mut Applier,
@@ -407,8 +405,8 @@ fn drain(
     }
 }
 
-/// How far the source's history goes. A replica is refused: neither a pause nor a fence holds its master's writes back,
-/// so those would be lost.
+/// Returns the source's replication offset. Fails for a replica: neither a pause nor a fence stops its master's writes,
+/// which would be lost.
 fn source_offset(control: &mut Connection) -> Result<u64, Error> {
     let pairs = control.info("replication")?;
     let field = |name: &str| pairs.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value);

@@ -1,14 +1,14 @@
-//! What is said before a source is asked for its copy, and not after hours, at the cut-over.
+//! Checks that run before the snapshot is requested, so that problems show at once and not hours later at the cutover.
 //!
-//! For: keys of the target that the source does not have, and commands that are not known here. Leaves to others: keys that
-//! both have, which the copy meets, and what is done with such a command (`aside`).
+//! They cover unsupported commands and keys that only the target has. Keys that both sides have are found while
+//! loading.
 
 use super::LiveOptions;
 use crate::command_stats::CommandStats;
 use crate::others::{database_pairs, describe_key, target_only_keys};
 use crate::{Connection, Error, Event, Observer, OnConflict};
 
-/// Names the commands that the source has run, that change data, and that are not known here.
+/// Warns about unsupported write commands that the source has run.
 pub(super) fn check_commands(source: &mut Connection, observer: &mut dyn Observer) -> Result<(), Error> {
     let unknown = CommandStats::default().unknown(source)?;
     if !unknown.is_empty() {
@@ -22,10 +22,10 @@ pub(super) fn check_commands(source: &mut Connection, observer: &mut dyn Observe
     Ok(())
 }
 
-/// Looks at what a target holds that no earlier import has marked.
+/// Checks a non-empty target that no earlier import has marked.
 ///
 /// # Errors
-/// It has keys that the comparison at the cut-over would find, and refuse.
+/// It has keys on which the verification at the cutover would fail.
 pub(super) fn check_target(
     options: &LiveOptions,
     source: &mut Connection,

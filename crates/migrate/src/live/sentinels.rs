@@ -1,16 +1,15 @@
-//! The Sentinels that watch a source: kept from replacing it while its writes stand still, and asked whether they have.
+//! Keeps the source's Sentinels from starting a failover while its writes are paused, and detects one that happened
+//! anyway.
 //!
-//! Every two seconds a Sentinel publishes a greeting on its master. A pause of writes holds back `PUBLISH` too, and with
-//! it all that the Sentinel asks on the same connection, so the master seems dead. Closing that connection has the
-//! Sentinel open another one at once, on which it is answered until the next greeting.
+//! Every two seconds a Sentinel publishes a hello message on its master. A pause of writes blocks that `PUBLISH`, and
+//! every later request on the same connection, so the master appears down. If the connection is killed, the Sentinel
+//! reconnects at once and gets replies until its next hello.
 //!
 //! ```text
-//! greeting := ip,port,run id,epoch,name of the master,its ip,its port,its configuration's epoch
+//! hello := ip,port,run id,epoch,master name,master ip,master port,master config epoch
 //! ```
 //!
-//! For: finding them, keeping them content, and comparing what they say before and after. Leaves to others: the pause
-//! (`fence`), and when it begins and ends (`cut_over`).
-//! Invariant: nothing is changed that would have to be put back: whatever ends us leaves Sentinels as they were.
+//! Invariant: no Sentinel configuration is changed, so a crash leaves nothing to undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -22,15 +21,14 @@ use quorate_resp::Value;
 use crate::{Address, Connection, Error};
 
 const CHANNEL: &[u8] = b"__sentinel__:hello";
-/// How long all of them may take to greet: they do every two seconds.
+/// Time limit for a hello from every Sentinel.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
-/// Between two looks at their connections. They wait for an answer for a second or more before they take a master for
-/// dead.
+/// Interval between checks of their connections. A Sentinel waits at least a second before it marks a master as down.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A look at many clients is work for the source, which is to have most of its time for others.
+/// `CLIENT LIST` is expensive with many clients, so the interval is at least this multiple of its duration.
 const POLL_COST_FACTOR: u32 = 10;
 
-/// What a Sentinel says of a master.
+/// A Sentinel's view of a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct View {
     address: String,
@@ -42,17 +40,17 @@ struct View {
 pub(crate) struct Sentinels {
     source: Address,
     hellos: Connection,
-    /// How the name of each one's connections goes on.
+    /// The prefix of each Sentinel's run id, from the name of its connection.
     id_prefixes: BTreeSet<String>,
     /// By run id and name of the master.
     views: BTreeMap<(String, String), View>,
 }
 
 impl Sentinels {
-    /// Those that watch the source, once each has said which master it sees.
+    /// Finds the Sentinels that monitor the source, and records the master that each one sees.
     ///
     /// # Errors
-    /// There are some that cannot be told from other clients, or that are silent.
+    /// Some Sentinels cannot be distinguished from other clients, or send no hello.
     pub(crate) fn discover(source: &Address, control: &mut Connection) -> Result<Option<Sentinels>, Error> {
         let clients = match control.call(&[b"CLIENT", b"LIST"]) {
             Ok(clients) => clients,
@@ -85,7 +83,7 @@ impl Sentinels {
         self.id_prefixes.len()
     }
 
-    /// Has them find the source alive from now on, until the guard is dropped.
+    /// Keeps the source responsive to the Sentinels until the guard is dropped.
     pub(crate) fn prevent_failover(&self) -> Result<Guard, Error> {
         let mut control = Connection::open(&self.source)?;
         let (stop, stopped) = mpsc::channel::<()>();
@@ -93,7 +91,7 @@ impl Sentinels {
             let mut pause = POLL_INTERVAL;
             while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
                 let start = Instant::now();
-                // The task that holds the source notices a broken connection by itself.
+                // The cutover notices a broken connection by itself.
                 if kill_blocked(&mut control).is_err() {
                     return;
                 }
@@ -105,12 +103,12 @@ impl Sentinels {
         Ok(Guard { stop: Some(stop), thread: Some(thread) })
     }
 
-    /// Whether they all see the master that they saw before; asked when writes are no longer held back.
+    /// Checks that all Sentinels still see the same master. Call it after the pause has ended.
     ///
     /// # Errors
-    /// Another node is the master, or that cannot be said.
+    /// Another server is the master, or a Sentinel is unresponsive.
     pub(crate) fn check_no_failover(&mut self) -> Result<(), Error> {
-        // What was said before.
+        // Discard older messages.
         while self.hellos.receive_within(Duration::from_millis(1))?.is_some() {}
         let views = self.listen()?;
         for (key @ (_, name), view) in &views {
@@ -125,7 +123,7 @@ impl Sentinels {
         Ok(())
     }
 
-    /// What each of them says next.
+    /// Waits for the next hello of every Sentinel.
     fn listen(&mut self) -> Result<BTreeMap<(String, String), View>, Error> {
         let deadline = Instant::now() + HELLO_TIMEOUT;
         let (mut views, mut silent) = (BTreeMap::new(), self.id_prefixes.clone());
@@ -149,7 +147,7 @@ impl Sentinels {
     }
 }
 
-/// Keeps Sentinels content while it is there.
+/// Stops the background thread when dropped.
 #[derive(Debug)]
 pub(crate) struct Guard {
     stop: Option<mpsc::Sender<()>>,
@@ -165,12 +163,12 @@ impl Drop for Guard {
     }
 }
 
-/// Closes the Sentinels' connections that are held back.
+/// Kills the Sentinels' connections that the pause blocks.
 fn kill_blocked(control: &mut Connection) -> Result<(), Error> {
     let clients = control.call(&[b"CLIENT", b"LIST"])?;
     for client in sentinels_in(&clients).iter().filter(|client| client.is_blocked()) {
         match control.call(&[b"CLIENT", b"KILL", b"ID", client.id.as_bytes()]) {
-            // It has gone by itself.
+            // It may have closed already.
             Ok(_) | Err(Error::Rejected { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -178,7 +176,7 @@ fn kill_blocked(control: &mut Connection) -> Result<(), Error> {
     Ok(())
 }
 
-/// A Sentinel's connection on which it asks, as `CLIENT LIST` shows it.
+/// A Sentinel's command connection, as `CLIENT LIST` shows it.
 #[derive(Debug, Default)]
 struct Client {
     id: String,
@@ -187,7 +185,7 @@ struct Client {
 }
 
 impl Client {
-    /// The part of its Sentinel's run id that its name tells: `sentinel-MARK-cmd`.
+    /// Returns the prefix of the run id from the name `sentinel-PREFIX-cmd`.
     fn id_prefix(&self) -> Option<&str> {
         self.name.strip_prefix("sentinel-")?.strip_suffix("-cmd")
     }
@@ -215,7 +213,7 @@ fn client(line: &str) -> Client {
     client
 }
 
-/// How many clients listen to greetings.
+/// Returns the number of subscribers of the hello channel.
 fn hello_subscribers(control: &mut Connection) -> Result<i64, Error> {
     match control.call(&[b"PUBSUB", b"NUMSUB", CHANNEL]) {
         Ok(counts) => Ok(counts.as_array().and_then(|counts| counts.get(1)?.as_integer()).unwrap_or(0)),
@@ -231,7 +229,7 @@ fn unidentified_error(source: &str) -> Error {
     ))
 }
 
-/// Who greets, the master's name, and what is said of it.
+/// Parses a hello into the Sentinel's run id, the master's name, and its view.
 fn parse_hello(message: &Value) -> Option<(String, String, View)> {
     let text = message.as_array()?.get(2)?.as_str()?;
     let fields: Vec<_> = text.split(',').collect();
@@ -253,7 +251,7 @@ mod tests {
 
     const IDS: [&str; 2] = ["1111111122222222", "3333333344444444"];
 
-    /// A source with two Sentinels, whose greetings name this port of the master, one for each time that it is asked for.
+    /// A source with two Sentinels. Each hello reports the next of `ports` as the master's.
     fn watched(flags: &'static str, ports: Vec<u16>) -> Fake {
         let ports = Mutex::new(ports.into_iter());
         Fake::start(move |request| match request {
@@ -293,7 +291,7 @@ mod tests {
         let source = watched("N", vec![6379, 6379]);
         let mut before = sentinels(&source);
         assert_eq!((before.count(), before.views.len()), (2, 2));
-        // The next greetings come on a connection of their own here.
+        // The later hellos arrive on a separate connection.
         for (port, expected) in [(6379, true), (6380, false)] {
             let later = watched("N", vec![6379, port]);
             let mut greetings = Connection::open(&later.address).expect("a connection");

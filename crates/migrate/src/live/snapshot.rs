@@ -1,6 +1,4 @@
-//! The bytes of a source's copy, without a look at what they are.
-//!
-//! For: finding the end of the copy, by its length or by its mark. Leaves to others: what is done with the bytes.
+//! Receives the raw bytes of a full resync, and finds their end by the announced length or by the EOF mark.
 
 use std::io;
 use std::time::Duration;
@@ -9,23 +7,22 @@ use super::link::{MARK_BYTES, PsyncReply, TransferEnd, psync};
 use crate::stream::Stream;
 use crate::{Address, Error};
 
-/// How long the source may be silent.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A copy on its way.
+/// A snapshot that is being received.
 pub(crate) struct SnapshotStream {
     stream: Stream,
     name: String,
     bound: TransferEnd,
-    /// Bytes that came and were not yet taken.
+    /// Bytes received but not yet returned.
     buffered: Vec<u8>,
     ended: bool,
 }
 
-/// Asks a source for a copy of all that it holds.
+/// Requests a full resync from a source.
 ///
 /// # Errors
-/// It is not reached, or refuses.
+/// The source is unreachable or rejects the request.
 pub(crate) fn request_snapshot(source: &Address) -> Result<SnapshotStream, Error> {
     let PsyncReply::Full { connection, end: bound, .. } = psync(source, None)? else {
         return Err(Error::Protocol {
@@ -40,7 +37,7 @@ pub(crate) fn request_snapshot(source: &Address) -> Result<SnapshotStream, Error
 }
 
 impl SnapshotStream {
-    /// Bytes of the whole, where they are known.
+    /// The snapshot's length, if the source announced it.
     pub(crate) fn bytes_total(&self) -> Option<u64> {
         match self.bound {
             TransferEnd::Len(len) => Some(len),
@@ -60,7 +57,8 @@ impl SnapshotStream {
         Error::lost(format!("reading from {}", self.name))(error)
     }
 
-    /// Bytes that are known to belong to the copy: nothing while more has to come first, no bytes at the end.
+    /// Takes buffered bytes that are known to belong to the snapshot. Returns `None` if more input is needed, and an
+    /// empty vector at the end.
     pub(crate) fn take_known(&mut self, max: usize) -> Option<Vec<u8>> {
         if self.ended {
             return Some(Vec::new());
@@ -81,7 +79,7 @@ impl SnapshotStream {
                     self.ended = true;
                     return Some(Vec::new());
                 }
-                // The mark may have come in part.
+                // The buffer may end with a prefix of the mark.
                 found.unwrap_or(self.buffered.len().saturating_sub(MARK_BYTES - 1)).min(max)
             }
         };

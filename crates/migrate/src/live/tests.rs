@@ -51,7 +51,7 @@ fn replica_is_rejected_as_a_source() {
     assert_eq!(source.changes(), [""; 0]);
 }
 
-/// What becomes of an import into a target with a key, of a source that feeds no replica; and what was said before.
+/// Imports from a source that rejects `PSYNC` into a target with one key. Returns the error and the warnings.
 fn import_into_non_empty(options: LiveOptions, source_has_it: bool) -> (Error, Vec<String>) {
     let source = Fake::start(move |request| match request {
         "PING" => "+PONG\r\n".into(),
@@ -95,8 +95,8 @@ fn extra_target_keys_are_reported_before_the_snapshot() {
     }
 }
 
-/// Follows a source of which database 0 is moved, and whose connection breaks behind a write to another one; gives what
-/// the source was asked for each time. The target answers questions for its progress as it is told.
+/// Imports database 0 from a source whose connection breaks after a write to another database. Returns the `PSYNC`
+/// requests. `progress` supplies the target's replies for the progress key.
 fn psyncs(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<String> {
     let asked = AtomicUsize::new(0);
     let source = Fake::start(move |request| match request {
@@ -127,7 +127,7 @@ fn psyncs(progress: impl Fn(usize) -> String + Send + Sync + 'static) -> Vec<Str
     source.changes().into_iter().filter(|line| line.starts_with("PSYNC")).collect()
 }
 
-/// A write to a database that is not moved, and the wish to know how far the replica is.
+/// A write to an excluded database, then `REPLCONF GETACK`.
 const ELSEWHERE: &str = "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n\
                          *3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 
@@ -135,10 +135,10 @@ const ELSEWHERE: &str = "*2\r\n$6\r\nSELECT\r\n$1\r\n1\r\n*3\r\n$3\r\nSET\r\n$1\
 fn broken_stream_resumes_after_excluded_writes() {
     let behind = format!("PSYNC x {}", 11 + ELSEWHERE.len());
     assert_eq!(psyncs(|_| bulk("x 10 0")), ["PSYNC x 11", &behind]);
-    // A batch was on its way.
+    // A batch was in flight.
     let further = |looks| bulk(if looks == 0 { "x 10 0" } else { "x 500 0" });
     assert_eq!(psyncs(further), ["PSYNC x 11", "PSYNC x 501"]);
-    // Nothing is left there to go on with.
+    // The target has lost its progress key.
     let forgotten = |looks| if looks == 0 { bulk("x 10 0") } else { "$-1\r\n".into() };
     assert_eq!(psyncs(forgotten), ["PSYNC x 11", "PSYNC ? -1"]);
 }
@@ -150,7 +150,7 @@ fn an_election_of_the_target_does_not_end_an_import_whose_stream_broke() {
     assert_eq!(psyncs(electing), ["PSYNC x 11", &behind]);
 }
 
-/// Wants the cut-over as soon as there is something to cut over from.
+/// Requests the cutover immediately.
 struct ImmediateCutOver;
 
 impl Observer for ImmediateCutOver {

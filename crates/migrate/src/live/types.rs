@@ -1,26 +1,25 @@
-//! What a source holds that has no counterpart here, as far as it can be told before the copy.
+//! Scans a source for keys of unsupported types before the snapshot is requested.
 //!
-//! Nobody counts keys by type, so all are asked for theirs, if the source is of a kind that may have others: one with
-//! modules, which Redis 8 always has, or one that is newer than the types that are known here. A key that comes after the
-//! look ends the import when its turn comes.
+//! Redis has no counts by type, so this runs `TYPE` on every key, but only if the source can have other types: it has
+//! modules (as Redis 8 always does), or is newer than the types that Quorate knows. An unsupported key that is created
+//! after the scan stops the import when it is reached.
 
 use quorate_resp::Value;
 
 use crate::rdb::{Key, describe_type};
 use crate::{Connection, Databases, Error, Event, Observer, Progress, Stage, Unsupported};
 
-/// Keys that are asked for at once.
 const KEYS_PER_PAGE: &[u8] = b"1000";
-/// What `TYPE` says of values that have a counterpart, or are gone.
+/// The replies of `TYPE` for supported and for missing values.
 const KNOWN: [&[u8]; 7] = [b"string", b"list", b"set", b"zset", b"hash", b"stream", b"none"];
-/// The last major versions without types of their own: of Redis, and of Valkey.
+/// The last major versions of Redis and Valkey without further built-in types.
 const PLAIN_REDIS: u32 = 7;
 const PLAIN_VALKEY: u32 = 8;
 
-/// Looks for keys that have no counterpart.
+/// Checks that the source has no keys of unsupported types.
 ///
 /// # Errors
-/// There are some, or a connection broke.
+/// It has some, or a connection broke.
 pub(super) fn check(
     source: &mut Connection,
     databases: &Databases,
@@ -53,7 +52,7 @@ fn may_have_others(source: &mut Connection) -> Result<bool, Error> {
     {
         return Ok(true);
     }
-    // The one of that name runs scripts.
+    // The module `lua` only runs scripts.
     let modules = source.info("modules")?;
     Ok(modules.iter().any(|(field, module)| field == "module" && !module.starts_with("name=lua,")))
 }
@@ -102,7 +101,7 @@ mod tests {
     use super::*;
     use crate::fake::{Fake, Recorder, bulk};
 
-    /// Looks at a source that says this of itself, with two keys, of which one has this type.
+    /// Checks a source with the given `INFO` and two keys, one of type `kind`.
     fn check_source(
         server: &'static str,
         modules: &'static str,
@@ -141,7 +140,7 @@ mod tests {
             assert_eq!(asked > 0, asks, "{server}");
         }
         assert_eq!(check_source("redis_version:8.2.0\r\n", VECTORS, KEYS, "hash").0, "");
-        // A source that does not let us look is named, with what that means.
+        // A source that rejects the scan gets a warning.
         let (text, _) = check_source("redis_version:8.2.0\r\n", "", "-NOPERM no\r\n", "hash");
         assert!(text.starts_with("cannot check the key types on the source (NOPERM no)"), "{text}");
     }

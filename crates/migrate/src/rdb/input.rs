@@ -1,6 +1,7 @@
-//! Bytes of an RDB file as they come: counted, checksummed, and recorded where a value is passed on as it is.
+//! Buffered input of an RDB file, which counts and checksums the bytes, and can record them for a `DUMP` payload.
 //!
-//! Invariant: no announced length makes it hold more than has arrived and one step of [`STEP_BYTES`].
+//! Invariant: whatever length the file announces, memory holds only the bytes that have arrived and one buffer of
+//! [`STEP_BYTES`].
 
 use std::io::Read;
 
@@ -8,7 +9,7 @@ use quorate_commands::rdb::{Malformed, Source, crc64_update};
 
 use crate::Error;
 
-/// How much is read at once, in bytes.
+/// The size of the read buffer.
 const STEP_BYTES: usize = 64 * 1024;
 /// The longest string that is read, in bytes: twice what Redis takes from clients by default.
 pub(super) const STRING_BYTES_MAX: u64 = 1 << 30;
@@ -18,18 +19,18 @@ pub(super) const STRING_BYTES_MAX: u64 = 1 << 30;
 pub(super) struct Input<R> {
     inner: R,
     buffer: Vec<u8>,
-    /// What of the buffer has arrived and is not used yet.
+    /// The unread range of the buffer.
     at: usize,
     end: usize,
-    /// Of the next byte.
+    /// The file offset of the next byte.
     offset: u64,
-    /// Of all bytes before.
+    /// The checksum of all bytes before it.
     crc: u64,
     record: Option<Vec<u8>>,
 }
 
 impl<R: Read> Input<R> {
-    /// Begins with bytes that were read ahead, at the offset of the first of them.
+    /// Creates an input whose first bytes, at `offset`, have already been read into `ahead`.
     pub(super) fn new(inner: R, ahead: Vec<u8>, offset: u64) -> Input<R> {
         let end = ahead.len();
         Input { inner, buffer: ahead, at: 0, end, offset, crc: 0, record: None }
@@ -43,13 +44,13 @@ impl<R: Read> Input<R> {
         self.crc
     }
 
-    /// The source, and what was read ahead of it.
+    /// Returns the reader and the unread buffered bytes.
     pub(super) fn into_parts(self) -> (R, Vec<u8>) {
         let ahead = self.buffer[self.at..self.end].to_vec();
         (self.inner, ahead)
     }
 
-    /// Begins to keep what is read.
+    /// Starts recording the bytes that are read.
     pub(super) fn record(&mut self) {
         self.record = Some(Vec::new());
     }
@@ -71,9 +72,9 @@ impl<R: Read> Input<R> {
         Ok(self.at == self.end && !self.fill()?)
     }
 
-    /// Reads on into the buffer, all of which has been used; false at the end.
+    /// Refills the exhausted buffer. Returns false at EOF.
     fn fill(&mut self) -> Result<bool, Error> {
-        // Once, however little arrives at a time.
+        // Allocate only once, however short the reads are.
         if self.buffer.len() != STEP_BYTES {
             self.buffer = vec![0; STEP_BYTES];
         }
@@ -112,7 +113,7 @@ impl<R: Read> Input<R> {
         Ok(())
     }
 
-    /// Goes over a string.
+    /// Skips a string.
     pub(super) fn skip_string(&mut self) -> Result<(), Error> {
         let len = self.string_bytes()?;
         if len > STRING_BYTES_MAX {
@@ -123,7 +124,7 @@ impl<R: Read> Input<R> {
         self.skip(len)
     }
 
-    /// A score as text, as Redis wrote it before 4.0.
+    /// Reads a score in the text form of Redis before 4.0.
     pub(super) fn text_score(&mut self) -> Result<f64, Error> {
         let score = self.text_double()?;
         if score.is_nan() { Err(self.malformed(Malformed::Number)) } else { Ok(score) }

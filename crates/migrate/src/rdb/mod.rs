@@ -1,27 +1,26 @@
-//! Whole RDB files of Redis 2.8 and later and of Valkey, one item after the other.
+//! Streaming parser for the RDB files of Redis 2.8 and later, and of Valkey.
 //!
 //! ```text
 //! file   := "REDIS" version:4 digits item* 0xFF [ crc64:u64le ]5     or "VALKEY" and 3 digits
-//! item   := 0xFA name value                a note about the file
-//!         | 0xFE db | 0xFB keys expiries   a database follows; so many keys
-//!         | 0xF5 code                      a library of functions
-//!         | 0xF7 module…                   what a module wants to keep; left out
-//!         | 0xF4 slot keys expiries        of a Redis Cluster; left out
-//!         | 0xF2 template count name*      names of fields that hashes have in common (Redis 8.10)
-//!         | about* type key value
-//! about  := 0xFD seconds:u32le | 0xFC millis:u64le | 0xF8 idle seconds | 0xF9 frequency:u8
-//!         | 0xF3 count ( class:4 module… )*        what modules keep beside a key (Redis 8.6); left out
-//!         | 0xF1                                   it is never evicted (Redis 8.12); left out
+//! item   := 0xFA name value                AUX field
+//!         | 0xFE db | 0xFB keys expiries   SELECTDB; RESIZEDB
+//!         | 0xF5 code                      function library
+//!         | 0xF7 module…                   auxiliary data of a module; skipped
+//!         | 0xF4 slot keys expiries        slot sizes of Redis Cluster; skipped
+//!         | 0xF2 template count name*      field names that hashes share (Redis 8.10)
+//!         | meta* type key value
+//! meta   := 0xFD seconds:u32le | 0xFC millis:u64le | 0xF8 idle seconds | 0xF9 frequency:u8
+//!         | 0xF3 count ( class:4 module… )*        key metadata of modules (Redis 8.6); skipped
+//!         | 0xF1                                   never evicted (Redis 8.12); skipped
 //! ```
 //!
-//! Numbers without a width are lengths, names and codes strings (`quorate_commands::rdb`); `[ ]5`: from version 5 on.
-//! The three newest bytes are those of Redis; Valkey's 0xF3 is of a node to which slots are being moved.
+//! Numbers without a width are lengths, and names and code are strings (`quorate_commands::rdb`). `[ ]5` exists from
+//! version 5 on. 0xF1 to 0xF3 are Redis' opcodes; in Valkey, 0xF3 marks a slot import.
 //!
-//! A number of a version is no reason to refuse a file: types that are not known are named one by one.
+//! No file is rejected for a high version number: unknown types are reported individually. A value that is passed on
+//! whole is validated by whoever restores it.
 //!
-//! For: reading a file as a stream. Leaves to others: whether a value's inner bytes make sense, where it is passed on
-//! whole; the one that restores it checks that.
-//! Invariants: what is held is one string, or [`WHOLE_BYTES_MAX`] of a value of many; damage has an offset.
+//! Invariants: memory holds one string, or [`WHOLE_BYTES_MAX`] of a collection; every corruption error has an offset.
 
 mod input;
 mod newer;
@@ -43,22 +42,22 @@ pub use self::value::{Part, Type};
 use crate::Error;
 use crate::error::quoted;
 
-/// Bytes of a value beyond which it comes in parts.
+/// A larger value is returned in parts.
 pub const WHOLE_BYTES_MAX: usize = 1 << 20;
-/// Bytes of a stream's value, which comes whole, beyond which it is refused.
+/// A larger stream is rejected, because streams are never split.
 pub const STREAM_BYTES_MAX: usize = 256 << 20;
-/// Bytes of a part from which on the next one begins.
+/// The size at which a part ends.
 pub const PART_BYTES: usize = 256 << 10;
 
-/// How a file of Valkey 10 may begin.
+/// The magic of a compressed file of Valkey 10.
 const COMPRESSED: &[u8] = b"VCS";
-/// Bytes of the names of fields that hashes have in common, all together.
+/// Limit on the total size of hash templates.
 const TEMPLATE_BYTES_MAX: usize = 256 << 20;
 
 /// The first version with a checksum at its end.
 const VERSION_CHECKSUM: u16 = 5;
 
-/// The lowest byte that is no type, as far as anybody has given them out.
+/// Bytes from this one on are opcodes, not value types.
 const OPCODE_MIN: u8 = 0xe0;
 const NEVER_EVICTED: u8 = 0xf1;
 const TEMPLATE: u8 = 0xf2;
@@ -77,10 +76,10 @@ const EXPIRES_SECONDS: u8 = 0xfd;
 const DATABASE: u8 = 0xfe;
 const END: u8 = 0xff;
 
-/// Names of fields that hashes have in common, by the number that stands in these.
+/// Hash templates (shared lists of field names) by id.
 type Templates = BTreeMap<u64, Arc<[Vec<u8>]>>;
 
-/// What stands before a value.
+/// A key and its metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Key {
     /// Its database.
@@ -91,29 +90,29 @@ pub struct Key {
     pub expires: Option<i64>,
     /// Seconds since its last use.
     pub idle_seconds: Option<u64>,
-    /// Its counter of uses.
+    /// Its LFU counter.
     pub frequency: Option<u8>,
-    /// Where its type stands in the file.
+    /// The file offset of its type byte.
     pub offset: u64,
 }
 
-/// One thing in a file.
+/// An item of an RDB file.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Item {
-    /// A note about the file.
+    /// An AUX field.
     Aux {
-        /// What it is about, such as `redis-ver`.
+        /// Its name, such as `redis-ver`.
         name: Vec<u8>,
-        /// The note.
+        /// Its value.
         value: Vec<u8>,
     },
     /// The code of a library.
     Function(Vec<u8>),
-    /// Something of a module was left out.
+    /// Auxiliary data of the named module was skipped.
     Module(String),
-    /// A value that has no counterpart here, and what it is. It was gone over.
+    /// A skipped value of an unsupported type, and a description of the type.
     Unsupported(Key, String),
-    /// A key with a value without elements, which faults of old versions have left: there is no such key.
+    /// A key with an empty collection, which bugs in old versions of Redis have left. The key does not exist.
     Empty(Key),
     /// A value, as a payload for `RESTORE`.
     Whole(Key, Vec<u8>),
@@ -123,9 +122,9 @@ pub enum Item {
     Part(Part),
     /// The value that has begun is complete.
     Complete,
-    /// The file ends here; whether it had a checksum, which was right.
+    /// The end of the file.
     End {
-        /// Whether it was checked.
+        /// Whether the file had a checksum, which matched.
         checked: bool,
     },
 }
@@ -136,24 +135,24 @@ pub struct Reader<R> {
     input: Input<R>,
     version: u16,
     db: u32,
-    /// Names of fields that hashes have in common, and their bytes.
+    /// The hash templates so far, and their total size.
     templates: Templates,
     template_bytes: usize,
-    /// Whose data beside keys was left out.
+    /// Modules whose key metadata was skipped.
     modules: BTreeSet<String>,
     open: Option<value::PartReader>,
     /// Keys that the file has announced so far.
     announced: u64,
-    /// Whether there are no more keys.
+    /// Whether the EOF opcode has been read.
     is_done: bool,
     ended: bool,
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads the head of a file.
+    /// Reads the file's header.
     ///
     /// # Errors
-    /// It is none of a version that is read, or cannot be read.
+    /// The header is invalid or unsupported, or cannot be read.
     pub fn new(source: R) -> Result<Reader<R>, Error> {
         Reader::with_ahead(source, Vec::new())
     }
@@ -212,15 +211,15 @@ impl<R: Read> Reader<R> {
         self.announced
     }
 
-    /// The source, and what was read of it beyond the file's end.
+    /// Returns the source, and the bytes that were read from it past the end of the file.
     pub fn into_parts(self) -> (R, Vec<u8>) {
         self.input.into_parts()
     }
 
-    /// The next item; after [`Item::End`] only that.
+    /// Returns the next item. After [`Item::End`] it keeps returning that.
     ///
     /// # Errors
-    /// The file is damaged, has something that cannot be imported, or cannot be read.
+    /// The file is corrupt, has something that cannot be imported, or cannot be read.
     pub fn next_item(&mut self) -> Result<Item, Error> {
         if self.ended {
             return Ok(Item::End { checked: false });
@@ -291,7 +290,7 @@ impl<R: Read> Reader<R> {
         Dialect::of(self.version) == maker
     }
 
-    /// Keeps the names of fields that hashes have in common.
+    /// Reads a hash template.
     fn template(&mut self) -> Result<(), Error> {
         let (id, count) = (self.input.length()?, self.input.length()?);
         let mut names = Vec::new();
@@ -308,7 +307,7 @@ impl<R: Read> Reader<R> {
         Ok(())
     }
 
-    /// Goes over what modules keep beside a key.
+    /// Skips the key metadata of modules.
     fn key_modules(&mut self) -> Result<(), Error> {
         for _ in 0..self.input.length()? {
             let class = u32::from_le_bytes(self.input.array()?);
@@ -361,7 +360,7 @@ impl<R: Read> Reader<R> {
         }
         let (offset, expected) = (self.input.offset(), self.input.crc());
         let found = u64::from_le_bytes(self.input.array()?);
-        // Nought says that the writer was told to make none.
+        // A checksum of 0 means that checksums were disabled.
         if found != 0 && found != expected {
             let what = format!(
                 "checksum mismatch: the file is corrupt (stored {found:016x}, computed {expected:016x})"
@@ -371,7 +370,7 @@ impl<R: Read> Reader<R> {
         Ok(Item::End { checked: found != 0 })
     }
 
-    /// Whether nothing stands behind the file's end.
+    /// Whether no bytes follow the end of the file.
     ///
     /// # Errors
     /// The source cannot be read.

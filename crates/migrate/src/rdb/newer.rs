@@ -1,19 +1,17 @@
-//! Types that have no counterpart here, and those that are newer than this program.
+//! Identifies and skips value types that Quorate does not support.
 //!
-//! Redis and Valkey share the types up to 21 and give out later numbers each for itself, so what one means depends on whose
-//! file it is in.
+//! Redis and Valkey share the type numbers up to 21 and assign later ones independently, so their meaning depends on
+//! which server wrote the file.
 //!
 //! | type | in a file of Redis | in a file of Valkey |
 //! |---|---|---|
 //! | 7 | id module… | the same |
-//! | 23 | read | count ( path count ( name value )* )* |
-//! | 24 | read | count ( member at:8 )* |
+//! | 23 | supported | count ( path count ( name value )* )* |
+//! | 24 | supported | count ( member at:8 )* |
 //! | 28 | count ( 0 \| 1 next ) ( index kind value )* | |
 //!
-//! Numbers are lengths and the rest strings where nothing else is said. An array's `value` is a string if its `kind` is 0 or
-//! 3, and has 8 bytes if it is 1 or 2.
-//!
-//! For: telling what a value is, and going over it. Leaves to others: what is done without it.
+//! Unless noted, numbers are lengths and the rest are strings. An array's `value` is a string if its `kind` is 0 or 3,
+//! and has 8 bytes if it is 1 or 2.
 
 use std::io::Read;
 
@@ -24,19 +22,18 @@ use super::input::Input;
 use super::value::{MODULE_1, MODULE_2, module_name, skip_module};
 use crate::Error;
 
-/// Hashes of Redis 8.10 whose fields' names stand elsewhere in the file: the number of these, then the values.
+/// Hashes of Redis 8.10 that refer to a template elsewhere in the file: the template's id, then the values.
 pub(super) const HASH_TEMPLATE_LISTPACK_REFERENCE: u8 = 30;
 pub(super) const HASH_TEMPLATE_REFERENCE: u8 = 32;
 /// An array of Redis 8.8.
 const ARRAY: u8 = 28;
 
-/// What becomes of a value of a type.
+/// How the parser treats a value type.
 pub(super) enum Support {
-    /// It is read.
     Supported,
-    /// It has no counterpart here, and is this.
+    /// Unsupported but skippable, with a description.
     Skippable(&'static str),
-    /// Nobody here knows how long it is, so the file ends with it.
+    /// Its length is unknown, so parsing cannot continue.
     Unknown(String),
 }
 
@@ -57,7 +54,7 @@ pub(super) fn support(kind: u8, maker: Dialect) -> Support {
     }
 }
 
-/// What a value is, by what `TYPE` says of it, or the name of a module's type.
+/// Describes a type, given its name in `TYPE` or in a module.
 pub(crate) fn describe_type(name: &str) -> String {
     match name {
         "vectorset" => "a vector set".into(),
@@ -66,7 +63,7 @@ pub(crate) fn describe_type(name: &str) -> String {
     }
 }
 
-/// Goes over a value that is something else, and says what it is.
+/// Skips an unsupported value, and returns a description of its type.
 pub(super) fn skip(kind: u8, what: &str, input: &mut Input<impl Read>) -> Result<String, Error> {
     match kind {
         MODULE_2 => {

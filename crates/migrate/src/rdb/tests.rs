@@ -20,7 +20,7 @@ fn file(version: u32, items: &[u8]) -> Vec<u8> {
     file
 }
 
-/// Gives a few bytes at a time, so that whatever is read is split somewhere.
+/// Yields a few bytes per read, so that every item is split somewhere.
 struct ShortReads<'a>(&'a [u8]);
 
 impl Read for ShortReads<'_> {
@@ -89,7 +89,7 @@ fn all_types() -> Vec<u8> {
     [&b"\xfa\x09redis-ver\x057.0.1\xfe\x00\xfb\x40\x17\x02"[..], &named(values)].concat()
 }
 
-/// Whole files, for those who change them by chance.
+/// Valid files, as seeds for fuzzing.
 pub(crate) fn samples() -> Vec<Vec<u8>> {
     let fixture =
         |file: &str| std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("a fixture");
@@ -118,7 +118,7 @@ const RELEASED: &[u8] = b"\x00\x00\x05\x01\x00\x00\x00\x00\x05\x01\x01g\x05\x00\
     \x01\x01cAAAAAAA\0BBBBBBB\0\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x01\
     \x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01\x40\x64\x40\x64\x00\x00\x00";
 
-/// What Redis has added since 7.2 and has a counterpart: streams of 8.6 and 8.8, and hashes of 8.10 with their names.
+/// Supported types that Redis added after 7.2: streams of 8.6 and 8.8, and template hashes of 8.10.
 fn newer_types() -> Vec<u8> {
     let values: &[(u8, &[u8])] = &[
         (
@@ -140,7 +140,7 @@ fn newer_types() -> Vec<u8> {
     [&b"\xf2\x05\x02\x01a\x01b\xfe\x00\xfb\x07\x00"[..], &named(values)].concat()
 }
 
-/// Values without a counterpart, as the servers write them, each with what is said of it.
+/// Unsupported values as the servers write them, each with its description.
 const OTHERS: [(u32, u8, &[u8], &str); 5] = [
     (
         12,
@@ -180,7 +180,7 @@ fn newer_supported_types_are_read() {
         }
     }
     let quiet = || vec![(b"c".to_vec(), 0)];
-    // What nobody has is pending all the same.
+    // A released entry stays pending.
     assert_eq!(consumers, [quiet(), quiet(), vec![(Vec::new(), 1), (b"c".to_vec(), 1)]]);
     assert_eq!(types, ["stream", "stream", "stream", "hash", "hash", "hash", "hash"]);
     let expected = vec![(b"a".to_vec(), b"x".to_vec()), (b"b".to_vec(), b"7".to_vec())];
@@ -258,7 +258,7 @@ fn opcodes_and_key_metadata_are_parsed() {
         matches!(item, Item::Whole(key, _) if key.idle_seconds == Some(5) && key.frequency == Some(7))
     }));
     assert_eq!(found.last(), Some(&Item::End { checked: true }));
-    // Before version 5 there was no checksum; later a nought says that there is none.
+    // There is no checksum before version 5; later, 0 means that there is none.
     assert_eq!(keys(&file(3, around)).split(' ').count(), 4);
     let mut unchecked = file(10, around);
     let at = unchecked.len() - 8;
@@ -376,7 +376,7 @@ fn large_values_come_in_parts() {
 #[test]
 fn fields_keep_their_expiries() {
     const FIELDS: u32 = 60_000;
-    // The number of a field, of which every third stays; and how the form says when it expires.
+    // Every third field has no expiry. Each form encodes a field with its expiry.
     let at = |n: u32| (!n.is_multiple_of(3)).then_some(4_000_000_000_000 + i64::from(n % 3));
     type Form = fn(&mut Vec<u8>, &[u8], Option<i64>);
     let length = |out: &mut Vec<u8>, number: u64| {
@@ -473,7 +473,7 @@ proptest! {
         prop_assert!(items(&file[..cut]).is_err());
     }
 
-    /// A file without a checksum: whatever is damaged reaches the decoders of values, and those of a node behind them.
+    /// Without a checksum, corruption reaches the value decoders of both the parser and the node.
     #[test]
     fn corruption_without_a_checksum_does_not_panic(
         damage in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..6),

@@ -1,10 +1,10 @@
-//! One value in a file: as a payload where it is small, in parts where it is large.
+//! Reads one value of an RDB file: a small one as a `DUMP` payload, a large one in parts.
 //!
-//! While a value is gone over, its bytes are recorded; once there are more than [`WHOLE_BYTES_MAX`] of them, the
-//! recorded ones are decoded and handed out as the first part, and the rest is decoded as it comes.
+//! The value's bytes are recorded while it is skipped. Once they exceed [`WHOLE_BYTES_MAX`], they are decoded into the
+//! first part, and the rest is decoded as it arrives.
 //!
-//! What is handed out whole is of a type that Redis 7.2 reads: streams lose what later versions have added to them, and
-//! hashes whose fields' names stand elsewhere in the file get them.
+//! Newer encodings are converted to types that Redis 7.2 reads: streams lose what later versions added, and template
+//! hashes get their field names.
 
 use std::io::Read;
 use std::ops::Range;
@@ -23,28 +23,28 @@ use crate::Error;
 
 pub(super) const MODULE_1: u8 = 6;
 pub(super) const MODULE_2: u8 = 7;
-/// What ends the values of a module.
+/// The opcode that ends a module value.
 const MODULE_END: u64 = 0;
-/// Versions of payloads: the one that Redis 7.0 reads, that of the types that 7.2 added, and that of Redis 8.8.
+/// Payload versions: Redis 7.0, the types added in 7.2, and the streams of Redis 8.8.
 const PAYLOAD_VERSION: u16 = 10;
 const PAYLOAD_VERSION_NEWER: u16 = 11;
-/// And those of the hashes of which fields expire, of Redis 7.4 and of Valkey 9.
+/// Payload versions for hashes with field expiries, in Redis 7.4 and in Valkey 9.
 const PAYLOAD_VERSION_EXPIRIES: u16 = 12;
 const PAYLOAD_VERSION_VALKEY: u16 = 80;
 const PAYLOAD_VERSION_STREAM_5: u16 = 14;
-/// Valkey's hash of which fields expire: a number that Redis has given to another form.
+/// A private number for Valkey's hash with field expiries, whose real number Redis uses for another format.
 const HASH_VALKEY: u8 = HASH_METADATA_PRE_GA | 0x80;
 
 /// The latest time at which a field may expire; Valkey knows later ones.
 pub(crate) const FIELD_EXPIRES_MAX: i64 = (1 << 46) - 1;
 
-/// The type, told apart by whose version the file has.
+/// Maps Valkey's type number to [`HASH_VALKEY`] where it collides with Redis'.
 pub(super) fn disambiguate(kind: u8, version: u16) -> u8 {
     let is_valkey = version >= PAYLOAD_VERSION_VALKEY;
     if is_valkey && kind == HASH_METADATA_PRE_GA { HASH_VALKEY } else { kind }
 }
 
-/// What a value in parts is.
+/// The type of a value that arrives in parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Type {
     /// A string.
@@ -68,22 +68,22 @@ pub enum Part {
     Pairs(Vec<(Vec<u8>, Vec<u8>)>),
     /// Members and scores.
     Scores(Vec<(Vec<u8>, f64)>),
-    /// Fields that have come before, and when they expire, in milliseconds since 1970.
+    /// Expiries of fields from earlier parts, in Unix milliseconds.
     Expiries(Vec<(Vec<u8>, i64)>),
 }
 
-/// The name of a module's type, which is in its id: nine characters of six bits, and ten bits of a version.
+/// Decodes the name from a module type's id: nine characters of six bits, then ten bits of version.
 pub(super) fn module_name(id: u64) -> String {
     const CHARACTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     (0..9).map(|i| char::from(CHARACTERS[(id >> (58 - 6 * i) & 63) as usize])).collect()
 }
 
-/// The name of what a module keeps beside keys: four characters of six bits, and a byte of a version and flags.
+/// Decodes the name of a class of key metadata: four characters of six bits, then a byte of version and flags.
 pub(super) fn class_name(class: u32) -> String {
     module_name(u64::from(class >> 8) << 40)[..4].to_owned()
 }
 
-/// Goes over what a module has kept, up to its end.
+/// Skips a module's data, including its EOF opcode.
 pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<(), Error> {
     loop {
         match input.length()? {
@@ -97,7 +97,7 @@ pub(super) fn skip_module(input: &mut Input<impl Read>) -> Result<(), Error> {
     }
 }
 
-/// A value of which the first bytes were read.
+/// The result of [`begin`].
 pub(super) enum Begun {
     Empty,
     Whole(Vec<u8>),
@@ -110,10 +110,10 @@ pub(super) struct PartReader {
     kind: u8,
     /// Elements, pairs or nodes that were not yet read.
     left: u64,
-    /// The names of a hash's fields, where they stand elsewhere.
+    /// The field names of a template hash.
     names: Option<Arc<[Vec<u8>]>>,
     part: PartBuffer,
-    /// The earliest expiry of a field, from which others count.
+    /// The earliest field expiry, to which the others are relative.
     first: i64,
 }
 
@@ -159,7 +159,7 @@ pub(super) fn begin(kind: u8, input: &mut Input<impl Read>, templates: &Template
     Ok(Begun::Parts(open))
 }
 
-/// Reads a hash whose fields' names stand before its values, or elsewhere in the file.
+/// Reads a template hash, whose field names precede its values or are elsewhere in the file.
 fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Templates) -> Result<Begun, Error> {
     let is_packed = matches!(kind, HASH_TEMPLATE_LISTPACK | HASH_TEMPLATE_LISTPACK_REFERENCE);
     let mut names = None;
@@ -211,7 +211,7 @@ fn begin_with_names(kind: u8, input: &mut Input<impl Read>, templates: &Template
     Ok(if open.part.elements.is_empty() { Begun::Empty } else { Begun::Whole(payload(HASH, &record)) })
 }
 
-/// The elements of a string that holds several.
+/// Reads a packed string, such as a listpack, and returns its elements.
 fn elements(kind: u8, input: &mut Input<impl Read>) -> Result<Vec<Vec<u8>>, Error> {
     let bytes = input.string()?;
     let mut found = Vec::new();
@@ -223,20 +223,20 @@ fn elements(kind: u8, input: &mut Input<impl Read>) -> Result<Vec<Vec<u8>>, Erro
     Ok(found)
 }
 
-/// Bytes of a value that may be one without elements: a few empty nodes.
+/// Only a value up to this size, a few empty nodes, is tested for being empty.
 const EMPTY_BYTES_MAX: usize = 64;
 
-/// Whether nothing is in the strings in which a value is kept.
+/// Whether a packed value has no elements.
 fn is_empty(kind: u8, record: &[u8], count: u64) -> bool {
     let mut open = PartReader::new(kind, count);
-    // As read ahead: a source would get a buffer of its own, for each small value of a file.
+    // Pass the bytes as read-ahead, to avoid allocating a read buffer for every small value.
     let mut again = Input::new(std::io::empty(), record.to_vec(), 0);
     let is_packed =
         !matches!(kind, STRING | LIST | SET | SORTED_SET | SORTED_SET_2 | HASH) && !has_field_expiries(kind);
     if first_expiry(kind, &mut again).is_err() || is_counted(kind) && again.length().is_err() {
         return false;
     }
-    // What cannot be decoded is for the one to refuse that restores it.
+    // A value that cannot be decoded is left for `RESTORE` to reject.
     is_packed && open.part(&mut again).is_ok_and(|part| part.is_none())
 }
 
@@ -265,7 +265,7 @@ fn is_counted(kind: u8) -> bool {
         || has_field_expiries(kind)
 }
 
-/// Whether it is a hash that says of one field after the other when it expires.
+/// Whether this is a hash type that stores an expiry with each field.
 fn has_field_expiries(kind: u8) -> bool {
     matches!(kind, HASH_METADATA_PRE_GA | HASH_METADATA | HASH_VALKEY)
 }
@@ -319,11 +319,11 @@ pub(super) fn is_stream(kind: u8) -> bool {
     matches!(kind, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
 }
 
-/// What a recorded stream has that one of Redis 7.2 has not.
+/// The ranges of a recorded stream that Redis 7.2 does not know.
 #[derive(Default)]
 struct Newer {
     parts: Vec<Range<usize>>,
-    /// Whether some of it is more than empty: entries that consumers have released.
+    /// Whether they hold data that must be kept: entries that consumers have released.
     has_released: bool,
 }
 
@@ -392,7 +392,7 @@ fn skip_stream(kind: u8, input: &mut Input<impl Read>) -> Result<Newer, Error> {
     Ok(more)
 }
 
-/// Goes over what producers have sent to a stream.
+/// Skips a stream's producer records.
 fn skip_producers(input: &mut Input<impl Read>, start: u64) -> Result<(), Error> {
     input.length()?;
     input.length()?;
@@ -421,7 +421,7 @@ fn repaired(stream: Vec<u8>) -> Vec<u8> {
     repair_stream(&stream).unwrap_or(stream)
 }
 
-/// The payload of a stream with entries that consumers have released, as older servers know it.
+/// Re-encodes a stream with released entries in the format of older servers.
 fn as_older(kind: u8, record: &[u8]) -> Option<Vec<u8>> {
     let newer = repaired(with_footer(kind, record, PAYLOAD_VERSION_STREAM_5));
     let settings = Settings::default();
@@ -429,7 +429,7 @@ fn as_older(kind: u8, record: &[u8]) -> Option<Vec<u8>> {
     Some(rdb::dump(&value))
 }
 
-/// What comes next of a value in parts.
+/// Decoded elements that have not been returned yet.
 #[derive(Debug, Default)]
 struct PartBuffer {
     bytes: usize,
@@ -574,7 +574,7 @@ impl PartReader {
     }
 
     fn push(&mut self, element: Vec<u8>) {
-        // An element takes room however short it is.
+        // Count even an empty element.
         self.part.bytes += element.len() + 1;
         self.part.elements.push(element);
     }

@@ -1,8 +1,8 @@
-//! The end of a copy by `SCAN`: the moment at which the target takes over.
+//! The cutover of an import by `SCAN`: repeats passes until one finds no difference and no concurrent write, and
+//! reports what it could not check.
 //!
-//! For: going on until nothing differs and nothing was written meanwhile, and saying what could not be seen.
-//! Invariants: where the source counts what it does, a write that came during the last look at all keys is noticed; if
-//! anything fails, the source takes writes as before.
+//! Invariants: if the source has write counters, a write during the last pass is detected; if anything fails, the
+//! source accepts writes as before.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,17 +16,16 @@ use crate::live::fence::{Fence, pause, release};
 use crate::live::sentinels::Sentinels;
 use crate::{Address, Comparison, Connection, Error, Event, Observer, Progress, Stage};
 
-/// For how long writes are paused at once; the pause is renewed while there is work.
+/// The duration of each `CLIENT PAUSE`, which is renewed while there is work.
 const PAUSE_DURATION: Duration = Duration::from_secs(60);
-/// For how long they stay paused in the end, where the source cannot be made to refuse all of them.
+/// The final pause of a source that cannot be fenced completely.
 const FINAL_PAUSE_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long the source's clients may take to stop, and the number of looks that they get in any case.
+/// How long the source's clients may take to stop. At least `PASSES_MIN` passes run in any case.
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const PASSES_MIN: u32 = 3;
-/// Between two looks while something is written.
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Passes on what is told, and keeps the source paused meanwhile.
+/// An observer that also renews the source's pause.
 struct PauseRenewer<'a> {
     observer: &'a mut dyn Observer,
     source: Address,
@@ -40,7 +39,7 @@ impl Observer for PauseRenewer<'_> {
             && self.renewed.elapsed() >= PAUSE_DURATION / 4
         {
             self.renewed = Instant::now();
-            // Should the pause end for want of this, the writes that come are noticed.
+            // If the pause expires because this fails, the resulting writes are detected.
             if pause(control, PAUSE_DURATION).is_err()
                 && let Ok(mut again) = Connection::open(&self.source)
             {
@@ -61,7 +60,7 @@ impl Observer for PauseRenewer<'_> {
 }
 
 impl Import<'_> {
-    /// Ends the import.
+    /// Runs the cutover.
     pub(super) fn cut_over(&mut self, observer: &mut dyn Observer) -> Result<(), Error> {
         let mut control = Connection::open(&self.options.source)?;
         let mut sentinels = Sentinels::discover(&self.options.source, &mut control)?;
@@ -103,7 +102,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Looks until nothing differs, and nothing was written meanwhile.
+    /// Repeats passes until one finds no difference and no concurrent write.
     fn catch_up(&mut self, start: Instant, observer: &mut dyn Observer) -> Result<(), Error> {
         let mut passes = 0;
         loop {
@@ -111,7 +110,7 @@ impl Import<'_> {
             let before = source.call(|source| command_stats.writes(source))?;
             // Without a pass over all keys, the events are the only record of what has changed.
             self.events.iter().filter(|_| !self.options.verify).for_each(Events::catch_up);
-            // What comes from here on has not been looked at.
+            // Later changes are not covered by this pass.
             let keys = self.changed_keys()?;
             let (different, comparison) = match keys.filter(|_| !self.options.verify) {
                 Some(keys) => (self.sync_keys(keys, observer)?.changed, None),
@@ -148,8 +147,7 @@ impl Import<'_> {
         }
     }
 
-    /// Looks again at what a pass has put right. That is enough where nothing was written since the pass began: what was alike
-    /// then still is.
+    /// Compares the keys that a pass has repaired. If nothing was written since it began, the other keys still match.
     fn recheck_repaired(
         &mut self,
         found: SyncStats,
@@ -172,7 +170,7 @@ impl Import<'_> {
         Ok(Comparison { different: again.different, examples: again.examples, ..comparison })
     }
 
-    /// Has the source take no more writes, where it can be told to.
+    /// Fences the source, or else pauses it, if possible.
     fn fence_source(&mut self, fence: &mut Option<Fence>, is_watched: bool) -> Result<(), Error> {
         if !self.options.fence {
             return Ok(());

@@ -1,16 +1,15 @@
-//! What a source tells of its changes: keyspace events.
+//! Tracks the keys that change on a source, through its keyspace notifications.
 //!
 //! ```text
 //! PSUBSCRIBE __keyevent@*__:*          pmessage … __keyevent@0__:set  key
 //! PSUBSCRIBE __keyspace@*__:*          pmessage … __keyspace@0__:key  set
 //! ```
 //!
-//! For: which keys have changed since they were asked for last. Leaves to others: looking at them.
-//! Whether the source sends events of every kind is in `notify-keyspace-events`. Where that is not shown, a transaction
-//! changes a key of each type and removes it again: nobody ever sees the key, nothing of it stays if the connection breaks,
-//! and it is not sent where the key exists. Only clients that listen to events, or to the stream of commands, get to know.
-//! Invariants: after a gap (a broken connection, more than [`KEYS_MAX`] keys) there is no list, and all keys have to be
-//! looked at. `FLUSHALL`, `FLUSHDB` and `SWAPDB` send no events.
+//! `notify-keyspace-events` shows whether the source sends every kind of event. If that setting is hidden, a probe
+//! transaction writes and deletes a key of each type. No client can read that key, nothing remains if the connection
+//! breaks, and the probe is skipped if the key exists. Only subscribers to events and replicas notice it.
+//! Invariants: after a gap (a lost connection, or more than [`KEYS_MAX`] keys) there is no list, and all keys must be
+//! compared. `FLUSHALL`, `FLUSHDB` and `SWAPDB` send no events.
 
 use std::collections::{HashMap, HashSet};
 use std::io::{ErrorKind, Read, Write};
@@ -25,15 +24,15 @@ use super::pieces::{bytes_of, items};
 use crate::stream::Stream;
 use crate::{Address, Connection, Error};
 
-/// Keys that are remembered.
+/// Limit on tracked keys.
 const KEYS_MAX: usize = 1_000_000;
 /// The kinds of events without which a change may go unseen.
 const KINDS: &str = "g$lshzt";
-/// Events of what happens in the target by itself, and of reads.
+/// Events to ignore: expiries, which the target performs itself, and reads.
 const NO_CHANGES: [&str; 3] = ["expired", "hexpired", "keymiss"];
-/// How long the events of a trial may take.
+/// Time limit for the events of the probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a read waits; how long the source may be silent before it is asked, and before it is given up.
+/// The timeout of one read, and the idle times after which the source is pinged and then considered lost.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +67,7 @@ struct Changed {
 pub(super) type Keys = Vec<(u32, Vec<Vec<u8>>)>;
 
 impl Events {
-    /// Listens to a source, if it tells of every change; otherwise says why it does not.
+    /// Subscribes to a source's events. The inner error says why they would not cover every change.
     pub(super) fn listen(
         source: &Address,
         control: &mut Connection,
@@ -102,7 +101,7 @@ impl Events {
         Ok(Ok(Events { shared }))
     }
 
-    /// The keys that have changed since the last call; nothing if some are not known.
+    /// Returns the keys that changed since the last call, or `None` after a gap.
     pub(super) fn take(&self) -> Option<Keys> {
         let changed = std::mem::take(&mut *self.shared.lock());
         let keys = changed.keys.into_iter().map(|(db, keys)| (db, keys.into_iter().collect()));
@@ -136,7 +135,7 @@ impl Drop for Events {
 
 impl Shared {
     fn lock(&self) -> std::sync::MutexGuard<'_, Changed> {
-        // Every change of it is whole.
+        // No update leaves the state half-done, so poisoning is harmless.
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -166,7 +165,7 @@ fn listen(source: &Address, mut subscriber: EventSubscriber, shared: &Shared) {
                 }
             }
             Err(_) => {
-                // What is missed from here on is only known once somebody listens again.
+                // Mark a gap now, and again after reconnecting, because events are lost in between.
                 shared.gap();
                 while !shared.stopped.load(Ordering::Relaxed) {
                     if let Ok(again) = EventSubscriber::open(source) {
@@ -181,7 +180,7 @@ fn listen(source: &Address, mut subscriber: EventSubscriber, shared: &Shared) {
     }
 }
 
-/// Has the source send an event of each kind, and waits for them.
+/// Makes the source send one event of each kind. Returns whether all of them arrive.
 fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<bool, Error> {
     let key = format!("quorate:import:events:{}", std::process::id());
     let name = key.as_bytes();
@@ -213,7 +212,7 @@ fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<b
     };
     match transaction() {
         Ok(true) => {}
-        // A user who may not write gets to know nothing by it.
+        // A user without write permission cannot run the probe.
         Ok(false) | Err(Error::Rejected { .. }) => return Ok(false),
         Err(error) => return Err(error),
     }
@@ -229,7 +228,7 @@ fn probe(control: &mut Connection, subscriber: &mut EventSubscriber) -> Result<b
     Ok(missing.is_empty())
 }
 
-/// A connection that is subscribed.
+/// A connection that is subscribed to keyspace notifications.
 struct EventSubscriber {
     stream: Stream,
     name: String,
@@ -273,7 +272,7 @@ impl EventSubscriber {
         sent.map_err(Error::lost(format!("sending to {}", self.name)))
     }
 
-    /// The next event: its database, key and name; none if there was none for a moment.
+    /// Returns the next event's database, key and name, or `None` after a short wait.
     fn next(&mut self) -> Result<Option<(u32, Vec<u8>, String)>, Error> {
         loop {
             let value = self.decoder.decode(&mut self.received);
@@ -296,7 +295,7 @@ impl EventSubscriber {
         }
     }
 
-    /// Reads on; false if nothing came for a moment.
+    /// Reads more bytes. Returns false on a timeout.
     fn read(&mut self) -> Result<bool, Error> {
         let lost = || Error::lost(format!("reading from {}", self.name));
         let at = self.received.len();
@@ -364,7 +363,7 @@ mod tests {
         }
     }
 
-    /// Whether a source that hides its settings is listened to, if it sends these events; and what it was asked to do.
+    /// Subscribes to a source that hides its settings and sends these events. Returns the success and the requests.
     fn listened(sent: &'static [&str], is_there: bool) -> (bool, Vec<String>) {
         let source = Fake::start(move |request| match request {
             _ if request.starts_with("CONFIG") => "-ERR unknown command\r\n".into(),
@@ -391,7 +390,7 @@ mod tests {
         const ALL: &[&str] = &["set", "del", "rpush", "sadd", "hset", "zadd", "xadd"];
         assert!(listened(ALL, false).0);
         assert!(!listened(&ALL[..3], false).0);
-        // What is there is not touched.
+        // An existing key is not touched.
         let (is_listened, asked) = listened(ALL, true);
         assert!(!is_listened && !asked.iter().any(|line| line.starts_with("MULTI")), "{asked:?}");
     }

@@ -1,8 +1,7 @@
-//! What a server holds under some keys at this moment.
+//! Fetches the values and expiries of many keys in a few round trips, with `DUMP` or, if the server rejects that, with
+//! type-specific commands.
 //!
-//! For: values as payloads of `DUMP`, or by their type where the server refuses that, and their expiries, for many keys in
-//! a few round trips. Leaves to others: what is done with them.
-//! Invariant: [`GROUP_BYTES`] and one value are held; what is larger than [`LARGE_BYTES`] is left to be read in parts.
+//! Invariant: memory holds [`GROUP_BYTES`] and one value. A value above [`LARGE_BYTES`] is left to be read in parts.
 
 use bytes::Bytes;
 use quorate_resp::Value;
@@ -13,33 +12,33 @@ use crate::error::quoted;
 use crate::rejection::Rejection;
 use crate::{Connection, Error};
 
-/// Bytes of a value from which on it is read in parts.
+/// A value of this size is read in parts.
 const LARGE_BYTES: usize = 4 << 20;
-/// Bytes of values that are asked for at once.
+/// The total size of the values in one pipeline.
 const GROUP_BYTES: usize = 8 << 20;
-/// What an element is taken to need, of a server that does not say.
+/// The assumed size of an element, if `MEMORY USAGE` is unavailable.
 const ELEMENT_BYTES: usize = 2048;
-/// Round trips in which values are read by their type side by side.
+/// The number of round trips in which values are read by type concurrently.
 const ROUNDS: usize = 8;
-/// Bytes behind the value in a payload: its version and its checksum.
+/// The size of a payload's footer: its version and its checksum.
 pub(super) const FOOTER_BYTES: usize = 10;
-/// A key that nobody has.
+/// A key that is assumed not to exist.
 const PROBE_KEY: &[u8] = b"quorate:import:nobody";
 
-/// How a server can be asked.
+/// The commands that a server supports and allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Capabilities {
     /// `DUMP`.
     pub(super) dump: bool,
     /// `MEMORY USAGE`.
     memory: bool,
-    /// `PEXPIRETIME`; an older server says how long a key has to live.
+    /// `PEXPIRETIME`; older servers have only `PTTL`.
     pub(super) absolute: bool,
     pub(super) details: Details,
 }
 
 impl Capabilities {
-    /// Finds out by asking for a key that is not there, which changes nothing and costs nothing.
+    /// Probes the server with requests for a missing key, which are cheap and change nothing.
     pub(crate) fn probe(server: &mut Connection) -> Result<Capabilities, Error> {
         let version = server.info("server").or_else(|error| match error {
             Error::Rejected { .. } => Ok(Vec::new()),
@@ -47,14 +46,14 @@ impl Capabilities {
         })?;
         let version = version.iter().find(|(name, _)| name == "redis_version");
         let major = version.and_then(|(_, version)| version.split('.').next()?.parse::<u32>().ok());
-        // A server that refuses a command of 7.0 knows it.
+        // Any error other than "unknown command" shows that the server has this command of Redis 7.0.
         let is_new = match server.call(&[b"PEXPIRETIME", PROBE_KEY]) {
             Err(error @ Error::Rejected { .. }) => error.rejection() != Some(Rejection::UnknownCommand),
             reply => reply.map(|_| true)?,
         };
         let mut has = |args: &[&[u8]]| match server.call(args) {
             Ok(_) => Ok(true),
-            // The user may be kept to some keys, of which this is none.
+            // The user may be restricted to other keys.
             Err(error @ Error::Rejected { .. }) => Ok(error.rejection() == Some(Rejection::KeyForbidden)),
             Err(error) => Err(error),
         };
@@ -69,7 +68,7 @@ impl Capabilities {
         })
     }
 
-    /// How another server is asked to be compared with this one.
+    /// Returns how to read `other`, so that its values are comparable with this server's.
     pub(super) fn comparable(self, other: Capabilities) -> Capabilities {
         let field_expiries = self.details.field_expiries && other.details.field_expiries;
         Capabilities {
@@ -80,14 +79,14 @@ impl Capabilities {
     }
 }
 
-/// What is there.
+/// A fetched key.
 #[derive(Debug)]
 pub(super) enum Fetched {
-    /// Nothing.
+    /// The key does not exist.
     Missing,
     /// A value, and when it expires.
     Payload(Bytes, Option<i64>),
-    /// The same, by its type.
+    /// A value that was read by type, and when it expires.
     Pieces(Vec<Piece>, Option<i64>),
     /// A value that is to be read in parts.
     Large(Option<i64>),
@@ -101,7 +100,7 @@ impl Fetched {
         }
     }
 
-    /// Whether both are kept in the same bytes, without a look at what they mean.
+    /// Whether both are payloads with identical bytes, ignoring the footer.
     pub(super) fn is_same_payload(&self, other: &Fetched) -> bool {
         let value = |payload: &Bytes| payload.len().checked_sub(FOOTER_BYTES).map(|end| payload.slice(..end));
         match (self, other) {
@@ -110,8 +109,8 @@ impl Fetched {
         }
     }
 
-    /// The value as one number, if it can be told from what is here. Fields that have expired by `now` do not count: one side
-    /// may still store them.
+    /// Returns the fingerprint, if the value was fetched. Fields that have expired by `now` are ignored, because one
+    /// side may still store them.
     pub(super) fn digest(&self, now: i64) -> Option<Fingerprint> {
         match self {
             Fetched::Payload(payload, _) => of_payload_with(payload, &|at| (at > now).then_some(at)).ok(),
@@ -125,7 +124,7 @@ impl Fetched {
     }
 }
 
-/// Looks at keys of the database that is selected; gives the server's time as well.
+/// Fetches keys of the selected database. Also returns the server's time.
 pub(super) fn fetch(
     server: &mut Connection,
     capabilities: &Capabilities,
@@ -170,13 +169,13 @@ pub(super) fn fetch(
     Ok((found, now))
 }
 
-/// Bytes that values need.
+/// Returns the sizes of the values, from `MEMORY USAGE`.
 fn memory(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error> {
     let sizes = query_each(server, keys, |_| &[b"MEMORY", b"USAGE"])?;
     Ok(sizes.iter().map(size).collect())
 }
 
-/// The same of a server that does not know it, by the number of elements.
+/// Estimates the sizes of the values from their lengths.
 fn lengths(server: &mut Connection, keys: &[Vec<u8>]) -> Result<Vec<usize>, Error> {
     let kinds = query_each(server, keys, |_| &[b"TYPE"])?;
     let lengths = query_each(server, keys, |i| match kinds[i].as_bytes().unwrap_or_default() {
@@ -199,7 +198,7 @@ fn size(reply: &Value) -> usize {
     reply.as_integer().and_then(|size| usize::try_from(size).ok()).unwrap_or_default()
 }
 
-/// One question for each key, all at once.
+/// Runs one command per key in a pipeline.
 fn query_each<'a>(
     server: &mut Connection,
     keys: &[Vec<u8>],
@@ -238,7 +237,8 @@ fn time(server: &mut Connection) -> Result<i64, Error> {
     crate::compare::read_time(server)
 }
 
-/// Values by their type. The small ones are read side by side, as each takes a round trip or more.
+/// Fetches values with type-specific commands. Small ones are read concurrently, since each takes at least one round
+/// trip.
 fn by_type(
     server: &mut Connection,
     capabilities: &Capabilities,
@@ -289,7 +289,7 @@ fn by_type(
     Ok((found, now))
 }
 
-/// Reads a value of any size in parts; false if there is none.
+/// Reads a value of any size in parts. Returns false if the key does not exist.
 pub(super) fn read_in_parts(
     server: &mut Connection,
     details: Details,
@@ -343,7 +343,7 @@ fn take(
     let mut replies = Vec::with_capacity(count);
     let mut failed = None;
     for _ in 0..count {
-        // All are taken, so that the connection owes none.
+        // Read all replies, so that none stays pending.
         match server.receive()? {
             reply if reply.as_error().is_some() => failed = Some(reply),
             reply => replies.push(reply),

@@ -1,6 +1,4 @@
-//! Libraries of functions.
-//!
-//! For: the target has those of the source. Leaves to others: when.
+//! Copies function libraries from the source to the target.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +11,10 @@ use crate::{Connection, Error, OnConflict};
 /// The code of libraries by their name.
 type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// What was copied.
+/// The libraries copied so far.
 pub(super) struct Functions {
     copied: Libraries,
-    /// Whether one of the target may be replaced that did not come from here.
+    /// Whether to replace a library that the target had before this import.
     replaces: bool,
 }
 
@@ -25,7 +23,7 @@ impl Functions {
         Functions { copied: Libraries::new(), replaces: on_conflict == OnConflict::Replace || is_again }
     }
 
-    /// Copies what is new or has changed, and removes what has gone; gives how many there are.
+    /// Copies new and changed libraries, deletes removed ones, and returns the number of libraries.
     pub(super) fn copy(
         &mut self,
         source: &mut Reconnecting,
@@ -34,7 +32,7 @@ impl Functions {
     ) -> Result<u64, Error> {
         let in_source = match source.call(libraries) {
             Ok(there) => there,
-            // It is of 7.0.
+            // `FUNCTION` requires Redis 7.0.
             Err(error) if error.rejection() == Some(Rejection::UnknownCommand) => Libraries::new(),
             Err(Error::Rejected { text, .. }) => {
                 let what = format!(

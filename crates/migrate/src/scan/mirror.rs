@@ -1,8 +1,7 @@
-//! Makes keys of the target what they are in the source.
+//! Synchronizes a batch of keys from the source to the target, whether they are new, changed or deleted.
 //!
-//! For: some keys at a time, whatever has become of them: new, changed, or gone. Leaves to others: which keys.
-//! Invariants: what is done for a key can be done again, so a broken connection costs a repeat and nothing else; a value in
-//! parts gets its name when it is complete.
+//! Invariants: syncing a key is idempotent, so a lost connection only costs a retry; a value that is written in parts
+//! gets its name only when it is complete.
 
 use bytes::Bytes;
 use quorate_commands::rdb::{crc64, kind};
@@ -16,17 +15,17 @@ use crate::rejection::Rejection;
 use crate::target::staging_key;
 use crate::{Comparison, Connection, Error};
 
-/// Bytes of a transaction from which on the next one begins.
+/// The size at which a transaction ends.
 const TRANSACTION_BYTES: usize = 4 << 20;
-/// Keys that differed and are remembered.
+/// Limit on the differing keys that are recorded.
 const DIFFERING_MAX: usize = 100_000;
-/// How far apart expiries may be of which one is a time to live, asked a little before or after, in milliseconds.
+/// Tolerance for an expiry that is computed from `PTTL`, which is read slightly earlier or later.
 const PTTL_TOLERANCE_MILLIS: u64 = 2000;
 /// Versions of payloads: the one that Redis 7.0 reads, and that of the types that 7.2 added.
 const PAYLOAD_VERSION: u16 = 10;
 const PAYLOAD_VERSION_NEWER: u16 = 11;
 
-/// Keys that are to be looked at.
+/// A batch of keys to synchronize.
 #[derive(Debug, Clone)]
 pub(super) struct Job {
     /// Their database in the source, and in the target.
@@ -36,29 +35,29 @@ pub(super) struct Job {
     pub(super) mode: SyncMode,
 }
 
-/// What is known of the keys.
+/// How to synchronize keys, given what is known about them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncMode {
-    /// The target has none of them.
+    /// The target has none of them, so they are copied without a comparison.
     New,
-    /// Nothing.
+    /// They are compared on both sides.
     Compare,
-    /// The target has them; those that the source has are looked at elsewhere.
+    /// They come from a scan of the target. Those that the source also has are handled by its scan.
     TargetOnly,
 }
 
-/// What came of it.
+/// The result of some jobs.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SyncStats {
-    /// Keys that were looked at.
+    /// Keys that were examined.
     pub(super) keys: u64,
     /// Those of them that were written or removed.
     pub(super) changed: u64,
     /// Bytes of the values that were written.
     pub(super) bytes: u64,
-    /// How the target was before.
+    /// How the target compared before it was repaired.
     pub(super) comparison: Comparison,
-    /// The keys that differed, with their database in the source; not all of them if they are many.
+    /// The differing keys with their source database, up to `DIFFERING_MAX`.
     pub(super) differing: Vec<(u32, Vec<u8>)>,
 }
 
@@ -73,7 +72,7 @@ impl SyncStats {
     }
 }
 
-/// Both connections.
+/// A connection to each side.
 pub(super) struct Mirror {
     pub(super) source: Connection,
     pub(super) target: Writer,
@@ -82,7 +81,7 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    /// `ways`: of the source.
+    /// Creates a mirror. `capabilities` are those of the source.
     pub(super) fn new(
         source: Connection,
         mut target: Writer,
@@ -92,7 +91,7 @@ impl Mirror {
         Ok(Mirror { source, target, capabilities, target_capabilities })
     }
 
-    /// Does it; may be done again.
+    /// Synchronizes the job's keys. Idempotent.
     pub(super) fn sync(&mut self, job: &Job) -> Result<SyncStats, Error> {
         self.source.call(&[b"SELECT", job.from.to_string().as_bytes()])?;
         let strays;
@@ -121,7 +120,7 @@ impl Mirror {
         Ok(stats)
     }
 
-    /// The places of those keys that differ.
+    /// Returns the indexes of the keys that differ.
     fn compare(
         &mut self,
         job: &Job,
@@ -152,7 +151,7 @@ impl Mirror {
         Ok(differing)
     }
 
-    /// Both sides of a key, read alike.
+    /// Returns comparable fingerprints of a key on both sides.
     fn sides(
         &mut self,
         key: &[u8],
@@ -170,7 +169,7 @@ impl Mirror {
                 found.digest(now).map(|digest| (!digest.is_empty_hash()).then_some((digest, found.expires())))
             }
         };
-        // Digests of different ways are of different kinds.
+        // The digest of a payload is not comparable with that of a value read by type.
         let is_by_type = |found: &Fetched| matches!(found, Fetched::Pieces(..));
         let is_payload = |found: &Fetched| matches!(found, Fetched::Payload(..));
         let is_mixed =
@@ -188,7 +187,7 @@ impl Mirror {
         Ok((side(&mut self.source, in_source)?, side(&mut self.target.connection, in_target)?))
     }
 
-    /// Writes what was found of these keys; gives how many bytes that were.
+    /// Writes the keys at the indexes in `differing`, and returns the number of bytes.
     fn write(
         &mut self,
         db: u32,
@@ -222,7 +221,7 @@ impl Mirror {
         Ok(sum)
     }
 
-    /// Runs commands, each for a key; gives the keys whose payload the target does not read.
+    /// Runs commands, each for the key in `owners`. Returns the keys whose payload the target cannot decode.
     fn run(&mut self, db: u32, commands: &[Command], owners: &[usize]) -> Result<Vec<usize>, Error> {
         let mut unread = Vec::new();
         for ((command, owner), reply) in commands.iter().zip(owners).zip(self.target.run(db, commands)?) {
@@ -253,7 +252,7 @@ impl Mirror {
             last.extend(expires.map(|at| expire(key, at)));
         }
         for (command, reply) in last.iter().zip(target.run(db, &last)?) {
-            // All elements have gone while it was read: so has the value.
+            // The value was deleted while it was being read.
             if !reply.as_error().is_some_and(|text| Rejection::of(text) == Rejection::NoKey) {
                 target.connection.checked(reply, || name(command))?;
             }
@@ -262,11 +261,11 @@ impl Mirror {
     }
 }
 
-/// What makes a key what was found of it.
+/// Returns the commands that set a key to its fetched state.
 fn whole(key: &[u8], found: &Fetched) -> Vec<Command> {
     match found {
         Fetched::Payload(payload, expires) => {
-            // Nought says never, so what was due in 1970 or before was due a moment after.
+            // `RESTORE` takes 0 for no expiry.
             let expires = expires.map_or(0, |at| at.max(1)).to_string();
             let payload =
                 with_oldest_version(&repair_stream(payload).map_or_else(|| payload.clone(), Bytes::from));
@@ -290,8 +289,8 @@ fn command<const N: usize>(args: [&[u8]; N]) -> Command {
     args.into_iter().map(Bytes::copy_from_slice).collect()
 }
 
-/// The payload with the oldest version that has its type, so that targets read it that are older than the source. Newer
-/// versions have brought types and changed none.
+/// Lowers a payload's version to the oldest that has its type, so that a target older than the source accepts it. New
+/// versions have only added types.
 fn with_oldest_version(payload: &Bytes) -> Bytes {
     let value = payload.len().checked_sub(FOOTER_BYTES).map(|end| &payload[..end]);
     let version = match value.and_then(<[u8]>::first) {
@@ -304,7 +303,7 @@ fn with_oldest_version(payload: &Bytes) -> Bytes {
     old.into()
 }
 
-/// Takes the expiry of a source that says how long a key has to live for that of the target, where they are close.
+/// Treats the expiries as equal if they are within the tolerance of `PTTL`.
 fn align(source: &Side, target: &mut Side) {
     if let (Some((_, Some(there))), Some((_, Some(here)))) = (source, target)
         && here.abs_diff(*there) <= PTTL_TOLERANCE_MILLIS

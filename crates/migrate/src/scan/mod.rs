@@ -1,15 +1,15 @@
-//! A running Redis becomes a cluster without feeding a replica: a managed one, which refuses `PSYNC` and `CONFIG`.
+//! Live import by `SCAN`, for managed servers that reject `PSYNC` and `CONFIG`.
 //!
 //! ```text
-//!  SCAN ──► look at each key, copy it ──► again, or what events name ──(cut over)──► until nothing differs ──► fence ──► done
+//!  SCAN ──► copy each key ──► repeat, or follow keyspace events ──(cut over)──► until nothing differs ──► fence ──► done
 //! ```
 //!
-//! For: the order of things. Leaves to others: what a key is made of (`look`, `pieces`), copying it (`mirror`, `write`),
-//! doing that on several connections (`workers`), what the source tells of changes (`events`), the cut-over (`cut_over`).
-//! Invariants: a key of the target is what the key of the source was at one moment, or will be looked at again before the
-//! end; a key that the target held before, and the source does not have, is never touched.
+//! This module sequences the steps. Submodules: reading keys (`fetch`, `pieces`), writing them (`mirror`, `write`),
+//! parallel connections (`workers`), keyspace notifications (`events`), and the cutover (`cut_over`).
+//! Invariants: a key in the target equals the source's key at some moment, or will be compared again before the end; a
+//! key that the target had before and that the source lacks is never touched.
 //!
-//! There is no order between keys: a look at the target before the cut-over finds some of them older than others.
+//! Keys are not ordered relative to each other: before the cutover, some are staler than others.
 
 mod cut_over;
 mod events;
@@ -44,20 +44,19 @@ use crate::{
     Address, Comparison, Connection, Databases, Error, Event, Observer, OnConflict, Progress, Stage,
 };
 
-/// Connections to either side, unless others are asked for.
+/// The default number of connections to each side.
 pub const CONNECTIONS: usize = 4;
-/// Keys of a target that may be there besides those of the source; each is remembered.
+/// Limit on the keys that only the target has, since each is kept in memory.
 const TARGET_ONLY_KEYS_MAX: usize = 1_000_000;
-/// Keys that are copied at once where only some are.
+/// The batch size of [`copy_keys`].
 const KEYS_PER_BATCH: usize = 128;
-/// Between two passes over all keys, and between two looks at what events name.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 const EVENTS_INTERVAL: Duration = Duration::from_millis(100);
-/// The time over which changes are counted.
+/// The window over which changes are counted.
 const COUNT_DURATION: Duration = Duration::from_secs(1);
 
-/// Makes some keys of a target what they are in the source, of which each is named by its database; gives how many had to be
-/// written. `watched`: a key of the target that changes when somebody else takes over.
+/// Synchronizes the given keys, by source database, and returns how many were written. `watched` is the target's key
+/// that changes when another connection takes over.
 pub(crate) fn copy_keys(
     source: &Address,
     targets: &[Address],
@@ -81,28 +80,28 @@ pub(crate) fn copy_keys(
     Ok(changed)
 }
 
-/// What is to be done.
+/// Options of an import by `SCAN`.
 #[derive(Debug, Clone)]
 pub struct ScanOptions {
     /// The Redis.
     pub source: Address,
     /// Nodes of the cluster.
     pub targets: Vec<Address>,
-    /// What is done about keys that are there already.
+    /// What to do about keys that already exist.
     pub on_conflict: OnConflict,
-    /// Which databases are moved.
+    /// The database mapping.
     pub databases: Databases,
     /// Connections to either side.
     pub connections: usize,
-    /// Cut over by itself once fewer keys than this have changed: since the last pass, or within a second.
+    /// Cut over automatically once fewer keys than this change per pass, or per second with keyspace notifications.
     pub cut_over_below_keys: Option<u64>,
     /// Go on until a pass over all keys finds no difference.
     pub verify: bool,
-    /// Leave the source refusing writes.
+    /// Leave the source rejecting writes.
     pub fence: bool,
 }
 
-/// What came of it.
+/// The result of an import by `SCAN`.
 #[derive(Debug, Clone, Default)]
 pub struct ScanReport {
     /// Keys of the first pass.
@@ -113,29 +112,29 @@ pub struct ScanReport {
     pub passes: u64,
     /// Libraries of functions.
     pub functions: u64,
-    /// Whether the source told of its changes.
+    /// Whether keyspace notifications were used.
     pub events: bool,
     /// Whether the source's writes were paused; otherwise its clients had to be stopped.
     pub paused: bool,
-    /// From the beginning of the cut-over until everything was copied, and to its end.
+    /// The time from the start of the cutover until everything was copied.
     pub caught_up: Duration,
-    /// See `caught_up`.
+    /// The duration of the cutover.
     pub pause: Duration,
-    /// Whether the source refuses writes from now on.
+    /// Whether the source now rejects writes.
     pub fenced: bool,
-    /// For how long the source, which cannot refuse all writes, still holds them back.
+    /// How long the source stays paused, if it could not be fenced completely.
     pub paused_on: Option<Duration>,
     /// What the last pass found.
     pub comparison: Option<Comparison>,
-    /// What could not be seen, and would not have been noticed.
+    /// Warnings about data that the import could not check.
     pub caveats: Vec<String>,
 }
 
-/// Copies a source until it is cut over.
+/// Copies a source until the cutover is complete.
 ///
 /// # Errors
-/// The source or the target is away for long or refuses, or they differ in the end; the source takes writes then as
-/// before.
+/// The source or the target stays unreachable or rejects a request, or the two still differ. The source then accepts
+/// writes as before.
 pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Result<ScanReport, Error> {
     if options.on_conflict == OnConflict::Skip {
         let what = "--on-conflict skip cannot be used with --from, because later changes would overwrite the skipped \
@@ -202,7 +201,7 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
         target.call(&[b"SELECT", b"0"])?;
         target.call(&[b"DEL", GUARD_KEY])
     });
-    // It is done, whatever becomes of this.
+    // The import has succeeded, even if this cleanup fails.
     if let Err(error) = forgotten {
         let what = format!(
             "cannot delete the key quorate:import:scan from the target ({error}); delete it manually"
@@ -212,14 +211,14 @@ pub fn import_by_scan(options: &ScanOptions, observer: &mut dyn Observer) -> Res
     Ok(import.report)
 }
 
-/// How an import begins.
+/// The target's initial state.
 struct InitialState {
     mode: SyncMode,
     guard: Vec<u8>,
     target_only: HashSet<(u32, Vec<u8>)>,
 }
 
-/// What of the source is not to be seen from outside.
+/// Rejects one shard of a Redis Cluster, and adds caveats for a source that is a replica or evicts keys.
 fn check_source(source: &mut Reconnecting, caveats: &mut Vec<String>) -> Result<(), Error> {
     let section = |source: &mut Reconnecting, name: &str| source.call(|source| optional_info(source, name));
     let field = |pairs: &Option<Vec<(String, String)>>, name: &str| {
@@ -256,7 +255,7 @@ fn check_source(source: &mut Reconnecting, caveats: &mut Vec<String>) -> Result<
     Ok(())
 }
 
-/// Looks at what the target holds, and marks it as the target of an import.
+/// Inspects the target, and chooses the value of its guard key.
 fn begin(
     options: &ScanOptions,
     source: &mut Reconnecting,
@@ -326,20 +325,20 @@ struct Import<'o> {
     target: Reconnecting,
     workers: Workers,
     functions: Functions,
-    /// Keys of the target that are not the source's, with their database there.
+    /// The keys that only the target has, with their target database.
     target_only: HashSet<(u32, Vec<u8>)>,
     events: Option<Events>,
     command_stats: CommandStats,
-    /// How often whole databases were changed, of which no event tells.
+    /// The source's count of flushes and swaps, which send no events.
     flushes: Option<u64>,
-    /// Whether all keys have to be looked at, as events were missed.
+    /// Whether events were missed, so that all keys must be compared.
     has_gap: bool,
     progress: Progress,
     report: ScanReport,
 }
 
 impl Import<'_> {
-    /// Keeps up with the source until it is to be cut over.
+    /// Follows the source until the cutover is requested.
     fn follow(&mut self, observer: &mut dyn Observer) -> Result<(), Error> {
         loop {
             let (changed, pause) = match self.changed_keys()? {
@@ -353,7 +352,7 @@ impl Import<'_> {
         }
     }
 
-    /// Looks at keys that events have named, for as long as changes are counted; gives how many there were.
+    /// Synchronizes the keys that events report during one counting window. Returns how many changed.
     fn sync_changed(&mut self, mut keys: events::Keys, observer: &mut dyn Observer) -> Result<u64, Error> {
         if self.progress.stage != Stage::Follow {
             self.progress = Progress { stage: Stage::Follow, ..Progress::default() };

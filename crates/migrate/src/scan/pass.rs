@@ -1,7 +1,4 @@
-//! A walk over all keys of both sides, or a look at some.
-//!
-//! For: finding every key once, and whatever the target has and the source has not. Leaves to others: the keys themselves
-//! (`workers`).
+//! Passes over the keys: scans both sides, or takes a list of changed keys, and hands them to the `workers`.
 
 use super::Import;
 use super::events::{Events, Keys};
@@ -13,13 +10,12 @@ use crate::deferral::MARKER_KEY;
 use crate::others::database_pairs;
 use crate::{Connection, Error, Observer, Progress, Stage};
 
-/// Keys that are asked for at once.
 const KEYS_PER_PAGE: &[u8] = b"500";
-/// Databases that are tried where the source does not say which ones it has.
+/// The number of databases to probe if the server does not list them.
 const DATABASES_MAX: u32 = 1024;
 
 impl Import<'_> {
-    /// Looks at all keys; gives what was found, and what was done about it.
+    /// Synchronizes all keys.
     pub(super) fn pass(
         &mut self,
         stage: Stage,
@@ -40,7 +36,7 @@ impl Import<'_> {
         self.workers.finish(&mut self.progress, observer)
     }
 
-    /// Walks over a database of one side.
+    /// Scans one database of one side.
     fn walk(&mut self, pair: (u32, u32), is_target: bool, observer: &mut dyn Observer) -> Result<(), Error> {
         let (server, db) = if is_target { (&mut self.target, pair.1) } else { (&mut self.source, pair.0) };
         let mut breaks = server.reconnects;
@@ -55,7 +51,7 @@ impl Import<'_> {
             if !is_target && server.reconnects > breaks {
                 breaks = server.reconnects;
                 let now = server.call(run_id)?;
-                // To another server, such as the replica that took its place, the cursor means something else.
+                // A cursor is meaningless on another server, such as a promoted replica.
                 if now.is_none() || now != run {
                     run = now;
                     cursor = b"0".to_vec();
@@ -76,7 +72,7 @@ impl Import<'_> {
         }
     }
 
-    /// Looks at some keys, named by their database in the source.
+    /// Synchronizes the given keys, by source database.
     pub(super) fn sync_keys(&mut self, keys: Keys, observer: &mut dyn Observer) -> Result<SyncStats, Error> {
         self.workers.begin(SyncMode::Compare);
         for (from, keys) in keys {
@@ -87,7 +83,7 @@ impl Import<'_> {
         self.workers.finish(&mut self.progress, observer)
     }
 
-    /// The keys that have changed, if the source has told of all.
+    /// Returns the changed keys, if the events cover all changes.
     pub(super) fn changed_keys(&mut self) -> Result<Option<Keys>, Error> {
         let Some(keys) = self.events.as_ref().map(Events::take) else { return Ok(None) };
         let Import { source, command_stats, .. } = self;
@@ -114,7 +110,7 @@ fn databases(server: &mut Connection) -> Result<Vec<u32>, Error> {
     Ok(found)
 }
 
-/// What tells one run of a server from another; none if it does not say.
+/// Returns the server's `run_id`, if it reports one.
 fn run_id(server: &mut Connection) -> Result<Option<String>, Error> {
     let pairs = optional_info(server, "server")?.unwrap_or_default();
     let run = pairs.into_iter().find(|(name, _)| name == "run_id").map(|(_, run)| run);

@@ -1,4 +1,4 @@
-//! Values that are read by their type, a part at a time.
+//! Reads a value piece by piece with type-specific commands, and generates the commands that write it.
 //!
 //! ```text
 //! string  GETRANGE …                 SET · APPEND …
@@ -9,9 +9,9 @@
 //! stream  XRANGE … · XINFO · XPENDING       XADD … · XSETID · XGROUP CREATE · XCLAIM …
 //! ```
 //!
-//! For: what is asked for next, and the commands that write what has come. Leaves to others: sending either.
-//! Invariants: one part is held, whose size follows that of the elements; both sides are read alike, so equal values
-//! have equal digests. A value that changes while it is read may come out as a mixture: the caller looks again.
+//! Invariants: memory holds one piece, whose element count adapts to the elements' size; both sides are read the same
+//! way, so equal values have equal digests. A value that changes while it is read may come out inconsistent, so the
+//! caller compares it again.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,29 +21,29 @@ use quorate_resp::Value;
 
 use crate::{Connection, Error};
 
-/// Bytes of a part of a string. Both sides cut at the same places.
+/// The size of a piece of a string. It is fixed, so that both sides split at the same offsets.
 const TEXT_BYTES: usize = 1 << 20;
-/// Bytes of a part from which on fewer elements are asked for, and a quarter of which asks for more.
+/// The target size of a piece. The step is halved at this size, and doubled below a quarter of it.
 const PART_BYTES: usize = 256 << 10;
-/// Elements that are asked for at once: in the beginning, and at most.
+/// The initial and the maximum number of elements per request.
 const STEP: usize = 64;
 const STEP_MAX: usize = 4096;
 
 /// A command's arguments.
 pub(super) type Command = Vec<Bytes>;
 
-/// A part of a value, as what writes it.
+/// A piece of a value, in the form of the commands that write it.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Piece {
     /// The words before the key.
     head: &'static [&'static str],
-    /// What stands behind the key: one element each, or one command each.
+    /// The arguments after the key: one element, or one command, per unit.
     units: Vec<Vec<Bytes>>,
     /// Whether one command takes all units.
     joined: bool,
     /// Whether their order counts.
     ordered: bool,
-    /// The place in a unit that differs between two looks at the same.
+    /// The index of an argument that changes between reads, which the digest ignores.
     volatile: Option<usize>,
 }
 
@@ -56,7 +56,7 @@ impl Piece {
         Piece { head, units, joined: false, ordered: false, volatile: None }
     }
 
-    /// What writes it to a key.
+    /// Returns the commands that write this piece to `key`.
     pub(super) fn commands(&self, key: &[u8]) -> Vec<Command> {
         let key = Bytes::copy_from_slice(key);
         let head = || {
@@ -81,7 +81,7 @@ impl Piece {
     }
 }
 
-/// What a value in pieces holds, as one number.
+/// The digest of a value that is read in pieces.
 #[derive(Debug, Default)]
 pub(super) struct PiecesDigest {
     ordered: u64,
@@ -113,7 +113,7 @@ impl PiecesDigest {
     }
 }
 
-/// What a server tells of its values beyond their elements. Both sides are read as the source can be.
+/// The metadata that a server can report. Both sides are read with the source's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Details {
     /// When fields of hashes expire.
@@ -122,13 +122,13 @@ pub(super) struct Details {
     pub(super) counters: bool,
 }
 
-/// A value on its way.
+/// The state of reading one value.
 #[derive(Debug)]
 pub(super) struct ValueReader {
     key: Vec<u8>,
     details: Details,
     phase: Phase,
-    /// Elements that are asked for at once.
+    /// The number of elements per request.
     step: usize,
 }
 
@@ -143,7 +143,7 @@ enum Phase {
     Groups,
     Consumers(VecDeque<Bytes>),
     Pending(VecDeque<Bytes>, Bytes),
-    /// The same, with the messages whose entries are looked for.
+    /// Like `Pending`, with the claims whose entries are being looked up.
     Entry(VecDeque<Bytes>, Bytes, Vec<Vec<Bytes>>),
     Done,
 }
@@ -160,7 +160,7 @@ const NO_FIELD: i64 = -2;
 const START: &[u8] = b"0";
 
 impl ValueReader {
-    /// Begins a value of this type; nothing if values of the type are not known.
+    /// Starts reading a value. Returns `None` for an unsupported type.
     pub(super) fn new(key: &[u8], kind: &[u8], details: Details) -> Option<ValueReader> {
         let scan = |scan| Phase::Scan(scan, Bytes::from_static(START));
         let phase = match kind {
@@ -179,7 +179,7 @@ impl ValueReader {
         matches!(self.phase, Phase::Done)
     }
 
-    /// Asks for the next part; gives how many replies will come.
+    /// Queues the requests for the next piece, and returns their number.
     pub(super) fn queue_requests(&self, server: &mut Connection) -> Result<usize, Error> {
         let key = self.key.as_slice();
         let step = self.step.to_string();
@@ -314,7 +314,7 @@ impl ValueReader {
         }
     }
 
-    /// A piece, after whose size the next one is asked for.
+    /// Adapts the step to the size of `piece`, and returns it.
     fn pieces(&mut self, piece: Piece) -> Vec<Piece> {
         if piece.len() >= PART_BYTES {
             self.step = (self.step / 2).max(1);
@@ -364,7 +364,7 @@ impl ValueReader {
         self.pieces(piece)
     }
 
-    /// What a stream remembers beside its entries. One without any is made by a group that goes again.
+    /// Writes a stream's metadata. A temporary group creates the stream if it has no entries.
     fn stream(&self, about: &Value) -> Vec<Piece> {
         let temporary_group = Bytes::from_static(b"quorate:import");
         let [start, make] = [&b"0"[..], b"MKSTREAM"].map(Bytes::from_static);
@@ -418,14 +418,14 @@ fn scan_on(scan: Scan, cursor: Bytes) -> Phase {
     if cursor.is_empty() || cursor == START { Phase::Done } else { Phase::Scan(scan, cursor) }
 }
 
-/// A score in one way of writing it: servers have several.
+/// Normalizes a score's text, which differs between servers.
 fn score(text: &Bytes) -> Bytes {
     let number = std::str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
-    // Both noughts are one score.
+    // Adding 0.0 normalizes -0.0.
     number.map_or_else(|| text.clone(), |number| Bytes::from((number + 0.0).to_string()))
 }
 
-/// The id behind an id.
+/// Returns the successor of a stream id.
 fn next_id(id: &[u8]) -> Bytes {
     let parts = std::str::from_utf8(id).ok().and_then(|id| {
         let (millis, number) = id.split_once('-')?;
@@ -454,7 +454,7 @@ pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().unwrap_or_default()
 }
 
-/// What follows a name in an array of names and values.
+/// Looks up `name` in a flat array of names and values.
 fn field(pairs: &Value, name: &str) -> Bytes {
     let mut pairs = items(pairs).chunks_exact(2);
     pairs.find(|pair| pair[0].as_str() == Some(name)).map(|pair| bytes_of(&pair[1])).unwrap_or_default()

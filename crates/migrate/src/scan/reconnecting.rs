@@ -1,14 +1,12 @@
-//! A connection that is made anew when it breaks.
+//! A connection that reconnects and retries, for idempotent requests.
 //!
-//! For: questions that can be asked again. Leaves to others: what is asked.
-//! Invariant: no answer of an old connection is taken for one of the new.
+//! Invariant: a reply on an old connection is never mistaken for one on the new connection.
 
 use std::time::{Duration, Instant};
 
 use super::workers::is_retryable;
 use crate::{Address, Connection, Error};
 
-/// How long a server may be away, and how long to wait between two tries.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -16,7 +14,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 pub(super) struct Reconnecting {
     addresses: Vec<Address>,
     pub(super) connection: Connection,
-    /// How often it was made anew.
+    /// The number of reconnects.
     pub(super) reconnects: u64,
 }
 
@@ -26,7 +24,7 @@ impl Reconnecting {
         Ok(Reconnecting { addresses, connection, reconnects: 0 })
     }
 
-    /// Asks, over a new connection if the old one breaks; the question begins with the choice of a database if it needs one.
+    /// Runs `request`, and retries it on a new connection after a transient error. It must select its own database.
     pub(super) fn call<T>(
         &mut self,
         mut request: impl FnMut(&mut Connection) -> Result<T, Error>,

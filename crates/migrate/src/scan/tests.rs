@@ -25,7 +25,7 @@ fn options(source: &Fake, target: &Fake) -> ScanOptions {
     }
 }
 
-/// A managed server with one string that shows nothing but by its type, or the same server as a target.
+/// A managed server with one string, which allows only type-specific reads. Also serves as a target.
 fn with_a_string(info: &'static str) -> impl Fn(&str) -> String + Send + Sync + 'static {
     move |request| match request {
         "PING" => "+PONG\r\n".into(),
@@ -119,7 +119,7 @@ fn aborted_transaction_is_retried() {
 
 #[test]
 fn a_payload_that_the_target_does_not_read_is_copied_by_its_type() {
-    // Of a type that is not known here.
+    // A payload of an unknown type.
     let mut payload = vec![99, 99, 0];
     payload.extend(crc64(&payload).to_le_bytes());
     payload.retain(u8::is_ascii);
@@ -155,7 +155,7 @@ fn a_payload_that_the_target_does_not_read_is_copied_by_its_type() {
     );
 }
 
-/// The digest of a value whose parts come as told.
+/// Returns the digest of a value that is read from these replies.
 fn digest(kind: &str, replies: &[Value]) -> u64 {
     let mut walk = ValueReader::new(b"a", kind.as_bytes(), Details::default()).expect("a type");
     let mut digest = PiecesDigest::default();

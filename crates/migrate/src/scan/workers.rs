@@ -1,15 +1,14 @@
-//! Several connections at once.
+//! A pool of worker threads, each with a connection to both sides, that run [`Mirror`] jobs.
 //!
 //! ```text
 //!                 ┌─► lane 0: a thread with a connection to either side ─┐
-//! keys, by hash ──┼─► lane 1                                             ├─► what came of it
+//! keys, by hash ──┼─► lane 1                                             ├─► results
 //!                 └─► …                                                  ┘
 //! ```
 //!
-//! For: spreading keys over threads, and trying again when a connection breaks or the target elects a leader. Leaves to
-//! others: which keys, and what is done with one ([`Mirror`]).
-//! Invariants: a key always has the same lane, so an older value of it is never written after a newer one; no more than
-//! [`JOBS_MAX`] jobs wait in a lane.
+//! A worker retries its job after a lost connection or an election in the target.
+//! Invariants: a key always goes to the same lane, so an older value never overwrites a newer one; at most [`JOBS_MAX`]
+//! jobs wait in a lane.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,26 +28,24 @@ use crate::{Address, Connection, Error, Event, Observer, Progress, Stage};
 const KEYS_MAX: usize = 128;
 /// Jobs that wait in a lane.
 const JOBS_MAX: usize = 4;
-/// How long a source or a target may be away, and how long to wait between two tries.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// How often the observer is told something.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What every lane needs to know.
+/// The configuration that all workers share.
 #[derive(Debug, Clone)]
 pub(super) struct WorkerConfig {
     pub(super) source: Address,
     pub(super) targets: Vec<Address>,
-    /// How the source is asked.
+    /// The source's capabilities.
     pub(super) capabilities: Capabilities,
-    /// What the key says that every connection to the target watches.
+    /// The value of the guard key, which every connection to the target watches.
     pub(super) guard: Vec<u8>,
 }
 
 enum WorkerEvent {
     Done(SyncStats),
-    /// A connection broke, and it goes on.
+    /// A transient error; the worker retries.
     Retrying(String),
     Failed(Error),
 }
@@ -60,7 +57,7 @@ pub(super) struct Workers {
     stopped: Arc<AtomicBool>,
     /// Jobs that are not done.
     open: usize,
-    /// Keys that make no whole job yet, by their lane, their databases and what is known of them.
+    /// Keys that do not fill a job yet, by lane, source database, target database and side.
     waiting: HashMap<(usize, u32, u32, bool), Vec<Vec<u8>>>,
     mode: SyncMode,
     stats: SyncStats,
@@ -73,7 +70,7 @@ impl Workers {
         let lanes = (0..lanes.max(1)).map(|_| {
             let (lane, jobs) = sync_channel(JOBS_MAX);
             let (plan, tell, stopped) = (config.clone(), sender.clone(), Arc::clone(&stopped));
-            // None is waited for in the end: it may be in the middle of a long question to a server that is away.
+            // The threads are never joined: one may be blocked on an unreachable server.
             std::thread::spawn(move || work(&plan, &jobs, &tell, &stopped));
             lane
         });
@@ -88,13 +85,13 @@ impl Workers {
         }
     }
 
-    /// Says what is known of the keys that follow.
+    /// Starts a pass in the given mode.
     pub(super) fn begin(&mut self, mode: SyncMode) {
         self.mode = mode;
         self.stats = SyncStats::default();
     }
 
-    /// Has keys looked at; `strays`: the target has them.
+    /// Submits keys. `from_target` says that they come from a scan of the target.
     pub(super) fn submit(
         &mut self,
         (from, to): (u32, u32),
@@ -120,7 +117,7 @@ impl Workers {
         self.poll_events(Duration::ZERO, progress, observer)
     }
 
-    /// Waits until all keys have been looked at; gives what came of it since [`Self::begin`].
+    /// Waits for all jobs, and returns the statistics since [`Self::begin`].
     pub(super) fn finish(
         &mut self,
         progress: &mut Progress,
@@ -146,7 +143,7 @@ impl Workers {
         if from_target { SyncMode::TargetOnly } else { self.mode }
     }
 
-    /// A value that is being built belongs to the lane of its key.
+    /// Returns a key's lane. A staging key shares the lane of its final key.
     fn lane(&self, db: u32, key: &[u8]) -> usize {
         let key = key.strip_prefix(&staging_key(b"")[..]).unwrap_or(key);
         let mut hasher = DefaultHasher::new();
@@ -168,14 +165,14 @@ impl Workers {
                     return Ok(());
                 }
                 Err(TrySendError::Full(back)) => job = back,
-                // It has said why, or is about to.
+                // The worker has reported its error, or is about to.
                 Err(TrySendError::Disconnected(back)) => job = back,
             }
             self.poll_events(PROGRESS_INTERVAL, progress, observer)?;
         }
     }
 
-    /// Takes what lanes have to tell; waits for the first of it.
+    /// Handles the workers' events, waiting up to `wait` for the first.
     fn poll_events(
         &mut self,
         mut wait: Duration,
@@ -227,7 +224,7 @@ fn work(config: &WorkerConfig, jobs: &Receiver<Job>, events: &Sender<WorkerEvent
     }
 }
 
-/// Does a job, over new connections if need be.
+/// Runs a job, reconnecting as needed.
 fn run_job(
     config: &WorkerConfig,
     mirror: &mut Option<Mirror>,
@@ -253,7 +250,7 @@ fn run_job(
             Err(error) if is_retryable(&error) && Instant::now() < deadline => error,
             result => return result,
         };
-        // It may owe replies, whatever was wrong.
+        // Drop the connections: they may have replies pending.
         *mirror = None;
         if !std::mem::replace(&mut has_warned, true) && !is_concurrent_change(&error) {
             // Nobody listens once the import has ended.
@@ -263,12 +260,12 @@ fn run_job(
     }
 }
 
-/// Whether the same may go well a little later.
+/// Whether a retry may succeed.
 pub(super) fn is_retryable(error: &Error) -> bool {
     error.is_transient() || is_concurrent_change(error)
 }
 
-/// Whether a value has gone, or become one of another type, while it was read.
+/// Whether a value was deleted or changed its type while it was being read.
 fn is_concurrent_change(error: &Error) -> bool {
     matches!(error.rejection(), Some(Rejection::WrongType | Rejection::NoGroup | Rejection::NoKey))
 }

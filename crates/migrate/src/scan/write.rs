@@ -1,12 +1,11 @@
-//! The target of a copy by `SCAN`, written in transactions.
+//! Writes to the target of an import by `SCAN`, in guarded transactions.
 //!
 //! ```text
 //! WATCH quorate:import:scan        MULTI · SELECT db · commands · SELECT 0 · EXEC · WATCH quorate:import:scan
 //! ```
 //!
-//! For: that a write whose connection broke cannot take effect later, over a newer one of the same key. Every connection
-//! watches one key. A new connection after a broken one changes it first, and whatever was on its way is void.
-//! Leaves to others: what is written.
+//! A write whose connection broke must not take effect later and overwrite a newer one. So every connection watches a
+//! guard key, and a new connection first rewrites that key, which aborts all transactions still in flight.
 
 use bytes::Bytes;
 use quorate_resp::Value;
@@ -15,9 +14,9 @@ use super::pieces::Command;
 use crate::connection::request_name;
 use crate::{Address, Connection, Error};
 
-/// What every connection watches. While it is there, the keys of the target are those of an import.
+/// The key that every connection watches. While it exists, the target's keys belong to an import.
 pub(super) const GUARD_KEY: &[u8] = b"quorate:import:scan";
-/// How often a transaction is sent again because others have come back.
+/// Attempts per transaction. Each reconnect of another worker can abort one.
 const TRIES_MAX: usize = 100;
 
 /// A connection to the target.
@@ -27,7 +26,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Connects to the first of these that answers, and voids what earlier connections have left on its way.
+    /// Connects to the first reachable address, and aborts the in-flight transactions of earlier connections.
     pub(super) fn open(addresses: &[Address], guard: &[u8]) -> Result<Writer, Error> {
         let mut last = Error::Usage("no target address given; use --to HOST:PORT".into());
         for address in addresses {
@@ -43,13 +42,13 @@ impl Writer {
         Err(last)
     }
 
-    /// Watches another key, which somebody else changes when connections are to be void.
+    /// Uses an existing connection, guarded by a key that the caller rewrites to abort its transactions.
     pub(super) fn watching(mut connection: Connection, watched: &'static [u8]) -> Result<Writer, Error> {
         connection.call(&[b"WATCH", watched])?;
         Ok(Writer { connection, watched })
     }
 
-    /// Runs commands together; gives their replies, some of which may be errors.
+    /// Runs commands in a transaction and returns their replies, which may be errors.
     pub(super) fn run(&mut self, db: u32, commands: &[Command]) -> Result<Vec<Value>, Error> {
         if commands.is_empty() {
             return Ok(Vec::new());
@@ -65,7 +64,7 @@ impl Writer {
         ))
     }
 
-    /// As [`Self::run`], with no reply that is an error.
+    /// Like [`Self::run`], but an error reply fails.
     pub(super) fn run_all(&mut self, db: u32, commands: &[Command]) -> Result<(), Error> {
         for (command, reply) in commands.iter().zip(self.run(db, commands)?) {
             self.connection.checked(reply, || name(command))?;
@@ -112,7 +111,7 @@ impl Writer {
     }
 }
 
-/// The command and its key, for people.
+/// Formats the command and its key for a message.
 pub(super) fn name(command: &Command) -> String {
     let args: Vec<&[u8]> = command.iter().map(Bytes::as_ref).collect();
     request_name(&args)

@@ -1,7 +1,6 @@
-//! The log of what was denied to clients of this node, as `ACL LOG` shows it.
+//! The `ACL LOG` of this node: denied commands, keys, channels and authentications.
 //!
-//! For: merging what is alike, and bounding the rest. Leaves to others: what is denied and why (`quorate-commands`).
-//! Invariants: at most `acllog-max-len` entries, each of bounded size; no password is in one.
+//! Similar denials are merged. The log has at most `acllog-max-len` entries of bounded size, and holds no password.
 
 use std::collections::VecDeque;
 
@@ -12,14 +11,14 @@ use quorate_resp::Reply;
 
 use crate::host::clock::unix_time;
 
-/// Denials that are alike are one entry for as long as each comes within this time after the last, in milliseconds.
+/// Similar denials are merged if each follows the previous one within this many milliseconds.
 const MERGE_WINDOW_MILLIS: u64 = 60_000;
-/// The newest entries, among which one that is alike is looked for.
+/// How many of the newest entries are searched for a similar one.
 const MERGE_SCAN_ENTRIES: usize = 10;
-/// Most bytes that are kept of a key or channel.
+/// Longer keys and channels are truncated.
 const OBJECT_BYTES_MAX: usize = 1024;
 
-/// Where something was asked for.
+/// Where the denied command was issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Context {
     Toplevel,
@@ -27,7 +26,6 @@ pub(crate) enum Context {
     Lua,
 }
 
-/// Something that was denied.
 #[derive(Debug, Clone)]
 pub(crate) struct DeniedEntry {
     pub(crate) denial: DenialReason,
@@ -44,19 +42,19 @@ struct MergedEntry {
     entry: DeniedEntry,
     id: u64,
     count: u64,
-    /// In milliseconds since the Unix epoch, as the next.
+    /// Both timestamps are in milliseconds since the Unix epoch.
     created: u64,
     updated: u64,
 }
 
-/// The log, the newest entries first.
+/// The entries, newest first, and the next entry id.
 #[derive(Debug, Default)]
 pub(crate) struct AclLog {
     entries: Mutex<(VecDeque<MergedEntry>, u64)>,
 }
 
 impl AclLog {
-    /// Notes a denial, and forgets the oldest entries beyond `entries_max`.
+    /// Records a denial, and drops the oldest entries beyond `entries_max`.
     pub(crate) fn record(&self, mut entry: DeniedEntry, entries_max: usize) {
         entry.object.truncate(OBJECT_BYTES_MAX);
         let now = unix_millis();
@@ -81,12 +79,11 @@ impl AclLog {
         entries.truncate(entries_max);
     }
 
-    /// Forgets everything.
     pub(crate) fn reset(&self) {
         self.entries.lock().0.clear();
     }
 
-    /// Shows the newest entries.
+    /// Writes the newest `count` entries as the reply to `ACL LOG`.
     pub(crate) fn write(&self, count: usize, reply: &mut Reply) {
         let now = unix_millis();
         let (entries, _) = &*self.entries.lock();

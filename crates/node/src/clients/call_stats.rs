@@ -1,12 +1,9 @@
-//! What commands see of this node while it answers, and what it keeps of a client's request besides its reply.
+//! Per-call bookkeeping: command statistics, the slow log and the latency monitor.
 //!
-//! For: counting each request where it runs, with its own time, and noting what took long; the counters of commands that
-//! scripts call, the lines that they write to the log, the keys that they read for clients that track, what monitors see
-//! of them.
-//! Leaves to others: the counters (`stats`), who tracks and who watches (`notifications`), the slow log (`slowlog`).
-//! Invariant: only the node whose client asked counts and logs, and nothing of it reaches the state.
+//! For commands called by scripts, it also handles log lines, client-side caching and `MONITOR`.
 //!
-//! Called by: the apply task, and connection tasks for what only reads.
+//! Only the node that received the command counts and logs it, and none of this affects the replicated state. Called by
+//! the apply task for writes, and by connection tasks for reads.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -25,20 +22,20 @@ use super::notifications::tracking::read_keys;
 use super::registry::ConnectedClient;
 use super::stats::StatsIndex;
 
-/// Longest line of a script that is logged, in bytes, as in Redis.
+/// Longer log lines of scripts are truncated, as in Redis.
 const LINE_BYTES_MAX: usize = 1024;
 
-/// The node as the requests of one client see it, one after the other.
+/// The node-local context in which consecutive requests of one client run.
 #[derive(Debug)]
 pub(crate) struct CallContext<'a> {
     pub(crate) context: &'a ServerContext,
-    /// Who asks, if a client of this node does.
+    /// The caller, if it is connected to this node.
     pub(crate) client: Option<Arc<ConnectedClient>>,
-    /// When the last request ended.
+    /// When the previous request ended.
     last_end: Cell<Instant>,
-    /// Most requests are of the same kind as the one before.
+    /// Caches the previous lookup, since consecutive requests usually have the same command.
     cached_index: Cell<Option<(&'static Command, StatsIndex)>>,
-    /// Whether the error that the request is answered with was counted when its script got it.
+    /// Whether the request's error was already counted when its script received it.
     is_error_counted: Cell<bool>,
 }
 
@@ -53,12 +50,12 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// When the last request ended.
+    /// Returns when the previous request ended.
     pub(crate) fn last_end(&self) -> Instant {
         self.last_end.get()
     }
 
-    /// A request has run since the last one: counts it, and notes it if it took long.
+    /// Records a request that ran from the end of the previous one until now, in the statistics and the slow log.
     pub(crate) fn record_call(&self, command: &'static Command, args: &[&[u8]], reply: &[u8]) {
         let Some(client) = &self.client else { return };
         let now = Instant::now();
@@ -67,7 +64,7 @@ impl<'a> CallContext<'a> {
         self.context.record_if_slow(client, command, took, args);
     }
 
-    /// Counts a request that ran for so long, and its error if it was answered with one.
+    /// Counts a call and its error reply, if any.
     pub(crate) fn count(&self, command: &'static Command, took: Duration, reply: &[u8]) {
         if self.client.is_none() {
             return;
@@ -87,13 +84,13 @@ impl<'a> CallContext<'a> {
     }
 }
 
-/// The text of an error reply, or nothing if it is none.
+/// Returns the text of an error reply, or `None` for other replies.
 pub(crate) fn error_text(reply: &[u8]) -> Option<&[u8]> {
     reply.strip_prefix(b"-").map(|text| text.trim_ascii_end())
 }
 
 impl ServerContext {
-    /// Runs a piece of housekeeping; notes a delay where it takes long, and delays are watched.
+    /// Runs background work, and reports its duration to the latency monitor if it reaches the threshold.
     pub(crate) fn monitor_latency<T>(&self, event: &'static str, run: impl FnOnce() -> T) -> T {
         let Some(threshold) = self.tunables().delay_min else { return run() };
         let started = Instant::now();
@@ -105,7 +102,7 @@ impl ServerContext {
         result
     }
 
-    /// Notes a request that took long to run, where that is to be noted.
+    /// Records a request in the latency monitor and the slow log, if it reaches their thresholds.
     pub(crate) fn record_if_slow(
         &self,
         client: &ConnectedClient,
@@ -195,7 +192,7 @@ impl LocalNode for CallContext<'_> {
     }
 
     fn log(&self, level: LogLevel, line: &[u8]) {
-        // Escaped: a script must not forge lines.
+        // Escaped, so that a script cannot forge log lines.
         let line = line.get(..LINE_BYTES_MAX).unwrap_or(line).escape_ascii();
         match level {
             LogLevel::Debug => tracing::trace!(target: "script", "{line}"),

@@ -1,11 +1,7 @@
-//! What all sessions of a node share: who is connected, what was counted, which settings hold.
+//! The server context: the clients, statistics and applied settings that all sessions and listeners of a node share.
 //!
-//! For: one place that the node makes once and every session and listener looks at.
-//! Leaves to others: the parts (`registry`, `stats`, `pause`, `slowlog`), and the replicated settings
-//! themselves, of which [`Tunables`] are this node's last copy.
-//!
-//! Invariant: settings and users hold for all requests that sessions of a node take after it has applied the change,
-//! and for a session's own next request in any case.
+//! [`Tunables`] is this node's latest copy of the replicated settings and users. A change applies to every request that
+//! the node accepts after applying it, and always to the next request of the session that made it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -48,39 +44,39 @@ const TCP_KEEPALIVE: SettingId = SettingId::of("tcp-keepalive");
 const TRACKING_TABLE_MAX_KEYS: SettingId = SettingId::of("tracking-table-max-keys");
 const TIMEOUT: SettingId = SettingId::of("timeout");
 
-/// For how long a peak is remembered at most.
+/// Buffer peaks are reset with this period.
 const PEAK_SECONDS: u64 = 10;
 
-/// What all sessions of a node share.
+/// The state that all sessions of a node share.
 #[derive(Debug)]
 pub struct ServerContext {
     /// The open connections.
     pub clients: Arc<ClientRegistry>,
-    /// What was counted.
+    /// Command and traffic statistics.
     pub stats: Stats,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
     /// The slow log.
     pub slowlog: Slowlog,
-    /// What took long.
+    /// The latency monitor.
     pub delays: LatencyMonitor,
     /// The node's own settings, fixed at start.
     pub node_settings: Settings,
     /// When the node started.
     pub started: Instant,
-    /// Messages on their way to connections.
+    /// Pub/Sub messages and invalidations that await delivery.
     pub(crate) notifications: Arc<Notifications>,
-    /// Stock replicas that follow this node.
+    /// Redis replicas of this node.
     pub(crate) replicas: Arc<RedisReplicas>,
     /// Memory that only this node holds.
     pub(crate) memory: NodeMemory,
-    /// What clients have asked to be saved.
+    /// The state of `BGSAVE`.
     pub(crate) saves: SaveStatus,
-    /// Reads that count as uses of keys.
+    /// Key reads to report to the eviction policy.
     pub(crate) key_accesses: KeyAccesses,
-    /// What was denied.
+    /// ACL denials.
     pub(crate) denials: Denials,
-    /// What the program around the node does for its clients.
+    /// Hooks that the host application has installed.
     pub(crate) hooks: HostHooks,
     tunables: RwLock<Arc<Tunables>>,
     version: AtomicU64,
@@ -88,27 +84,27 @@ pub struct ServerContext {
     feature_level: AtomicU32,
     peak_bytes: AtomicU64,
     output_bytes: AtomicUsize,
-    /// The number of the [`PEAK_SECONDS`] since the start that the peaks of buffers are of.
+    /// The [`PEAK_SECONDS`] period since startup that the buffer peaks belong to.
     peak_period: AtomicU64,
-    /// How long a request runs that is to be noted anywhere.
+    /// The lower of the slow log's and the latency monitor's thresholds.
     slow_threshold_micros: AtomicU64,
-    /// Most connections that this node has room for, whatever the setting says.
+    /// The most connections that this node can hold, regardless of `maxclients`.
     client_capacity: AtomicUsize,
 }
 
-/// Settings in the form in which sessions and listeners need them.
+/// The replicated settings and users, decoded for sessions and listeners.
 #[derive(Debug, Clone)]
 pub struct Tunables {
     settings: Settings,
-    /// Who may do what.
+    /// The ACL users.
     pub users: Users,
-    /// Whether connections begin with all that the default user may do.
+    /// Whether new connections are authenticated as the default user.
     pub default_is_open: bool,
     /// Whether the default user has a password.
     pub has_password: bool,
-    /// Whether clients of other hosts are refused while there is no password.
+    /// Whether remote clients are refused while there is no password.
     pub protected_mode: bool,
-    /// Most connections, if there is room for them: see [`ServerContext::clients_max`].
+    /// `maxclients`. See [`ServerContext::clients_max`] for the effective limit.
     clients_max: usize,
     /// Idle time after which a connection is closed.
     pub idle_max: Option<Duration>,
@@ -118,28 +114,28 @@ pub struct Tunables {
     pub request_bytes_max: usize,
     /// Longest argument in bytes.
     pub bulk_bytes_max: usize,
-    /// When clients that do not read are disconnected.
+    /// `client-output-buffer-limit`.
     pub output_limits: OutputLimits,
-    /// Most keys that are remembered for clients' caches; 0: any number.
+    /// `tracking-table-max-keys`; 0 means unlimited.
     pub(crate) tracked_keys_max: usize,
-    /// Running time from which a request is noted in the slow log.
+    /// The slow log's threshold.
     pub slow: Option<Duration>,
-    /// Running time from which a request counts as a delay.
+    /// The latency monitor's threshold.
     pub delay_min: Option<Duration>,
-    /// Whether the times of calls are collected.
+    /// Whether latency histograms are collected.
     pub tracks_latency: bool,
-    /// Most entries of the slow log.
+    /// `slowlog-max-len`.
     pub slow_entries_max: usize,
-    /// Bytes of its stream that a replica may ask for again.
+    /// `repl-backlog-size`.
     pub(crate) replica_backlog_bytes: usize,
-    /// How long a replica may be away and go on where it was; nothing: for as long as the node runs.
+    /// `repl-backlog-ttl`; `None` means unlimited.
     pub(crate) replica_backlog_ttl: Option<Duration>,
-    /// Most entries of the log of what was denied.
+    /// `acllog-max-len`.
     pub(crate) denials_max: usize,
 }
 
 impl ServerContext {
-    /// The shared part of a node with these settings of its own.
+    /// Creates the context of a node with these node settings.
     pub fn new(node_settings: Settings) -> ServerContext {
         let clients = Arc::<ClientRegistry>::default();
         let tunables = Tunables::of(&Settings::default(), &Users::default());
@@ -169,13 +165,13 @@ impl ServerContext {
         }
     }
 
-    /// As it is, with a file that clients may have written.
+    /// Sets the RDB file that `BGSAVE` writes.
     #[must_use]
     pub fn with_rdb_file(self, file: Option<PathBuf>) -> ServerContext {
         ServerContext { saves: SaveStatus::new(file), ..self }
     }
 
-    /// Takes over the replicated settings and users, if they have changed. Cheap if they have not.
+    /// Copies the replicated settings and users if they have changed. Cheap if they have not.
     pub fn refresh(&self, state: &State) {
         // All connections call this, so avoid writing to the shared cache line.
         if self.feature_level() != state.feature_level {
@@ -209,12 +205,12 @@ impl ServerContext {
         self.feature_level.load(Ordering::Relaxed)
     }
 
-    /// Notes how many connections this node has room for at most.
+    /// Caps the number of connections at the node's capacity.
     pub fn limit_clients(&self, max: usize) {
         self.client_capacity.store(max, Ordering::Relaxed);
     }
 
-    /// Most connections: the setting, or what there is room for.
+    /// Returns the connection limit: the lower of `maxclients` and the node's capacity.
     pub fn clients_max(&self, tunables: &Tunables) -> usize {
         tunables.clients_max.min(self.client_capacity())
     }
@@ -223,12 +219,12 @@ impl ServerContext {
         self.client_capacity.load(Ordering::Relaxed)
     }
 
-    /// Whether a request that has run for so long is to be noted anywhere.
+    /// Returns whether a duration reaches the threshold of the slow log or the latency monitor.
     pub(super) fn is_slow(&self, took: Duration) -> bool {
         took.as_micros() >= u128::from(self.slow_threshold_micros.load(Ordering::Relaxed))
     }
 
-    /// The settings in force.
+    /// Returns the current settings.
     pub fn tunables(&self) -> Arc<Tunables> {
         Arc::clone(&self.tunables.read())
     }
@@ -238,7 +234,7 @@ impl ServerContext {
         self.version.load(Ordering::Acquire)
     }
 
-    /// What is done regularly, about every 100 ms: samples rates and lets old peaks go.
+    /// Samples rates and resets old buffer peaks. Call it about every 100 ms.
     pub fn tick(&self, now: Instant) {
         self.stats.sample(now);
         let period = now.saturating_duration_since(self.started).as_secs() / PEAK_SECONDS;
@@ -248,12 +244,12 @@ impl ServerContext {
         }
     }
 
-    /// Bytes of replies that wait to be written, of all connections.
+    /// Returns the unwritten reply bytes of all connections.
     pub fn output_bytes(&self) -> usize {
         self.output_bytes.load(Ordering::Relaxed)
     }
 
-    /// Notes that a connection's bytes of unwritten replies have changed.
+    /// Records a change in one connection's unwritten reply bytes.
     pub fn change_output_bytes(&self, before: usize, after: usize) {
         if after > before {
             self.output_bytes.fetch_add(after - before, Ordering::Relaxed);
@@ -263,8 +259,8 @@ impl ServerContext {
         }
     }
 
-    /// Brings messages to connections for as long as it is awaited. The owner of the connections runs it, as their
-    /// tasks are woken by it.
+    /// Delivers push messages to connections until the future is dropped. Run it on the runtime of the connections,
+    /// since it wakes their tasks.
     pub async fn deliver_pushes(&self) {
         loop {
             self.notifications.arrived().await;
@@ -275,12 +271,12 @@ impl ServerContext {
         }
     }
 
-    /// Connections that may wait to be accepted.
+    /// Returns `tcp-backlog`.
     pub fn backlog(&self) -> i32 {
         i32::try_from(self.node_settings.number(TCP_BACKLOG)).unwrap_or(i32::MAX)
     }
 
-    /// Who may use `DEBUG`.
+    /// Returns whether a local or remote client may use `DEBUG`.
     pub(crate) fn debug_allowed(&self, local: bool) -> bool {
         match self.node_settings.choice(ENABLE_DEBUG_COMMAND) {
             "yes" => true,
@@ -289,7 +285,7 @@ impl ServerContext {
         }
     }
 
-    /// Notes the memory in use and gives the most that was ever noted.
+    /// Records the memory in use, and returns the peak.
     pub(crate) fn peak_bytes(&self, used: u64) -> u64 {
         self.peak_bytes.fetch_max(used, Ordering::Relaxed).max(used)
     }
@@ -335,7 +331,7 @@ impl Tunables {
         least.map_or(u64::MAX, |least| u64::try_from(least.as_micros()).unwrap_or(u64::MAX))
     }
 
-    /// The percentiles of the times of calls that `INFO` shows, as they are written and as numbers.
+    /// Returns the latency percentiles that `INFO` shows, as configured text and as numbers.
     pub(crate) fn percentiles(&self) -> impl Iterator<Item = (&str, f64)> {
         let words = self.settings.text(LATENCY_TRACKING_INFO_PERCENTILES).split_ascii_whitespace();
         words.filter_map(|word| Some((word, word.parse().ok()?)))
@@ -345,12 +341,12 @@ impl Tunables {
         &self.settings
     }
 
-    /// Memory limit of the data in bytes; 0: none.
+    /// Returns `maxmemory` in bytes; 0 means unlimited.
     pub fn maxmemory(&self) -> usize {
         self.settings.maxmemory()
     }
 
-    /// The name of the policy at the memory limit.
+    /// Returns `maxmemory-policy`.
     pub fn maxmemory_policy(&self) -> &'static str {
         self.settings.maxmemory_policy()
     }

@@ -1,8 +1,7 @@
-//! What clients ask of the program that a node runs in: connections to other servers, its log, and its allocator.
+//! Hooks through which the host application provides connections to other servers (`MIGRATE`), its log level, its
+//! allocator and the Redis Cluster emulation.
 //!
-//! For: the seam between sessions and what has sockets and a log. Leaves to others: both of them (`quorate-server`, the
-//! program), and what is said over a connection (`session::migrate`).
-//! Invariant: a node without either is whole, but for the commands that need them, which say so.
+//! All are optional. A command that needs a missing hook replies with an error.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -17,7 +16,7 @@ use super::context::ServerContext;
 use super::migrate_locks::MigrateLocks;
 use super::registry::ClientOrigin;
 
-/// What a node was given by the program that it runs in.
+/// The hooks that the host application has installed.
 #[derive(Debug, Default)]
 pub(crate) struct HostHooks {
     targets: OnceLock<Arc<dyn Targets>>,
@@ -25,18 +24,17 @@ pub(crate) struct HostHooks {
     release_memory: OnceLock<fn()>,
     /// Weak, because the emulation holds the node.
     cluster: OnceLock<Weak<dyn ClusterEmulation>>,
-    /// Keys on their way to other servers.
     pub(crate) migrate_locks: MigrateLocks,
 }
 
 /// Connections to other servers.
 pub trait Targets: fmt::Debug + Send + Sync {
-    /// Logs in, chooses the database, sends so many requests, encoded one behind the other, and gives their replies.
+    /// Authenticates, selects the database, sends `count` concatenated requests, and returns their replies.
     ///
-    /// May be dropped at any point; the server may have run any of the requests then.
+    /// If the future is dropped, the server may have run any of the requests.
     fn send<'a>(&'a self, target: &'a Target, requests: Bytes, count: usize) -> BoxFuture<'a, Answers>;
 
-    /// Connections that are kept for the next time.
+    /// Returns the number of cached idle connections.
     fn idle(&self) -> usize;
 }
 
@@ -47,11 +45,11 @@ pub struct Target {
     pub host: String,
     /// Its port.
     pub port: u16,
-    /// What `AUTH` is given: nothing, a password, or a user and a password.
+    /// The arguments of `AUTH`: none, a password, or a user and a password.
     pub credentials: Vec<Bytes>,
-    /// The database, as the client has written it.
+    /// The database, as the client gave it.
     pub db: i64,
-    /// Most time for connecting, and for each step from there on.
+    /// The timeout for connecting, and for each later step.
     pub timeout: Duration,
 }
 
@@ -61,35 +59,35 @@ impl fmt::Debug for Target {
     }
 }
 
-/// What a server has said to requests.
+/// The replies of a [`Target`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Answers {
-    /// The replies that have come, in order: done, or the text of an error.
+    /// The replies received, in order: success, or the error text.
     pub replies: Vec<Result<(), String>>,
-    /// Why there are no more.
+    /// Why the remaining replies are missing.
     pub lost: Option<Lost>,
 }
 
-/// What did not work, or took too long.
+/// The step that failed or timed out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lost {
-    /// Connecting, or finding the server by its name.
+    /// Resolving the name, or connecting.
     Connecting,
-    /// Sending requests, or being let in.
+    /// Authenticating, or sending requests.
     Writing,
     /// Reading replies.
     Reading,
 }
 
-/// The log of the program, as `CONFIG GET|SET loglevel` sees it. Levels are Redis' words.
+/// The host application's log, for `CONFIG GET|SET loglevel`. Levels have Redis' names.
 pub trait Log: fmt::Debug + Send + Sync {
-    /// The level of what is written now.
+    /// Returns the current level.
     fn level(&self) -> &'static str;
 
-    /// Changes it, for this process.
+    /// Sets the level of this process.
     ///
     /// # Errors
-    /// Why it cannot be changed.
+    /// The reason why the level cannot be changed.
     fn set_level(&self, level: &'static str) -> Result<(), String>;
 }
 
@@ -122,12 +120,12 @@ impl ServerContext {
         if self.cluster_emulation().is_some() { "cluster" } else { "standalone" }
     }
 
-    /// Lets clients of this node move keys to other servers. Only the first call counts.
+    /// Enables `MIGRATE` through these connections. Only the first call counts.
     pub fn set_migrate_targets(&self, targets: Arc<dyn Targets>) {
         let _already_set = self.hooks.targets.set(targets);
     }
 
-    /// Lets clients of this node change what is logged. Only the first call counts.
+    /// Enables `CONFIG SET loglevel`. Only the first call counts.
     pub fn set_log(&self, log: Arc<dyn Log>) {
         let _already_set = self.hooks.log.set(log);
     }

@@ -1,16 +1,11 @@
-//! Reads that count as uses of keys: gathered here, and told to the log now and then.
+//! Collects the keys that reads access, so that LRU and LFU eviction can take them into account.
 //!
-//! Eviction by time or frequency of use is decided at apply, on every node alike, so it can only go by uses
-//! that the log tells of. Writes are in it anyway. A read is not: the node that answers it notes its keys here,
-//! and hands them in as `TOUCH` requests of its own, a few times a second, so that a key that is read through
-//! any node stays. See `docs/decisions/0010-eviction-at-apply.md`.
+//! Eviction is decided at apply, identically on every node, so it sees only accesses that are in the log. Reads are
+//! not. The node that serves a read therefore records its keys here, and a background task submits them as `TOUCH`
+//! requests a few times per second. See `docs/decisions/0010-eviction-at-apply.md`.
 //!
-//! What it leaves to others: which policy wants it ([`quorate_commands::tracks_reads`]), replication.
-//!
-//! Invariants: nothing is noted, at the price of one atomic load a read, unless the policy goes by uses; a key
-//! is told of at most once a round; what exceeds the bounds is forgotten, which costs precision and nothing else.
-//!
-//! Called by: sessions (`note`), one task of the node (`next`).
+//! Unless the policy needs accesses ([`quorate_commands::tracks_reads`]), a read costs one atomic load. A key is
+//! reported at most once per round. Keys beyond the bounds are dropped, which only costs precision.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,18 +16,16 @@ use quorate_commands::{Args, Command, KeyFlag, Read, Settings};
 use quorate_keyspace::DbIndex;
 use tokio::sync::Notify;
 
-/// Keys that wait to be told of.
+/// Bounds on the keys that wait to be reported.
 const KEYS_MAX: usize = 8192;
-/// Bytes of keys that wait to be told of.
 const BYTES_MAX: usize = 1 << 20;
 
-/// The uses that wait to be told of.
 #[derive(Debug, Default)]
 pub(crate) struct KeyAccesses {
     is_enabled: AtomicBool,
-    /// In an order that is the same in every simulation.
+    /// Ordered, so that simulations are deterministic.
     pending: Mutex<PendingKeys>,
-    /// There is a first one.
+    /// Signals that `pending` has become non-empty.
     non_empty: Notify,
 }
 
@@ -43,13 +36,12 @@ struct PendingKeys {
 }
 
 impl KeyAccesses {
-    /// Takes over the settings.
     pub(crate) fn refresh(&self, settings: &Settings) {
         self.is_enabled.store(quorate_commands::tracks_reads(settings), Ordering::Relaxed);
     }
 
-    /// Notes what a read has used: keys whose data it may have returned, that are there, and that were not noted
-    /// in this second already.
+    /// Records the existing keys whose data a read may have returned, unless their access is already recorded for this
+    /// second.
     pub(crate) fn record(&self, read: &Read<'_>, command: &Command, args: Args<'_>) {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
@@ -78,7 +70,7 @@ impl KeyAccesses {
         }
     }
 
-    /// What was noted since the last call, by database. Waits until there is something.
+    /// Waits for recorded keys and takes them, ordered by database.
     pub(crate) async fn next(&self) -> Vec<(DbIndex, Bytes)> {
         self.non_empty.notified().await;
         std::mem::take(&mut *self.pending.lock()).keys.into_iter().collect()

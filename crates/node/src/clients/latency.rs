@@ -1,13 +1,8 @@
-//! Delays: what took as long as `latency-monitor-threshold` or longer on this node.
+//! The latency monitor behind `LATENCY LATEST|HISTORY|RESET|GRAPH|DOCTOR`.
 //!
-//! For: `LATENCY LATEST|HISTORY|RESET|GRAPH|DOCTOR`, of commands and of what apply does besides (`expire-cycle`,
-//! `eviction-cycle`). Leaves to others: measuring ([`super::answering`]), the times of all
-//! calls (`stats`).
-//!
-//! Invariants: as in Redis, an event keeps its last [`SAMPLES_MAX`] samples, one for each second at most, the longest
-//! of that second. There are as many events as this program has names for.
-//!
-//! Called by: tasks that have measured something; sessions that are asked.
+//! It records commands and background work (`expire-cycle`, `eviction-cycle`) that reach `latency-monitor-threshold` on
+//! this node; [`super::call_stats`] measures them. As in Redis, each event keeps its last [`SAMPLES_MAX`] samples: the
+//! longest spike of each second. Event names are static, so their number is bounded.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
@@ -18,61 +13,58 @@ use quorate_commands::{Command, Flag};
 
 use crate::host::clock::unix_time;
 
-/// Samples that are kept of an event.
+/// Samples kept per event.
 const SAMPLES_MAX: usize = 160;
-/// Samples beside each other in a graph.
+/// Samples per line of a graph.
 const GRAPH_COLUMNS: usize = 80;
 /// Lines of a graph above its labels.
 const GRAPH_ROWS: usize = 4;
-/// How full the topmost line of a column is, by thirds.
+/// The top character of a column, by thirds of a row.
 const GRAPH_THIRDS: [char; 3] = ['_', 'o', '#'];
 
-/// The delays of a node.
+/// The latency spikes of a node, by event.
 #[derive(Debug, Default)]
 pub struct LatencyMonitor {
     events: Mutex<BTreeMap<&'static str, Series>>,
 }
 
-/// The delays of one kind.
+/// The spikes of one event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Series {
     samples: VecDeque<Sample>,
-    /// The longest ever.
+    /// The all-time maximum.
     pub(crate) longest_ms: u64,
 }
 
-/// The longest delay of a second.
+/// The longest spike within one second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sample {
     pub(crate) unix_seconds: u64,
     pub(crate) millis: u64,
 }
 
-/// The kind of event that a command's delay is.
+/// Returns the event name for a slow command.
 pub(crate) fn event_of(command: &Command) -> &'static str {
     if command.flags.has(Flag::Fast) { "fast-command" } else { "command" }
 }
 
 impl LatencyMonitor {
-    /// Notes a delay.
     pub(crate) fn record(&self, event: &'static str, took: Duration) {
         let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let sample = Sample { unix_seconds: unix_time().as_secs(), millis };
         self.events.lock().entry(event).or_default().add(sample);
     }
 
-    /// What is kept of an event.
     pub(crate) fn series(&self, event: &[u8]) -> Option<(&'static str, Series)> {
         let events = self.events.lock();
         events.iter().find(|(name, _)| name.as_bytes() == event).map(|(name, series)| (*name, series.clone()))
     }
 
-    /// What is kept of all events.
     pub(crate) fn all(&self) -> BTreeMap<&'static str, Series> {
         self.events.lock().clone()
     }
 
-    /// Forgets these events, or all without any; gives how many there were.
+    /// Removes the named events, or all if `names` is empty. Returns how many were removed.
     pub(crate) fn reset(&self, names: &[&[u8]]) -> usize {
         let mut events = self.events.lock();
         let before = events.len();
@@ -99,7 +91,7 @@ impl Series {
         }
     }
 
-    /// From the oldest to the newest; there is always one.
+    /// Returns the samples, oldest first. There is at least one.
     pub(crate) fn samples(&self) -> impl ExactSizeIterator<Item = Sample> + '_ {
         self.samples.iter().copied()
     }
@@ -113,7 +105,7 @@ impl Series {
         (millis.clone().min().unwrap_or(0), millis.max().unwrap_or(0))
     }
 
-    /// A drawing of the samples, each with its age below it.
+    /// Draws the graph of `LATENCY GRAPH`, with each sample's age below it.
     pub(crate) fn graph(&self, event: &str) -> String {
         let now = unix_time().as_secs();
         let (low, high) = self.extremes();
@@ -131,7 +123,6 @@ impl Series {
         graph
     }
 
-    /// A line about the samples.
     fn summary(&self) -> String {
         let count = self.samples.len() as u64;
         let sum: u64 = self.samples.iter().map(|sample| sample.millis).sum();
@@ -184,7 +175,7 @@ fn age(seconds: u64) -> String {
     }
 }
 
-/// What is to be said of all events; `threshold` is what is watched for, if anything is.
+/// Returns the report of `LATENCY DOCTOR`. `threshold` is `None` if monitoring is disabled.
 pub(crate) fn report(events: &BTreeMap<&'static str, Series>, threshold: Option<Duration>) -> String {
     match (events.is_empty(), threshold) {
         (true, None) => "Latency monitoring is disabled. Enable it for the whole cluster with CONFIG SET \

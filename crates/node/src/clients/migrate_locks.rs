@@ -1,6 +1,6 @@
-//! Keys on their way to other servers: one client of a node at a time moves a key.
+//! Key locks for `MIGRATE`: on each node, only one client at a time migrates a key.
 //!
-//! Invariant: nobody waits for a key that nobody moves. A client that waits holds none.
+//! A client locks all its keys at once and holds none while it waits, so there is no deadlock.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +11,21 @@ use tokio::sync::Notify;
 
 type DbKey = (DbIndex, Bytes);
 
-/// Keys that clients of this node are moving.
+/// The keys that clients of this node are migrating.
 #[derive(Debug, Default)]
 pub(crate) struct MigrateLocks {
     keys: Mutex<BTreeSet<DbKey>>,
     released: Notify,
 }
 
-/// Keys that nobody else moves until it is dropped.
+/// Unlocks its keys when dropped.
 pub(crate) struct MigrateGuard<'a> {
     locks: &'a MigrateLocks,
     keys: Vec<DbKey>,
 }
 
 impl MigrateLocks {
-    /// Waits until nobody else moves any of them.
+    /// Waits until all keys are free, and locks them.
     pub(crate) async fn lock(&self, keys: Vec<DbKey>) -> MigrateGuard<'_> {
         loop {
             let mut released = std::pin::pin!(self.released.notified());

@@ -1,9 +1,7 @@
-//! The clients of this node as everything else sees them: who is connected, what each is to be told, where it waits,
-//! and what is counted and noted of them all.
+//! The registry of this node's clients: their push queues, blocked clients, statistics and logs.
 //!
-//! What it leaves to others: what clients ask (`session`), sockets (`quorate-server`).
-//!
-//! May be used by the storeys above it: by those that apply the log, to tell clients of it, and by sessions.
+//! The layers above use it to deliver the effects of applied entries, and to run sessions. Commands are in `session`,
+//! and sockets in `quorate-server`.
 
 pub(crate) mod acl_log;
 pub(crate) mod audit;

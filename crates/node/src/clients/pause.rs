@@ -1,8 +1,6 @@
-//! `CLIENT PAUSE`: holds up the requests of this node's clients for a while.
+//! `CLIENT PAUSE`: suspends the requests of this node's clients, not those of the whole cluster.
 //!
-//! For: the switch that every request looks at. Leaves to others: waiting at the right place (`execute`).
-//! Invariants: as in Redis, a new pause never ends an older, longer or stricter one early; nothing is held
-//! beyond its end. It holds for the clients of this node, not for the cluster.
+//! As in Redis, a new pause never shortens or weakens the current one. `session::execute` checks it for every request.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -11,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// What a pause holds up.
+/// The commands that a pause suspends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PauseScope {
     /// Commands that write.
@@ -20,10 +18,10 @@ pub enum PauseScope {
     All,
 }
 
-/// The pause in force, if any.
+/// The current pause, if any.
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// False if no pause can be in force; spares requests the lock.
+    /// False if there is certainly no pause, which lets requests skip the lock.
     may_be_paused: AtomicBool,
     current: Mutex<Option<(PauseScope, Instant)>>,
     changed: Notify,
@@ -32,7 +30,7 @@ pub struct Pause {
 impl Pause {
     /// Begins or extends a pause.
     pub fn begin(&self, scope: PauseScope, length: Duration) {
-        // Far enough away, and never beyond what the clock can tell.
+        // Capped, so that the deadline cannot overflow.
         let until = Instant::now() + length.min(Duration::from_secs(100 * 365 * 86_400));
         let mut current = self.current.lock();
         *current = match self.unexpired(*current) {
@@ -49,12 +47,12 @@ impl Pause {
         self.changed.notify_waiters();
     }
 
-    /// Whether a command is to wait.
+    /// Returns whether a command must wait.
     pub fn holds(&self, writes: bool) -> bool {
         self.may_be_paused.load(Relaxed) && self.until(writes).is_some()
     }
 
-    /// Waits for the end of the pause for such a command.
+    /// Waits until such a command may run.
     pub async fn wait(&self, writes: bool) {
         loop {
             let changed = self.changed.notified();

@@ -1,8 +1,7 @@
-//! What clients of this node were denied, and what a change of users means for those who are connected.
+//! Counts ACL denials, and applies changes of ACL users to open connections.
 //!
-//! For: counting and noting, ending connections whose users are gone. Leaves to others: rules and users
-//! (`quorate-commands`), checking requests (`session::acl`).
-//! Invariant: no connection goes on as a user who is gone, or listens to what its user may not.
+//! No connection outlives its user, or stays subscribed to a channel that its user may no longer access. Requests are
+//! checked in `session::acl`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,16 +13,15 @@ use super::acl_log::{AclLog, Context, DeniedEntry};
 use super::context::ServerContext;
 use super::registry::ConnectedClient;
 
-/// What was denied on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Denials {
     pub(crate) log: AclLog,
-    /// How often, by [`DenialReason`].
+    /// Indexed by [`DenialReason`].
     counts: [AtomicU64; 4],
 }
 
 impl Denials {
-    /// How often each was denied since the start: authentication, commands, keys, channels.
+    /// Returns the denials since startup: authentication, commands, keys, channels.
     pub(crate) fn counts(&self) -> [u64; 4] {
         [DenialReason::Auth, DenialReason::Command, DenialReason::Key, DenialReason::Channel]
             .map(|denial| self.counts[denial as usize].load(Relaxed))
@@ -31,7 +29,7 @@ impl Denials {
 }
 
 impl ServerContext {
-    /// Notes what a client was denied.
+    /// Counts a denial and adds it to the ACL log.
     pub(crate) fn record_denial(
         &self,
         context: Context,
@@ -52,8 +50,8 @@ impl ServerContext {
         self.denials.log.record(entry, self.tunables().denials_max);
     }
 
-    /// Ends the connections of users who are gone, and of those who listen to what they may not any more; tells those
-    /// of users who have changed.
+    /// Closes the connections of deleted users, and those with subscriptions that are now forbidden. Notifies the other
+    /// connections of changed users.
     pub(crate) fn apply_user_changes(&self, before: &Users, now: &Users) {
         for user in before.iter() {
             let next = now.get(user.name()).filter(|next| next.born() == user.born());

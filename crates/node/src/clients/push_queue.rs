@@ -1,22 +1,19 @@
-//! The mailbox of a connection: bytes that are not the reply to a request.
+//! The push queue of a connection: Pub/Sub messages, invalidations and other output that is not a reply.
 //!
 //! ```text
-//!  apply, `carry_messages`, another session ──► `send` ──► mailbox ──► behind the replies made so far ──► socket
+//!  apply, `deliver_pushes`, another session ──► `send` ──► push queue ──► after the replies so far ──► socket
 //! ```
 //!
-//! For: handing pushes and messages to a connection at any time, from any task. Leaves to others: what is in
-//! them (`crate::clients::notifications`), writing them (`quorate-server`), and replies, which never go this way.
+//! Any task may call `send`. Everything else is for the connection's own task.
 //!
 //! Invariants:
-//! - Mail leaves in the order in which it came, in whole pieces, and only behind every reply that was made before
-//!   the mail was taken. So a client that is told that a key has changed has read the older value before.
-//! - To a client that waits mail goes at once. The place of the reply to what waits in the log is marked among it
-//!   (by an empty piece), at the place of the log where the wait ends: what came before leaves before it.
-//! - What waits is bounded: by `client-output-buffer-limit` of the client's class together with its unwritten
-//!   replies, and by [`PUSH_BYTES_MAX`] in any case. Who exceeds it is disconnected.
-//! - A connection without mail holds an empty list and costs one atomic load per round of its task.
-//!
-//! Called by: any task that has mail (`send`), the connection's own task (the rest).
+//! - Pushes are written whole, in arrival order, and after every reply that was produced before they were dequeued. So
+//!   a client receives a value before it receives that value's invalidation.
+//! - A blocked client receives pushes at once. When it is unblocked through the log, an empty chunk marks the position
+//!   of its reply in the queue, so that pushes from earlier log positions precede the reply.
+//! - The queue plus unwritten replies is bounded by `client-output-buffer-limit`, and the queue alone by
+//!   [`PUSH_BYTES_MAX`]. A client that exceeds either is disconnected.
+//! - An empty queue allocates nothing, and costs one atomic load per iteration of the connection's task.
 
 use std::future::poll_fn;
 use std::sync::atomic::AtomicUsize;
@@ -30,14 +27,13 @@ use quorate_commands::settings::OutputLimit;
 
 use super::registry::{Class, ConnectedClient};
 
-/// Bytes of mail that wait for one connection at most, whatever the settings say.
+/// The most queued push bytes per connection, regardless of settings.
 pub const PUSH_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Bytes of unwritten replies that count against no client's own limit: Redis does not count what fits its
-/// client's own buffer, so that no limit is too low for a status.
+/// Unwritten reply bytes that are exempt from the output buffer limit. Redis likewise exempts a client's static buffer,
+/// so that a status reply fits under any limit.
 pub const OUTPUT_BYTES_UNCOUNTED: usize = 16 * 1024;
 
-/// What waits for a connection besides its replies.
 #[derive(Debug, Default)]
 pub(crate) struct PushQueue {
     queue: Mutex<Queue>,
@@ -47,29 +43,26 @@ pub(crate) struct PushQueue {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// An empty piece marks the place of a reply.
+    /// An empty chunk marks the position of a reply.
     chunks: Vec<Bytes>,
-    /// The connection is gone, or has been told to go: nothing is kept any more.
+    /// The connection is closed or closing, so pushes are discarded.
     closed: bool,
 }
 
 impl PushQueue {
-    /// Bytes that wait.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
-    /// Pieces that wait.
     pub(crate) fn chunk_count(&self) -> usize {
         self.queue.lock().chunks.len()
     }
 
-    /// Whether nothing is kept any more.
     pub(crate) fn is_closed(&self) -> bool {
         self.queue.lock().closed
     }
 
-    /// Throws away what waits, and whatever still comes.
+    /// Discards queued and future pushes.
     pub(crate) fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closed = true;
@@ -79,7 +72,7 @@ impl PushQueue {
         drop(pieces);
     }
 
-    /// Adds a piece; gives the bytes that wait then, or nothing if nobody will take them.
+    /// Appends a chunk. Returns the queued bytes, or `None` if the queue is closed.
     fn push(&self, chunk: Bytes) -> Option<usize> {
         let mut queue = self.queue.lock();
         if queue.closed {
@@ -91,7 +84,7 @@ impl PushQueue {
         Some(bytes)
     }
 
-    /// Marks the place of a reply.
+    /// Marks the position of a reply.
     fn push_mark(&self) {
         let mut queue = self.queue.lock();
         if !queue.closed {
@@ -105,7 +98,7 @@ impl PushQueue {
         std::mem::take(&mut queue.chunks)
     }
 
-    /// Takes what comes before the first mark, or so many pieces if that is less.
+    /// Takes the chunks before the first mark, up to `chunks_max`.
     pub(crate) fn take_before_mark(&self, chunks_max: usize) -> Vec<Bytes> {
         let mut queue = self.queue.lock();
         let count = queue.chunks.iter().take(chunks_max).position(Bytes::is_empty);
@@ -116,7 +109,7 @@ impl PushQueue {
         pieces
     }
 
-    /// Takes the first mark, if what comes before it has been taken.
+    /// Removes the mark at the head of the queue, if there is one.
     pub(crate) fn take_mark(&self) {
         let mut queue = self.queue.lock();
         if queue.chunks.first().is_some_and(Bytes::is_empty) {
@@ -129,7 +122,7 @@ impl PushQueue {
     }
 }
 
-/// The limits on what a client may leave unread, by its class.
+/// `client-output-buffer-limit`, by client class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutputLimits([OutputLimit; 3]);
 
@@ -138,7 +131,7 @@ impl OutputLimits {
         OutputLimits(limits)
     }
 
-    /// The limit for a client as it is now.
+    /// Returns the limit for the client's current class.
     pub fn of(&self, client: &ConnectedClient) -> OutputLimit {
         self.0[match client.class() {
             Class::Normal => 0,
@@ -147,7 +140,7 @@ impl OutputLimits {
         }]
     }
 
-    /// Whether so many bytes are too many at once.
+    /// Returns whether `bytes` exceeds the client's hard limit.
     pub fn are_exceeded(&self, client: &ConnectedClient, bytes: usize) -> bool {
         let hard = usize::try_from(self.of(client).hard_bytes).unwrap_or(0);
         hard > 0 && bytes.saturating_sub(OUTPUT_BYTES_UNCOUNTED) > hard
@@ -155,10 +148,10 @@ impl OutputLimits {
 }
 
 impl ConnectedClient {
-    /// Hands bytes to the connection, which writes them behind the replies that it has made so far. Never waits.
+    /// Queues a push message, to be written after the replies produced so far. Never blocks.
     ///
-    /// A client that leaves more unread than it may is disconnected; then, and when the connection is gone, the
-    /// bytes are dropped. True unless so.
+    /// Returns false and drops the message if the connection is closed, or if it exceeds its output buffer limit, which
+    /// disconnects it.
     pub fn send(&self, message: Bytes, limits: &OutputLimits) -> bool {
         if message.is_empty() {
             return true;
@@ -176,12 +169,12 @@ impl ConnectedClient {
         true
     }
 
-    /// Marks the place of a reply among the mail: that of a client whose wait is over.
+    /// Marks the position of an unblocked client's reply among its pushes.
     pub(crate) fn mark_reply(&self) {
         self.push_queue.push_mark();
     }
 
-    /// Whether a request waits and its client can be told things meanwhile. For the connection's own task.
+    /// Returns whether the client is blocked and can receive pushes meanwhile. For the connection's own task.
     pub fn is_between_replies(&self) -> bool {
         self.is_between_replies.load(Relaxed)
     }
@@ -190,38 +183,38 @@ impl ConnectedClient {
         self.is_between_replies.store(between, Relaxed);
     }
 
-    /// Takes the mail that comes before the reply to the request that waits.
+    /// Takes the pushes that precede the blocked request's reply.
     pub fn take_early_pushes(&self) -> Vec<Bytes> {
         self.push_queue.take_before_mark(usize::MAX)
     }
 
-    /// Takes no mail any more: the connection is about to end, and what comes now would be lost unnoticed.
+    /// Rejects further pushes. Call it just before closing, when an accepted push would be lost silently.
     pub fn close_push_queue(&self) {
         self.push_queue.close();
     }
 
-    /// Whether mail waits.
+    /// Returns whether pushes are queued.
     pub fn has_pushes(&self) -> bool {
         self.push_queue.bytes.load(Acquire) > 0
     }
 
-    /// Resolves when mail waits. To be awaited by the connection's own task alone.
+    /// Resolves when pushes are queued. Only the connection's own task may await it.
     pub async fn pushes_ready(&self) {
         poll_fn(|context| {
             if self.has_pushes() {
                 return Poll::Ready(());
             }
             self.push_queue.waker.register(context.waker());
-            // What came before the waker was there has woken nobody.
+            // Check again: a push that arrived before the waker was registered woke nobody.
             if self.has_pushes() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
 
-    /// As [`ConnectedClient::mail`] while a request waits: resolves when mail can be written before the reply to that.
+    /// Like [`ConnectedClient::pushes_ready`], for a blocked client: resolves when a push can precede its reply.
     pub async fn early_pushes_ready(&self) {
         poll_fn(|context| {
-            // The request is looked at by the same task, which looks here again after it.
+            // No waker is needed: the task that polls the request polls this future again afterwards.
             if !self.is_between_replies() {
                 return Poll::Pending;
             }
@@ -277,8 +270,8 @@ mod tests {
         assert!(client.send(Bytes::from_static(b"0123456789"), &limits), "as much as is allowed");
         assert!(!client.send(Bytes::from_static(b"x"), &limits));
         assert!(client.is_killed());
-        assert!(!client.has_pushes(), "what nobody will read is not kept");
-        assert!(!client.send(piece, &NONE), "nor is what comes later");
+        assert!(!client.has_pushes(), "queued pushes are discarded");
+        assert!(!client.send(piece, &NONE), "so are later pushes");
     }
 
     #[test]

@@ -1,11 +1,8 @@
-//! The open connections of a node.
+//! The registry of a node's open connections, for `CLIENT LIST|INFO|KILL`, `maxclients` and `INFO`.
 //!
-//! For: `CLIENT LIST|INFO|KILL`, the limit on connections, and their figures in `INFO`.
-//! Leaves to others: the sockets (`quorate-server`), what the commands say (`client`).
-//!
-//! Invariants: an entry lives as long as its [`Registration`]; ids are never used twice in a cluster, as the node's
-//! number stands above their lowest [`NODE_SHIFT`] bits; a connection's own task writes its entry, everybody reads it.
-//! Killing only asks: the task that owns the socket ends it.
+//! An entry lives as long as its [`Registration`]. Client ids are unique in the cluster, because the node number is
+//! stored above their lowest [`NODE_SHIFT`] bits. The connection's own task writes its entry, and any task may read it.
+//! A kill is only a request: the task that owns the socket closes it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,7 +24,7 @@ use super::stats::{Stats, StatsIndex};
 use crate::clients::notifications::outbox::Relay;
 use crate::clients::replicas::Replica;
 
-/// Where a client's id says which node it is connected to.
+/// The position of the node number within a client id.
 const NODE_SHIFT: u32 = 40;
 
 /// All open connections, by id.
@@ -36,7 +33,7 @@ pub struct ClientRegistry {
     last_id: AtomicU64,
     /// The node's number in its cluster, once it has one.
     number: AtomicU32,
-    /// What clients of other nodes are to be told.
+    /// Pushes for clients of other nodes.
     pub(crate) relay: Relay,
     clients: Mutex<BTreeMap<u64, Arc<ConnectedClient>>>,
     open: AtomicUsize,
@@ -48,7 +45,7 @@ pub struct ClientRegistry {
 pub struct ClientOrigin {
     /// The client's address, `host:port`; `path:0` of a Unix socket; empty inside the process.
     pub addr: String,
-    /// This end's address.
+    /// The local address.
     pub laddr: String,
     /// The socket's file descriptor; -1 without one.
     pub fd: i32,
@@ -58,7 +55,7 @@ pub struct ClientOrigin {
     pub local: bool,
 }
 
-/// One connection as others see it.
+/// The state of one connection that is visible to other tasks.
 #[derive(Debug)]
 pub struct ConnectedClient {
     /// Its id.
@@ -70,13 +67,13 @@ pub struct ConnectedClient {
     active_millis: AtomicU64,
     names: Mutex<Names>,
     user: Mutex<Arc<User>>,
-    /// Somebody has changed what its user may do: what it waits for may not be allowed any more.
+    /// Signals that its user's permissions changed, so that a blocked request is checked again.
     pub(crate) permissions_changed: Notify,
     /// Its requests are being executed.
     executing: AtomicBool,
-    /// Its user is gone, or may not listen to what it listens to: it ends with what is being executed.
+    /// Its user was deleted or lost access to a subscribed channel. It closes after the current requests.
     revoked: AtomicBool,
-    /// The last command, as one more than its place in the counters; 0 before the first.
+    /// The last command's statistics index plus one; 0 before the first command.
     last_command: AtomicU32,
     kill: CancellationToken,
     pub(crate) db: AtomicU8,
@@ -85,39 +82,37 @@ pub struct ConnectedClient {
     pub(crate) no_touch: AtomicBool,
     pub(crate) closing: AtomicBool,
     pub(crate) blocked: AtomicBool,
-    /// What it waits for comes from the log, which may have given it something that is on its way.
+    /// It is blocked in the replicated state, so an element may already have been popped for it.
     pub(crate) is_blocked_in_log: AtomicBool,
-    /// A request of it waits, all replies before that one are taken, and its own is not there yet: it can be told
-    /// things meanwhile. Its own task's alone.
+    /// It is blocked and all earlier replies have been taken, so pushes may be written. Used only by its own task.
     pub(crate) is_between_replies: AtomicBool,
-    /// The ticket that it waits under; 0 else.
+    /// The ticket of its blocked request, or 0.
     pub(crate) ticket: AtomicU64,
-    /// The ticket under which it was given something, until its session has taken that over; 0 else.
+    /// The ticket of a pending delivery that its session has not yet taken over, or 0.
     pub(crate) served_ticket: AtomicU64,
-    /// The tickets of what it was given and is being written.
+    /// The tickets of pending deliveries whose replies are being written.
     pub(crate) unwritten: Mutex<Vec<Ticket>>,
-    /// Whether there are any.
+    /// Whether `unwritten` is non-empty.
     pub(crate) has_unwritten: AtomicBool,
-    /// It had to wait for the last of them.
+    /// Whether it had to block for the last of those deliveries.
     pub(crate) has_waited: AtomicBool,
-    /// Ends a wait that only this node knows of.
+    /// Unblocks a request that is blocked only on this node.
     pub(crate) unblock: Mutex<Option<oneshot::Sender<Unblock>>>,
-    /// The client has sent its last byte, which to one that waits means that it is gone.
+    /// The client has closed its sending side. A blocked client then counts as disconnected.
     pub input_ended: AtomicBool,
-    /// It has left more unread than it may, and is being disconnected for it.
+    /// It is being disconnected for exceeding `client-output-buffer-limit`.
     pub(crate) over_output_limit: AtomicBool,
     /// It is being disconnected for exceeding `client-query-buffer-limit`.
     pub(crate) over_input_limit: AtomicBool,
-    /// What waits for it besides replies.
     pub(crate) push_queue: PushQueue,
-    /// How it tracks keys: one more than the client that is told instead, or 0 if it does not track.
+    /// The id of its tracking redirect plus one, or 0 if tracking is off.
     pub(crate) tracking: AtomicU64,
     pub(crate) tracks_by_prefix: AtomicBool,
     pub(crate) broken_redirect: AtomicBool,
-    /// What the script under way reads is remembered for it.
+    /// Whether keys that the running script reads are tracked for it.
     pub(crate) tracks_script_reads: AtomicBool,
     pub(crate) monitoring: AtomicBool,
-    /// The stock replica that it is, if it is one.
+    /// Set if the client is a Redis replica.
     pub(crate) replica: OnceLock<Arc<Replica>>,
     /// Channels, patterns and shard channels that it is subscribed to.
     pub(crate) subscriptions: [AtomicUsize; 3],
@@ -129,19 +124,19 @@ pub struct ConnectedClient {
     pub(crate) queued_bytes: AtomicUsize,
     /// Bytes of requests that wait in the input buffer.
     pub input_bytes: AtomicUsize,
-    /// Bytes of room in the input buffer.
+    /// Free bytes in the input buffer.
     pub input_free_bytes: AtomicUsize,
-    /// Bytes of replies and mail that wait to be written.
+    /// Bytes of replies and pushes that wait to be written.
     pub output_bytes: AtomicUsize,
-    /// The pieces that they are in.
+    /// The number of chunks that hold those bytes.
     pub output_pieces: AtomicUsize,
-    /// Bytes of room for requests and replies besides the input buffer.
+    /// Capacity of its other request and reply buffers, in bytes.
     pub room_bytes: AtomicUsize,
-    /// The request that arrives or is executed, in bytes.
+    /// Bytes of the request that is being received or executed.
     pub request_bytes: AtomicI64,
 }
 
-/// A client's id as all nodes know it.
+/// Returns the cluster-wide form of a client id.
 pub(crate) fn cluster_wide_id(id: u64, number: u32) -> u64 {
     id | u64::from(number) << NODE_SHIFT
 }
@@ -150,17 +145,17 @@ fn node_of(id: u64) -> u32 {
     u32::try_from(id >> NODE_SHIFT).unwrap_or(0)
 }
 
-/// Redis' classes of clients, as far as there are any here.
+/// Redis' client classes, except for `master`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     Normal,
-    /// A stock Redis follows this node through it.
+    /// A Redis replica.
     Replica,
     /// It has subscriptions.
     Pubsub,
 }
 
-/// What a client says of itself.
+/// The names that a client has set.
 #[derive(Debug, Clone, Default)]
 pub struct Names {
     /// `CLIENT SETNAME`.
@@ -179,7 +174,7 @@ pub struct Registration {
 }
 
 impl ClientRegistry {
-    /// Enters a connection.
+    /// Registers a connection.
     pub fn register(self: &Arc<Self>, origin: ClientOrigin) -> Registration {
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let client = Arc::new(ConnectedClient {
@@ -244,10 +239,10 @@ impl ClientRegistry {
         self.len() == 0
     }
 
-    /// The connection of that id.
+    /// Returns the connection with this id.
     pub fn get(&self, id: u64) -> Option<Arc<ConnectedClient>> {
         let clients = self.clients.lock();
-        // Who came before the node had a number is known to others with it.
+        // A client that connected before the node had a number is known to other nodes by its cluster-wide id.
         let early = (node_of(id) == self.number()).then_some(id & ((1 << NODE_SHIFT) - 1));
         clients.get(&id).or_else(|| clients.get(&early?)).cloned()
     }
@@ -257,13 +252,13 @@ impl ClientRegistry {
         self.number.load(Relaxed)
     }
 
-    /// The node has a number, which the ids of new connections say.
+    /// Sets the node number, which becomes part of new client ids.
     pub(crate) fn set_number(&self, number: u32) {
         self.number.store(number, Relaxed);
         self.last_id.fetch_or(cluster_wide_id(0, number), Relaxed);
     }
 
-    /// The number of the node that a client of that id is connected to, if it is another one.
+    /// Returns the number of the client's node, unless that is this node.
     pub(crate) fn remote_node_of(&self, id: u64) -> Option<u32> {
         Some(node_of(id)).filter(|number| *number != 0 && *number != self.number())
     }
@@ -275,7 +270,7 @@ impl ClientRegistry {
 }
 
 impl Registration {
-    /// The entry, which outlives its place in the registry.
+    /// Returns the entry, which may outlive the registration.
     pub fn handle(&self) -> Arc<ConnectedClient> {
         Arc::clone(&self.client)
     }
@@ -305,7 +300,7 @@ impl ConnectedClient {
         self.kill.cancel();
     }
 
-    /// The user that it acts for.
+    /// Returns the connection's ACL user.
     pub fn user(&self) -> Arc<User> {
         Arc::clone(&self.user.lock())
     }
@@ -314,7 +309,7 @@ impl ConnectedClient {
         *self.user.lock() = user;
     }
 
-    /// Ends the connection as soon as what it is executing is answered; at once where it only waits.
+    /// Closes the connection after the running requests have been answered, or at once if it is idle or blocked.
     pub(crate) fn revoke(&self) {
         self.revoked.store(true, SeqCst);
         if !self.executing.load(SeqCst) || self.is_blocked() {
@@ -322,17 +317,14 @@ impl ConnectedClient {
         }
     }
 
-    /// Whether it is to end.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(SeqCst)
     }
 
-    /// Notes whether its requests are being executed.
     pub(crate) fn set_executing(&self, executing: bool) {
         self.executing.store(executing, SeqCst);
     }
 
-    /// Notes that a request waits, or does not any longer.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, SeqCst);
         if blocked && self.is_revoked() {
@@ -340,47 +332,46 @@ impl ConnectedClient {
         }
     }
 
-    /// Whether somebody has asked for its end.
+    /// Returns whether [`ConnectedClient::kill`] was called.
     pub fn is_killed(&self) -> bool {
         self.kill.is_cancelled()
     }
 
-    /// Resolves when somebody asks for its end.
+    /// Resolves when [`ConnectedClient::kill`] is called.
     pub fn killed(&self) -> WaitForCancellationFuture<'_> {
         self.kill.cancelled()
     }
 
-    /// Bytes that wait for it: mail and unwritten replies.
+    /// Returns the bytes of queued pushes and unwritten replies.
     pub(crate) fn unread_bytes(&self) -> usize {
         self.push_queue.bytes() + self.output_bytes.load(Relaxed)
     }
 
-    /// Whether it takes no mail any more: it is gone, or is being disconnected for what it leaves unread.
+    /// Returns whether the client rejects pushes, because it is closed or has exceeded its output buffer limit.
     pub(crate) fn is_push_queue_closed(&self) -> bool {
         self.push_queue.is_closed()
     }
 
-    /// The version of the protocol that it has asked for.
     pub(crate) fn protocol(&self) -> Protocol {
         if self.resp.load(Relaxed) == 3 { Protocol::Resp3 } else { Protocol::Resp2 }
     }
 
-    /// Shows how many channels, patterns and shard channels it is subscribed to.
+    /// Publishes the numbers of subscribed channels, patterns and shard channels.
     pub(crate) fn set_subscription_counts(&self, counts: [usize; 3]) {
         for (shown, count) in self.subscriptions.iter().zip(counts) {
             shown.store(count, Relaxed);
         }
     }
 
-    /// Shows the client that is told of changed keys in its place, 0 for none, and whether it tracks by prefix; or
-    /// that it does not track.
+    /// Publishes the tracking mode: the redirect id (0 for none) and whether it is `BCAST`, or `None` if tracking is
+    /// off.
     pub(crate) fn set_tracking_mode(&self, mode: Option<(u64, bool)>) {
         self.tracking.store(mode.map_or(0, |(redirect, _)| redirect.saturating_add(1)), Relaxed);
         self.tracks_by_prefix.store(mode.is_some_and(|(_, bcast)| bcast), Relaxed);
         self.broken_redirect.store(false, Relaxed);
     }
 
-    /// The client that is to be told in its place is gone.
+    /// Records that the target of its tracking redirect has disconnected.
     pub(crate) fn set_broken_redirect(&self) {
         self.broken_redirect.store(true, Relaxed);
     }
@@ -389,12 +380,10 @@ impl ConnectedClient {
         self.broken_redirect.load(Relaxed)
     }
 
-    /// Shows whether it watches commands.
     pub(crate) fn set_monitoring(&self, on: bool) {
         self.monitoring.store(on, Relaxed);
     }
 
-    /// Redis' class of the connection.
     pub(crate) fn class(&self) -> Class {
         match () {
             () if self.replica.get().is_some() => Class::Replica,
@@ -408,22 +397,22 @@ impl ConnectedClient {
         self.subscriptions.iter().any(|count| count.load(Relaxed) > 0)
     }
 
-    /// Whether it may be silent for as long as it likes, as in Redis: what it has asked for comes when there is some.
+    /// Returns whether it is exempt from the idle timeout: a subscriber, monitor or replica, as in Redis.
     pub fn may_idle(&self) -> bool {
         self.is_subscribed() || self.monitoring.load(Relaxed) || self.replica.get().is_some()
     }
 
-    /// Whether a request of it waits, or is held up by a pause.
+    /// Returns whether a request is blocked or paused.
     pub fn is_blocked(&self) -> bool {
         self.blocked.load(SeqCst)
     }
 
-    /// Whether it waits for something that only this node knows of, so that nothing is lost if its connection ends.
+    /// Returns whether it is blocked only on this node, so that closing the connection loses nothing.
     pub fn is_blocked_locally(&self) -> bool {
         self.is_blocked() && !self.is_blocked_in_log.load(Relaxed)
     }
 
-    /// What the client says of itself.
+    /// Returns the names that the client has set.
     pub fn names(&self) -> Names {
         self.names.lock().clone()
     }
@@ -437,7 +426,7 @@ impl ConnectedClient {
         change(&mut self.names.lock());
     }
 
-    /// Notes a request.
+    /// Records the time and the command of a request.
     pub(crate) fn touch(&self, now: Instant, command: StatsIndex) {
         let millis = now.saturating_duration_since(self.created).as_millis();
         self.active_millis.store(u64::try_from(millis).unwrap_or(u64::MAX), Relaxed);
@@ -455,7 +444,7 @@ impl ConnectedClient {
         millis.saturating_sub(self.active_millis.load(Relaxed)) / 1000
     }
 
-    /// Redis' letters for the connection's condition.
+    /// Returns the `flags` field of `CLIENT LIST`.
     fn flags(&self) -> String {
         let mut flags = String::new();
         for (set, letter) in [
@@ -516,7 +505,7 @@ impl fmt::Display for Line<'_> {
         write!(f, " sub={sub} psub={psub} ssub={ssub} multi={queued}")?;
         write!(f, " watch={} qbuf={input} qbuf-free={free}", client.watched_keys.load(Relaxed))?;
         write!(f, " argv-mem={request} multi-mem={queued_bytes} rbs={output} rbp={output}")?;
-        // What Redis keeps in a client's own buffer, and the pieces in its list behind that.
+        // Split as in Redis: the static buffer (`obl`), and the reply list after it (`oll`, `omem`).
         let static_bytes = output.min(OUTPUT_BYTES_UNCOUNTED);
         let list_bytes = output - static_bytes + client.push_queue.bytes();
         let pieces = if list_bytes == 0 {

@@ -1,14 +1,11 @@
-//! What clients have asked to be saved on this node.
-//!
-//! Leaves to others: saving (`session::save`).
+//! The status of `BGSAVE` on this node. The command itself is in `session::save`.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// What clients have asked to be saved.
 #[derive(Debug, Default)]
 pub(crate) struct SaveStatus {
-    /// Where the RDB file goes; nowhere unless the node is told.
+    /// The RDB file, if one is configured.
     pub(crate) file: Option<PathBuf>,
     pub(crate) is_running: AtomicBool,
     pub(crate) has_failed: AtomicBool,

@@ -1,8 +1,7 @@
-//! The slow log: the last requests that took long to run on this node.
+//! The slow log of this node (`SLOWLOG`).
 //!
-//! For: `SLOWLOG`. Leaves to others: measuring, and the settings' values (`front`).
-//! Invariants: at most `slowlog-max-len` entries, each of bounded size, as in Redis; secrets never get in.
-//! Time in the log is time of running: for writes, the node notes them at apply (`crate::state::execution`).
+//! As in Redis, it has at most `slowlog-max-len` entries of bounded size, and holds no secrets. Durations are execution
+//! time only: writes are measured when they are applied.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -23,11 +22,11 @@ const ARG_BYTES_MAX: usize = 128;
 pub struct SlowEntry {
     /// Its number since the node started.
     pub id: u64,
-    /// When it was noted, in seconds since the Unix epoch.
+    /// When it was logged, in seconds since the Unix epoch.
     pub unix_seconds: u64,
     /// How long it ran, in microseconds.
     pub micros: u64,
-    /// Its arguments, cut.
+    /// Its arguments, truncated.
     pub args: Vec<Bytes>,
     /// The client's address.
     pub addr: String,
@@ -43,7 +42,7 @@ pub struct Slowlog {
 }
 
 impl Slowlog {
-    /// Notes a request and drops the oldest beyond `entries_max`.
+    /// Logs a request, and drops the oldest entries beyond `entries_max`.
     pub fn note<'a>(
         &self,
         entries_max: usize,
@@ -80,7 +79,7 @@ impl Slowlog {
         self.len() == 0
     }
 
-    /// Forgets all entries.
+    /// Removes all entries.
     pub fn reset(&self) {
         self.entries.lock().clear();
     }

@@ -1,11 +1,7 @@
-//! Counters of what sessions did: calls, time, rejections and failures by command, errors by code, traffic.
+//! Command, error and traffic statistics, for `INFO`, `LATENCY HISTOGRAM` and the metrics.
 //!
-//! For: `INFO stats|commandstats|errorstats|latencystats`, `LATENCY HISTOGRAM` and metrics.
-//! Leaves to others: rendering (`info`, `diagnosis`), and when to sample rates (the listener's tick).
-//!
-//! Invariants: counting takes no lock but for errors; memory is fixed at start, error codes are bounded by
-//! `ERROR_CODES_MAX` and `ERROR_CODE_BYTES_MAX`. A command is charged the time that it ran, on the node whose
-//! client asked: neither replication nor a wait.
+//! Only errors take a lock. Memory is allocated at startup, except for error codes, which are bounded in number and
+//! length. A command is charged its execution time on the node that received it, without replication or blocking.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,32 +11,32 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use quorate_commands::{Command, Lookups};
 
-/// Different error codes that are counted; Redis' own limit. More are counted in the total only.
+/// The most distinct error codes, as in Redis. Further codes count only towards the total.
 pub(crate) const ERROR_CODES_MAX: usize = 128;
 
-/// Longest error code in bytes. What begins with a longer word has none, and counts as `ERR`.
+/// An error whose first word is longer counts as `ERR`.
 const ERROR_CODE_BYTES_MAX: usize = 30;
 
 /// Bucket `i` counts calls of less than 2^(i+1) microseconds; the last takes the rest (over half an hour).
 pub const HISTOGRAM_BUCKETS: usize = 32;
 
-/// Samples of which the instantaneous rates are the mean.
+/// The instantaneous rates are the mean of this many samples.
 const RATE_SAMPLES: usize = 16;
 
 /// Counters of one command.
 #[derive(Debug)]
 pub struct CommandStats {
-    /// Its row.
+    /// Its row in the command table.
     pub command: &'static Command,
     /// Calls that ran.
     pub calls: AtomicU64,
     /// Time of all calls in microseconds.
     pub micros: AtomicU64,
-    /// Calls refused before they ran.
+    /// Calls rejected before they ran.
     pub rejected: AtomicU64,
     /// Calls that ran and answered an error.
     pub failed: AtomicU64,
-    /// Calls by time.
+    /// The latency histogram.
     pub histogram: [AtomicU64; HISTOGRAM_BUCKETS],
 }
 
@@ -48,13 +44,13 @@ pub struct CommandStats {
 #[derive(Debug)]
 pub struct Stats {
     commands: Vec<CommandStats>,
-    /// Sorted addresses of the rows, and where their counters are.
+    /// Maps the address of each command's row to its index in `commands`; sorted by address.
     index: Vec<(usize, u32)>,
     errors: Mutex<BTreeMap<String, u64>>,
     error_replies: AtomicU64,
     /// Hash fields that active expiry has removed.
     pub(crate) expired_fields: AtomicU64,
-    /// Whether the times of calls are collected.
+    /// Whether latency histograms are collected.
     tracks_latency: AtomicBool,
     rates: Mutex<Rates>,
     /// Commands that ran.
@@ -71,7 +67,7 @@ pub struct Stats {
     pub reads: AtomicU64,
     /// Writes to sockets.
     pub writes: AtomicU64,
-    /// Keys that reads looked for.
+    /// Keyspace hits and misses.
     pub lookups: Lookups,
     /// The largest input buffer seen by the last ticks, in bytes.
     pub input_buffer_bytes_peak: AtomicU64,
@@ -79,18 +75,18 @@ pub struct Stats {
     pub output_buffer_bytes_peak: AtomicU64,
 }
 
-/// Where the counters of a command are.
+/// The index of a command's counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StatsIndex(u32);
 
 /// Rates over the last samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Rate {
-    /// Commands in a second.
+    /// Commands per second.
     pub commands: f64,
-    /// Kibibytes read in a second.
+    /// Kibibytes read per second.
     pub input_kib: f64,
-    /// Kibibytes written in a second.
+    /// Kibibytes written per second.
     pub output_kib: f64,
 }
 
@@ -149,13 +145,13 @@ impl Default for Stats {
 }
 
 impl Stats {
-    /// The place of a command's counters; the same as long as the process lives.
+    /// Returns the index of a command's counters, which is stable for the life of the process.
     pub fn index(&self, command: &'static Command) -> StatsIndex {
         let found = self.index.binary_search_by_key(&address(command), |&(row, _)| row);
         StatsIndex(found.map_or(0, |at| self.index[at].1))
     }
 
-    /// The command whose counters are there.
+    /// Returns the command with this index.
     pub fn command(&self, index: StatsIndex) -> &'static Command {
         self.commands[index.0 as usize].command
     }
@@ -175,7 +171,7 @@ impl Stats {
         self.commands_processed.fetch_add(1, Relaxed);
     }
 
-    /// Counts a call that was refused before it ran.
+    /// Counts a call that was rejected before it ran.
     pub fn rejected(&self, command: &'static Command) {
         let index = self.index(command);
         self.commands[index.0 as usize].rejected.fetch_add(1, Relaxed);
@@ -184,7 +180,7 @@ impl Stats {
     /// Counts an error reply, given without its `-`.
     pub fn error(&self, reply: &[u8]) {
         self.error_replies.fetch_add(1, Relaxed);
-        // As Redis, which looks for the end of a code so far and no further.
+        // Like Redis, search only this far for the end of the code.
         let end = reply.iter().take(ERROR_CODE_BYTES_MAX + 1).position(|&byte| byte == b' ');
         let code = end.map_or(Cow::Borrowed("ERR"), |end| String::from_utf8_lossy(&reply[..end]));
         let mut errors = self.errors.lock();
@@ -195,7 +191,7 @@ impl Stats {
         }
     }
 
-    /// The counters of all commands and subcommands that were asked for since the last reset.
+    /// Returns the counters of the commands and subcommands that were used since the last reset.
     pub fn used(&self) -> impl Iterator<Item = &CommandStats> {
         self.commands.iter().filter(|stats| {
             [&stats.calls, &stats.rejected, &stats.failed].iter().any(|count| count.load(Relaxed) > 0)
@@ -212,7 +208,7 @@ impl Stats {
         self.error_replies.load(Relaxed)
     }
 
-    /// Forgets everything, as `CONFIG RESETSTAT` asks.
+    /// Resets the counters (`CONFIG RESETSTAT`).
     pub fn reset(&self) {
         for stats in &self.commands {
             for count in [&stats.calls, &stats.micros, &stats.rejected, &stats.failed] {
@@ -240,12 +236,11 @@ impl Stats {
             Rates { last: Instant::now(), totals: [0; 3], samples: [[0.0; 3]; RATE_SAMPLES], next: 0 };
     }
 
-    /// Collects the times of calls from now on, or does so no longer.
     pub(crate) fn track_latency(&self, on: bool) {
         self.tracks_latency.store(on, Relaxed);
     }
 
-    /// Forgets the times of calls.
+    /// Resets the latency histograms.
     pub fn reset_histograms(&self) {
         for count in self.commands.iter().flat_map(|stats| &stats.histogram) {
             count.store(0, Relaxed);
@@ -281,13 +276,13 @@ impl Stats {
 }
 
 impl CommandStats {
-    /// Calls by time, read at one moment.
+    /// Returns a copy of the latency histogram.
     pub fn histogram(&self) -> [u64; HISTOGRAM_BUCKETS] {
         std::array::from_fn(|i| self.histogram[i].load(Relaxed))
     }
 }
 
-/// The upper bound in microseconds of the time that `percent` of the calls stayed within; 0 without calls.
+/// Returns the upper bound, in microseconds, of the bucket that holds the percentile; 0 without calls.
 pub(crate) fn percentile(histogram: &[u64; HISTOGRAM_BUCKETS], percent: f64) -> u64 {
     let total: u64 = histogram.iter().sum();
     let wanted = ((total as f64) * percent / 100.0).ceil().max(1.0) as u64;
@@ -320,7 +315,7 @@ fn add_with_subcommands(all: &mut Vec<CommandStats>, command: &'static Command) 
     }
 }
 
-/// Rows are told apart by where they are, which is cheaper than by name.
+/// Identifies a row by its address, which is cheaper than by name.
 fn address(command: &'static Command) -> usize {
     std::ptr::from_ref(command).addr()
 }

@@ -1,8 +1,8 @@
-//! How a reply is written: the same wherever it is made.
+//! The connection state that determines how a reply is encoded.
 
 use quorate_resp::Protocol;
 
-/// How a reply is written.
+/// How a reply is encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Style {
     /// The protocol that the connection speaks at this request.

@@ -1,17 +1,14 @@
-//! Where the nodes are, whatever has become of their hosts' addresses.
+//! Keeps the members' peer addresses current when hosts move.
 //!
 //! ```text
-//! a node that starts ─ its settings, the membership ─► reaches others ─ tells them with each ping ─► where it is
-//! the leader ─ where it has reached the others, and where it is itself ─► the membership ─► status, nodes that join
+//! a starting node ─ its settings, the membership ─► reaches its peers ─► advertises its address with each ping
+//! the leader ─ its own address, and those where it reached the others ─► the membership ─► status, joining nodes
 //! ```
 //!
-//! What it leaves to others: in which order a node's addresses are tried (`quorate_raft`'s transport), and what clients
-//! are told ([`crate::cluster`]).
+//! `quorate_raft`'s transport decides in which order a node's addresses are tried.
 //!
-//! Invariants: the leader writes down an address of another node only once it has reached the node there, which proves
-//! who it is; an address of one machine alone never takes the place of one for all.
-//!
-//! Called by: the node's start, the peer service, and the cluster's care for its members.
+//! Invariants: the leader records another node's address only after reaching the node there, which proves its identity.
+//! A loopback address never replaces a routable one.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -24,27 +21,25 @@ use crate::cluster::formation::Membership;
 use crate::membership::admin::{Addresses, Call, Refusal};
 use crate::replication::peers::{DISCOVER, Discover, Discovered, Peers};
 
-/// How long another node has for an answer.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause between two rounds of asking.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// Bytes of an address that a node tells: a name has 253 at most.
+/// The longest advertised address. A DNS name has at most 253 bytes.
 const ADDRESS_BYTES_MAX: usize = 300;
 
-/// What a node tells others of its own peer port; nothing where nobody could connect.
+/// Returns the peer address to advertise, or "" if no peer could connect to it.
 pub(crate) fn advertised(announced: &str) -> &str {
     let (host, port) = announced.rsplit_once(':').unwrap_or_default();
     let is_connectable = !host.is_empty() && port != "0" && !ip(host).is_some_and(|ip| ip.is_unspecified());
     if is_connectable { announced } else { "" }
 }
 
-/// Reads what another node tells of its peer port, if it does. Those of version 0.1.0 do not.
+/// Parses the peer address that another node advertises. Version 0.1.0 advertises none.
 pub(crate) fn parse_advertised(body: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(body).ok().filter(|text| text.len() <= ADDRESS_BYTES_MAX)?;
     (text.bytes().all(|byte| byte.is_ascii_graphic()) && !advertised(text).is_empty()).then_some(text)
 }
 
-/// Whether an address is to take the place of the one that the membership has.
+/// Returns whether `candidate` should replace the address in the membership.
 fn should_replace(candidate: &str, known: &str) -> bool {
     let is_loopback = |address: &str| {
         let host = address.rsplit_once(':').unwrap_or_default().0;
@@ -59,7 +54,7 @@ fn ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-/// Has other nodes looked for where the settings say.
+/// Gives the transport the peer addresses from the settings.
 pub(crate) fn seed_transport(membership: &Membership, transport: &Transport) {
     if let Membership::Static { peers, .. } = membership {
         for (number, address) in peers {
@@ -68,8 +63,8 @@ pub(crate) fn seed_transport(membership: &Membership, transport: &Transport) {
     }
 }
 
-/// Finds out which nodes are at the addresses through which this one has joined, until `is_settled`: a leader
-/// has been heard of. The settings do not say it, and all hosts may have moved.
+/// Discovers which nodes are at the join addresses, until `is_settled` (a leader is known). The settings do not name
+/// them, and all hosts may have moved.
 pub(crate) async fn discover_peers(membership: Membership, peers: Peers, is_settled: impl Fn() -> bool) {
     let Membership::Join { through, number } = &membership else { return };
     let cluster = Some(format!("{:032x}", peers.transport().identity().cluster));
@@ -89,15 +84,14 @@ pub(crate) async fn discover_peers(membership: Membership, peers: Peers, is_sett
 }
 
 impl Cluster {
-    /// Whether the leader finds this node: it leads itself, or a connection of the leader is open.
+    /// Returns whether this node is the leader or has an open connection from it.
     pub(crate) fn is_reached_by_leader(&self) -> bool {
         let leader = self.raft.leadership().borrow().leader;
         leader.is_some_and(|leader| leader == self.me || self.peers.transport().is_connected(leader))
     }
 
-    /// As a node that no leader finds: has the leader told where this one is, as an administrator would do it. One of
-    /// version 0.1.0 looks for nodes where the membership has them, and nowhere else; another may be where this node
-    /// cannot reach it.
+    /// Sends this node's address to a leader that cannot reach it, as an administrator would. A leader of version 0.1.0
+    /// dials only the addresses in the membership, and any leader may be where this node cannot reach it.
     pub(crate) async fn advertise_to_leader(&self) {
         let addresses = self.local.announced().clone();
         if advertised(&addresses.peer).is_empty() {
@@ -108,15 +102,15 @@ impl Cluster {
         let there = others.iter().zip(reports).filter_map(|(node, report)| Some((*node, report?.leader)));
         let there: Vec<(NodeId, Option<u64>)> = there.filter(|(_, leader)| leader.is_some()).collect();
         let leader = there.iter().find(|(node, leader)| *leader == Some(node.0));
-        // Who does not lead passes it on.
+        // Followers forward the call.
         let asked = leader.map_or(&there[..], std::slice::from_ref);
         let call = Call::SetAddresses { node: self.me.0, addresses };
-        // Where nothing comes of it, the next time does.
+        // A failure is retried in the next round.
         let _answers =
             join_all(asked.iter().map(|(node, _)| self.peers.call(*node, &call, RPC_TIMEOUT))).await;
     }
 
-    /// As the leader: writes into the membership where the nodes are now.
+    /// Records the members' current peer addresses in the membership. Runs on the leader.
     pub(crate) async fn record_peer_addresses(&self) -> Result<(), Refusal> {
         for (node, info) in self.raft.members().nodes {
             let place = if node == self.me {

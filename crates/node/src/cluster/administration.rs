@@ -1,14 +1,10 @@
-//! Carries out what an administrator asks, on whichever node is asked.
+//! Admin operations: membership changes, leadership transfer, draining and cluster status, on any node.
 //!
-//! A call goes to the leader, which checks it against the rules ([`crate::membership::rules`]) and changes the
-//! membership through consensus, one change at a time. What nobody has to ask for is in [`care`].
+//! A call is forwarded to the leader, which checks it against [`crate::membership::rules`] and makes one membership
+//! change at a time (joint consensus is in `quorate_raft`). Automatic changes are in [`reconciler`].
 //!
-//! What it leaves to others: joint consensus (`quorate_raft`), HTTP and tables (server, command line).
-//!
-//! Invariant: every step is derived from the replicated membership alone, so a new leader carries on
-//! where the old one stopped.
-//!
-//! Called by: the admin API and the peer service (`call`, `status`, `admit`).
+//! Invariant: every step is derived from the replicated membership alone, so a new leader continues where the old one
+//! stopped.
 
 mod reconciler;
 mod snapshots;
@@ -32,28 +28,28 @@ use crate::state::shared::SharedState;
 
 /// How long a call waits for a leader, and for the change to commit.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a leader has to apply what was committed before it lets anybody in.
+/// How long a leader may take to apply all committed entries before it admits a node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a leader could not confirm itself.
+/// The pause after a leader failed to confirm its leadership.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
-/// How often an heir is asked whether it is still there.
+/// How often the target of a leadership transfer is checked for liveness.
 const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a leader that has handed over waits for the first stamp of the next.
+/// How long to wait for a new entry timestamp, such as the next leader's first.
 const TIMESTAMP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a status waits for another node's report.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// What this node contributes that the cluster's code cannot know.
+/// The facts and controls of the local node that admin operations need.
 pub(crate) trait LocalNode: Send + Sync + 'static {
-    /// What this node tells of itself.
+    /// Returns this node's status report.
     fn report(&self) -> NodeReport;
     /// By how many milliseconds each voter's wall clock is ahead of the cluster time, as far as this node knows.
     fn clocks_ahead(&self) -> BTreeMap<NodeId, i64>;
-    /// Drains this node or takes it back; `false` if it was so already.
+    /// Starts or ends draining. Returns `false` if nothing changed.
     fn drain(&self, on: bool) -> bool;
-    /// Where it listens.
+    /// Returns the addresses that this node advertises.
     fn announced(&self) -> &Addresses;
-    /// The highest feature level that it knows.
+    /// Returns the highest feature level that this node supports.
     fn feature_level(&self) -> u32;
 }
 
@@ -67,13 +63,12 @@ pub(crate) struct Cluster {
     pub(crate) local: Arc<dyn LocalNode>,
     pub(crate) leader: Arc<Leader>,
     pub(crate) pipeline: Arc<Batcher>,
-    /// One change at a time.
+    /// Serialises membership changes.
     pub(crate) change_lock: tokio::sync::Mutex<()>,
 }
 
 impl Cluster {
-    /// Carries out a call, here or on the node that can. Boxed, because everything that can be asked of a
-    /// cluster is behind it.
+    /// Executes a call, here or on the responsible node. Boxed, because the future contains every admin operation.
     pub(crate) fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>> {
         self.dispatch(call).boxed()
     }
@@ -99,7 +94,8 @@ impl Cluster {
         self.peers.call(node, call, CALL_TIMEOUT).await
     }
 
-    /// Asks the leader. One that is to stop voting hands its leadership over first, and refuses: then its heir is asked.
+    /// Runs a call on the leader. A leader that would lose its vote transfers leadership and rejects the call, which is
+    /// then retried on its successor.
     async fn on_leader(&self, call: Call) -> Result<Done, Refusal> {
         for _ in 0..TRANSFERS_MAX {
             let Some(leader) = self.leader_other_than(None, CALL_TIMEOUT).await else {
@@ -122,14 +118,14 @@ impl Cluster {
         Err(reject(RefusalKind::Busy, "the leader changed repeatedly during the request; try again later"))
     }
 
-    /// Who leads, as soon as this node knows of one that is not `old`.
+    /// Waits for a leader other than `old`.
     async fn leader_other_than(&self, old: Option<NodeId>, within: Duration) -> Option<NodeId> {
         let mut leadership = self.raft.leadership();
         let known = leadership.wait_for(|now| now.leader.is_some() && now.leader != old);
         tokio::time::timeout(within, known).await.ok()?.ok()?.leader
     }
 
-    /// Carries out a change on the leader.
+    /// Executes a change. Runs on the leader.
     pub(crate) async fn change(&self, call: Call) -> Result<Done, Refusal> {
         let changed = async {
             let _one_at_a_time = self.change_lock.lock().await;
@@ -189,7 +185,7 @@ impl Cluster {
         }
     }
 
-    /// Lets a node in that has no identity, on the leader: under a new id, if its number had one.
+    /// Admits a node without an identity, through the leader. A number that was in use gets a new id.
     pub(crate) async fn admit(&self, join: Join) -> Result<NodeId, Refusal> {
         let leader = self.raft.leadership().borrow().leader;
         if let Some(leader) = leader.filter(|leader| *leader != self.me) {
@@ -199,7 +195,7 @@ impl Cluster {
                 self.peers.call_address::<Result<Joined, Refusal>>(&peer, JOIN, &join, CALL_TIMEOUT).await;
             return Ok(NodeId(joined.map_err(unreachable)??.node));
         }
-        // Held while the level is raised as well, so that nobody is let in by the one before.
+        // Raising the feature level holds this lock too, so no node is admitted against the old level.
         let _one_at_a_time = self.change_lock.lock().await;
         self.catch_up().await?;
         let level = self.shared.level();
@@ -214,8 +210,8 @@ impl Cluster {
         self.add(join.number, join.addresses, true).await.map(|(id, _)| id)
     }
 
-    /// Waits until this node has applied what the leaders before it have done: they may have raised the level, and
-    /// given ids.
+    /// Waits until this node has applied the entries of earlier leaders, which may have raised the level or assigned
+    /// ids.
     async fn catch_up(&self) -> Result<(), Refusal> {
         let caught_up = async {
             loop {
@@ -231,7 +227,7 @@ impl Cluster {
         tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.map_err(late)?
     }
 
-    /// Adds a node; returns its id. `disk_lost`: it had the number, and lost its disk.
+    /// Adds a learner and returns its id. `disk_lost`: the node had this number before and lost its disk.
     async fn add(
         &self,
         number: Option<u32>,
@@ -246,7 +242,7 @@ impl Cluster {
         }
         let info = NodeInfo { number: rules::number_of(id), ..info(&addresses) };
         self.raft.add_learner(id, info).await.map_err(failed)?;
-        // The next change has to know of it. Consensus that ends tells nobody any more.
+        // The next change must see the new member. The watch fails only if consensus has stopped.
         let _ended = self.raft.members_watch().wait_for(|now| now.nodes.contains_key(&id)).await.is_err();
         tracing::info!(node = id.0, peer = addresses.peer, "node added as a learner");
         Ok((
@@ -276,19 +272,19 @@ impl Cluster {
         Ok(done(format!("removed: {}", list(&nodes)), nodes))
     }
 
-    /// A leader that is to leave hands over first; the caller's node then asks the new one.
+    /// Transfers leadership if this leader is among `leaving`. The caller's node then retries on the new leader.
     async fn transfer_if_leaving(&self, leaving: &[NodeId]) -> Result<(), Refusal> {
         if !leaving.contains(&self.me) {
             return Ok(());
         }
         let heir = self.pick_successor(&self.raft.members(), &self.leader_view().await, leaving).await?;
         self.transfer_to(heir).await?;
-        // The change itself is the new leader's.
+        // The new leader makes the change.
         Err(reject(RefusalKind::Busy, HANDED_OVER))
     }
 
-    /// The voter that lacks least of the log, of those that stay. Who has just stopped still counts as heard of, so
-    /// each is asked.
+    /// Picks the remaining voter with the least lag. A node that has just stopped still counts as alive, so each is
+    /// queried.
     async fn pick_successor(
         &self,
         members: &Members,
@@ -307,7 +303,7 @@ impl Cluster {
         heir.map(|(_, heir)| heir).ok_or_else(nobody)
     }
 
-    /// Resolves when a node says that it stops, or takes no connections any more.
+    /// Resolves when a node reports that it is draining, or stops accepting connections.
     async fn until_leaving(&self, node: NodeId) {
         loop {
             let report = self.peers.report(node, REPORT_TIMEOUT).await;
@@ -336,13 +332,13 @@ impl Cluster {
         }
     }
 
-    /// Waits until another leader has made a stamp. Before that it asks this node what time it is, which may be about
-    /// to end.
+    /// Waits for another leader's first timestamp. Until then that leader needs the cluster time from this node, which
+    /// may be about to stop.
     async fn await_successor_timestamp(&self) {
         let mut applied = self.shared.applied.subscribe();
         let by_another = |_: &u64| self.shared.proposers().stamped.node != self.me.0;
         let goes_on = async { applied.wait_for(by_another).await.is_ok() };
-        // Without an answer the new leader waits for a moment; nothing else is lost.
+        // Without this node's reply the new leader only waits briefly.
         let _late = tokio::time::timeout(TIMESTAMP_TIMEOUT, goes_on).await;
     }
 
@@ -406,7 +402,7 @@ impl Cluster {
         Ok(done(format!("updated the addresses of node {}", node.0), vec![node.0]))
     }
 
-    /// Drains this node: leadership first, then new connections are refused.
+    /// Starts or ends draining this node: transfers leadership first, then refuses new connections.
     async fn drain(&self, on: bool) -> Result<Done, Refusal> {
         let leads = self.raft.leadership().borrow().leader_is_me;
         if on && leads {
@@ -426,8 +422,8 @@ impl Cluster {
         }
     }
 
-    /// Hands the leadership to a voter that stays. Where all nodes stop together nobody takes over, and an election
-    /// would be waited for in vain.
+    /// Transfers leadership to any voter that stays. If all nodes stop together, it gives up instead of waiting for an
+    /// election that cannot succeed.
     async fn transfer_to_any(&self, members: &Members) -> Result<(), Refusal> {
         let mut left = Vec::new();
         loop {
@@ -441,13 +437,13 @@ impl Cluster {
         }
     }
 
-    /// What the leader knows of the members: who is alive, and how far behind.
+    /// Returns the leader's view of the members: which are alive, and their lag.
     async fn leader_view(&self) -> LeaderView {
         let metrics = self.raft.metrics();
         let last = metrics.last_log.unwrap_or(0);
         let others = metrics.replication.iter().filter(|(node, _)| **node != self.me);
         let asked = others.map(|(node, matched)| async move {
-            // A node that leads or has started a moment ago has not heard of everybody yet.
+            // A new or freshly started leader has not heard from every member yet.
             let is_alive = self.peers.is_alive(*node) || self.peers.ping(*node, REPORT_TIMEOUT).await.is_ok();
             is_alive.then(|| (*node, last.saturating_sub(matched.map_or(0, |id| id.index))))
         });
@@ -457,7 +453,7 @@ impl Cluster {
         LeaderView { lag, highest_ids }
     }
 
-    /// The cluster as this node sees it, with the reports of all nodes that answer in time.
+    /// Returns the cluster status as this node sees it, with the reports of all nodes that reply in time.
     pub(crate) async fn status(&self) -> ClusterStatus {
         let members = self.raft.members();
         let leadership = *self.raft.leadership().borrow();
@@ -516,7 +512,7 @@ impl Cluster {
         }
     }
 
-    /// What a node that was removed can still say: nothing of the cluster, and of itself that it is outside.
+    /// Returns the status of a removed node: only itself, as an outsider.
     pub(crate) fn removed_status(&self) -> ClusterStatus {
         let report = self.local.report();
         let number = rules::number_of(self.me);
@@ -546,9 +542,9 @@ impl Cluster {
     }
 }
 
-/// How often a call follows a leadership that moves.
+/// How many leadership transfers a call follows.
 const TRANSFERS_MAX: usize = 3;
-/// A node hears of a new leader this long after the old one has, at most.
+/// How long after the old leader a node learns of the new one, at most.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Do not reword: a node of version 0.1.0 retries on the new leader only after exactly this text.
 const HANDED_OVER: &str = "the leadership has been handed over first; ask again";
@@ -577,7 +573,7 @@ fn failed(error: quorate_raft::Error) -> Refusal {
     reject(kind, error.to_string())
 }
 
-/// A member's info from announced addresses; its number is the caller's to set.
+/// Builds a member's info from advertised addresses. The caller sets its number.
 pub(crate) fn info(addresses: &Addresses) -> NodeInfo {
     NodeInfo {
         peer: addresses.peer.clone(),

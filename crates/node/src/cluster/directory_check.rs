@@ -1,24 +1,23 @@
-//! What the others know of this node's past that its data directory does not say.
+//! Startup check for a rolled-back or cloned data directory.
 //!
-//! A directory can be put back from an image of the disk, or copied together with its host. What starts on it has
-//! forgotten how it voted, and which entries it had confirmed; its next start has a number that others have heard
-//! before, and they take its writes for repetitions. Nothing in the directory tells, so a node asks the others before
-//! it says who it is.
+//! A node that starts on a restored disk image, or on a copy of a host, has forgotten votes and acknowledged entries.
+//! It also reuses an incarnation, so its writes would be dropped as duplicates. Nothing in the directory reveals this,
+//! so the node queries its peers before it uses its identity.
 //!
 //! ```text
-//! starts ── asks ──┬─ nobody knows more than its data ───────────────── goes on
-//!                  ├─ somebody has heard of this start, or a later one ─┬─ sets its data aside, and joins anew
-//!                  ├─ it had confirmed more of the log to the leader ───┘
-//!                  ├─ it had voted for somebody, and forgotten it ──────── notes that vote again
-//!                  ├─ entries are committed that its log may have lost ─── elects nobody without them
-//!                  └─ a node with this identity is there ────────────── waits for its end, or gives up
+//! start ── query ──┬─ no peer knows more than the directory ────────────── continue
+//!                 ├─ a peer has seen this or a later incarnation ───────┬─ quarantine the data and rejoin
+//!                 ├─ the node acknowledged a longer log to the leader ──┘
+//!                 ├─ the node has forgotten a vote ────────────────────── record the vote again
+//!                 ├─ its log may have lost committed entries ──────────── vote for no log without them
+//!                 └─ a node with this identity is running ─────────────── wait for it to end, or give up
 //! ```
 //!
-//! What it leaves to others: setting data aside ([`crate::node::start`]). Invariant: a running node is never replaced
-//! by a copy.
+//! [`crate::node::start`] does the quarantining. Invariant: a copy never replaces a running node.
 //!
-//! Limit: others remember since they run, and who has written through its node. Where all start again at once, or were
-//! put back together, nobody knows more. Nodes of version 0.1.0 are not asked: they have no answer.
+//! Limit: peers remember only what they have seen since they started, and the incarnations that have written to the
+//! log. If all nodes restart at once or are rolled back together, none knows more. Version 0.1.0 does not answer the
+//! query.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,14 +33,13 @@ use crate::cluster::formation::Membership;
 use crate::replication::peers::{HISTORY, Peers};
 use crate::state::shared::SharedState;
 
-/// How long a peer has for an answer. One whose host is off costs a start as much.
+/// A peer whose host is down delays the start by this long.
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
-/// Connections of a host that lost its power are closed well within this.
+/// Connections of a host that lost power are closed well within this time.
 const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause before others are asked again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A node that starts says who its data directory says it is.
+/// A starting node's query: the identity in its data directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HistoryQuery {
@@ -51,51 +49,51 @@ pub(crate) struct HistoryQuery {
     pub(crate) node: u64,
 }
 
-/// What another one knows of that node.
+/// A peer's knowledge of the starting node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeHistory {
-    /// The highest number of starts that it has heard of; 0 if of none.
+    /// The highest incarnation that the peer has seen; 0 if none.
     pub(crate) incarnation: u64,
-    /// Whether a node with that identity is there.
+    /// Whether a node with that identity is running.
     pub(crate) is_there: bool,
-    /// If the one who answers leads: the last entry that the node had on its disk, and told it so.
+    /// If the peer is the leader: the index of the last entry that the node acknowledged as durable.
     pub(crate) confirmed: u64,
-    /// Who has proposed that entry, by term and node.
+    /// The term and node of that entry's leader.
     pub(crate) confirmed_of: (u64, u64),
-    /// Its term.
+    /// The peer's term.
     pub(crate) term: u64,
-    /// The last vote of the node that is known: its term, and for which node. It has voted for the one who answers, or
-    /// for itself, when it asked that one for its vote.
+    /// The node's last known vote, as term and candidate: for the peer, or for itself when it requested the peer's
+    /// vote.
     pub(crate) voted: (u64, u64),
     /// The last entry that is known to be committed, by term, node and index.
     pub(crate) committed: (u64, u64, u64),
 }
 
-/// What a node learns of its past.
+/// The result of the check.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct CheckResult {
-    /// Why its data is not to be used, if so.
+    /// Why the data must not be used, if so.
     pub(crate) lost: Option<String>,
-    /// The last vote that others remember of it.
+    /// The node's last vote that peers remember.
     pub(crate) vote: LeaderId,
-    /// The last entry that others know to be committed. This node's log may have lost it.
+    /// The last entry that peers know to be committed. This node's log may have lost it.
     pub(crate) committed: Option<LogId>,
 }
 
-/// What the node's data says.
+/// The end of the local log, and the local term.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LocalLog {
     /// The last entry of its log, or that its snapshot covers.
     pub(crate) last: LogId,
-    /// The last term in which it has voted. What a leader of an earlier one knows may have been replaced since.
+    /// The last term in which it voted. Entries that a leader of an earlier term knows may have been overwritten.
     pub(crate) term: u64,
 }
 
-/// Asks all others what they know of `me`, which nobody must have heard of since this start.
+/// Queries all peers about `me`. Must run before any peer has seen this incarnation.
 ///
 /// # Errors
-/// Another node with this identity stays.
+/// Another process with this identity keeps running.
 pub(crate) async fn check(
     membership: &Membership,
     peers: &Peers,
@@ -105,7 +103,7 @@ pub(crate) async fn check(
 ) -> io::Result<CheckResult> {
     let start = HistoryQuery { cluster: format!("{:032x}", me.cluster), node: me.node.0 };
     let addresses: Vec<&String> = match membership {
-        // Its own place as well: a copy may have been given another address.
+        // Includes its own address: a copy may run at another one.
         Membership::Static { peers, .. } => peers.values().collect(),
         Membership::Join { through, .. } => through.iter().collect(),
     };
@@ -115,10 +113,10 @@ pub(crate) async fn check(
         let asked = addresses
             .iter()
             .map(|place| peers.call_address::<NodeHistory>(place, HISTORY, &start, RPC_TIMEOUT));
-        // Who cannot be reached, or is starting as well, knows nothing.
+        // A peer that is unreachable, or also starting, knows nothing.
         let now: Vec<NodeHistory> = join_all(asked).await.into_iter().flatten().collect();
         let is_there = now.iter().any(|past| past.is_there);
-        // Who is asked again may not answer any more.
+        // Keep earlier replies: a peer may not reply again.
         answers.extend(now);
         if !is_there {
             let heard = answers.iter().map(|past| past.incarnation).max().unwrap_or_default();
@@ -144,12 +142,12 @@ pub(crate) async fn check(
     }
 }
 
-/// Whether a leader has counted on entries that are not there any more: they may be acknowledged, and a vote on the
-/// strength of this log could lose them.
+/// Checks whether a leader has counted on entries that this log has lost. They may be acknowledged, and a vote based on
+/// this log could discard them.
 fn lost_tail(answers: &[NodeHistory], LocalLog { last, term }: LocalLog) -> Option<String> {
     let entry = |past: &NodeHistory| LogId::new(past.confirmed_of.0, past.confirmed_of.1, past.confirmed);
     let mut confirmed = answers.iter().filter(|past| past.term >= term).map(entry);
-    // An older log may be as long, with entries that have been replaced since.
+    // A rolled-back log may be just as long, with entries that were overwritten since.
     confirmed.find(|entry| entry.index > last.index || *entry > last).map(|confirmed| {
         let (confirmed, last) = (describe(confirmed), describe(last));
         format!(
@@ -163,13 +161,13 @@ fn describe(entry: LogId) -> String {
     format!("{} of term {}", entry.index, entry.leader.term)
 }
 
-/// The last entry that any of them knows to be committed.
+/// Returns the last entry that any peer knows to be committed.
 fn last_committed(answers: &[NodeHistory]) -> Option<LogId> {
     let known = answers.iter().map(|past| past.committed).filter(|entry| *entry != (0, 0, 0));
     known.max().map(|(term, node, index)| LogId::new(term, node, index))
 }
 
-/// Answers a node that starts; `running` is there once this one knows who it is.
+/// Answers a starting node's query. `running` is set once this node has an identity.
 pub(crate) fn history_of(
     peers: &Peers,
     running: Option<(&Raft, &SharedState)>,
@@ -190,7 +188,7 @@ pub(crate) fn history_of(
     let metrics = running.map(|(raft, _)| raft.metrics());
     let vote = running.and_then(|(raft, _)| raft.last_vote_of(node)).unwrap_or_default();
     let committed = running.and_then(|(raft, _)| raft.committed()).unwrap_or_default();
-    // There are none but on a leader.
+    // Only a leader has replication progress.
     let confirmed = metrics.as_ref().and_then(|metrics| *metrics.replication.get(&node)?);
     NodeHistory {
         incarnation: wrote.max(transport.last_incarnation(node)),

@@ -1,22 +1,20 @@
-//! How a node without an identity finds its cluster: it forms one with its peers, once, or is let in.
+//! Cluster bootstrap: a node without an identity forms a cluster with its peers, once, or joins one.
 //!
 //! ```text
 //! no identity ─┬─ static peers, all of them blank ── lowest number: FORM to all, then the first membership
-//!              │                                     others: wait for FORM
-//!              ├─ static peers, a cluster exists ─── this node lost its disk: JOIN under a new id
-//!              └─ --join ─────────────────────────── JOIN under a new id
+//!             │                                     others: wait for FORM
+//!             ├─ static peers, a cluster exists ─── this node lost its disk: JOIN under a new id
+//!             └─ --join ─────────────────────────── JOIN under a new id
 //! ```
 //!
-//! A cluster forms only when *every* listed peer answers, has looked into its data directory, and none belongs to a
-//! cluster: a node that lost its disk can thus never form a second one beside the first. It never votes with a
-//! forgotten vote either, because it comes back under an id that has never voted ([`crate::membership::rules`]). A node
-//! that has set its data aside lost it as well: it joins, and takes no part in forming. So does a node that members of a
-//! cluster look for, whether or not `peers` lists them ([`crate::cluster::former_cluster`]).
+//! A cluster forms only when *every* listed peer replies, has checked its data directory, and belongs to no cluster. So
+//! a node that lost its disk cannot form a second cluster. It cannot vote twice in a term either, because it rejoins
+//! under an id that has never voted ([`crate::membership::rules`]). A node that has quarantined its data only joins,
+//! and so does a node that members of a cluster are dialling, whether or not `peers` lists them
+//! ([`crate::cluster::former_cluster`]).
 //!
-//! Invariants: FORM has been answered, and so made durable, by every peer before the first membership is
-//! written; after that, a node without an identity is one that lost it.
-//!
-//! Called once, by the node's start-up task.
+//! Invariant: every peer has made FORM durable before the first membership is written. After that, a node without an
+//! identity has lost it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,9 +30,7 @@ use crate::replication::peers::{
     DISCOVER, Discover, Discovered, FORM, Form, JOIN, Join, Joined, Peers, cluster_id,
 };
 
-/// How long a peer has for an answer.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause between two rounds of asking.
 const RETRY_BACKOFF: Duration = Duration::from_millis(150);
 
 /// How a node finds its cluster.
@@ -47,11 +43,11 @@ pub enum Membership {
         /// Peer address by number, this node's included.
         peers: BTreeMap<u32, String>,
     },
-    /// Joins a cluster that exists, as a learner.
+    /// Joins an existing cluster as a learner.
     Join {
         /// Peer addresses of live members, tried in order.
         through: Vec<String>,
-        /// The number to ask for; `None` takes the next free one.
+        /// The number to request; `None` takes the next free one.
         number: Option<u32>,
     },
 }
@@ -66,29 +62,29 @@ impl Membership {
     }
 }
 
-/// A FORM on its way to the start-up task, and how it is answered.
+/// A FORM for the startup task, which replies once the identity is durable.
 pub(crate) struct FormRequest {
     pub(crate) cluster_id: u128,
     pub(crate) durable: oneshot::Sender<()>,
 }
 
-/// What a node says of itself while it has no identity.
+/// The self-description of a node without an identity.
 pub(crate) struct Newcomer<'a> {
     pub(crate) membership: &'a Membership,
-    /// What others are told of its ports.
+    /// Its advertised addresses.
     pub(crate) addresses: &'a Addresses,
     pub(crate) feature_level: u32,
 }
 
-/// Who this node is from now on.
+/// The identity that this node has obtained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AssignedIdentity {
     pub(crate) cluster_id: u128,
     pub(crate) node_id: NodeId,
 }
 
-/// Looks for an identity until it has one. `tell` hears why it takes long; `formed` brings the FORM that
-/// a peer sends. Without a new cluster's id, this node can only join.
+/// Retries until this node has an identity. `report` receives the reasons for a delay, and `formed` a peer's FORM.
+/// Without `new_cluster_id`, this node can only join.
 pub(crate) async fn obtain_identity(
     newcomer: &Newcomer<'_>,
     peers: &Peers,
@@ -122,9 +118,8 @@ pub(crate) async fn obtain_identity(
     }
 }
 
-/// The nodes of the first membership, once all peers are ready for it; `None` if it must wait.
-///
-/// For the node with the lowest number, after its own identity is durable.
+/// Sends FORM to all peers and returns the first membership, or `None` if a peer is not ready. Runs on the node with
+/// the lowest number, once its own identity is durable.
 pub(crate) async fn first_members(
     number: u32,
     all: &BTreeMap<u32, String>,
@@ -247,8 +242,8 @@ async fn form_or_rejoin(
         ));
         return None;
     }
-    // This node told its peers of a cluster, and lost its disk before that had begun. They take no other id, and nothing
-    // was ever written under this one.
+    // If this node sent FORM and then lost its disk, its peers accept no other cluster id. Reusing that id is safe:
+    // nothing was ever written under it.
     let cluster_id = begun.first().map_or(Some(new_cluster_id), |id| cluster_id(id))?;
     Some(AssignedIdentity { cluster_id, node_id: rules::first_id(number) })
 }
@@ -348,9 +343,9 @@ mod tests {
             Node::start(options, Components { disk: Some(disk), ..Components::real() }).await.expect("a node")
         };
         let (two, three) = (start(2).await, start(3).await);
-        // All that the first life of node 1 has come to say.
+        // The only message that node 1 sent before it lost its disk.
         let form = Form { cluster: format!("{:032x}", 7) };
-        // The first answer is lost: who has an identity closes the connections of before.
+        // The first reply is lost, because a node closes its connections when it gets an identity.
         while three.inner.peers.call_address::<()>(&peers[&2], FORM, &form, RPC_TIMEOUT).await.is_err() {
             tokio::task::yield_now().await;
         }

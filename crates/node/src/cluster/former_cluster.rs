@@ -22,17 +22,17 @@ use crate::replication::peers::{INVITE, Invitation, Peers};
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
 const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whether this node may still be found by a former cluster that it has not noticed yet. `all` is the setting `peers`.
+/// Returns whether a former cluster may still contact this node. `all` is the setting `peers`.
 pub(crate) fn is_listening(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> bool {
     // No peer can know a port that the system has just chosen.
     let is_known = all.get(&number).is_none_or(|own| !own.ends_with(":0"));
     is_known && peers.age() < LISTEN_TIMEOUT
 }
 
-/// Members of a former cluster that have looked for this node.
+/// Returns the members of a former cluster that have dialled this node.
 ///
-/// A member that `all` lists counts only while it keeps connecting, because formation asks it anyway, and it may have
-/// lost its disk since. Any other counts until this node restarts: it may only be restarting or partitioned.
+/// A member that `all` lists counts only while it keeps connecting, because formation queries it anyway, and it may
+/// have lost its disk since. Any other counts until this node restarts: it may only be restarting or partitioned.
 pub(crate) fn members(number: u32, all: &BTreeMap<u32, String>, peers: &Peers) -> BTreeSet<NodeId> {
     let visits = peers.transport().visits().into_iter();
     let is_listed = |node| all.contains_key(&rules::number_of(node));

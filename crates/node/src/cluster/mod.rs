@@ -1,8 +1,6 @@
-//! How nodes become a cluster, and how it changes: formation, joining, changes of membership, where each node is.
+//! Cluster formation, joining, membership changes and peer addresses.
 //!
-//! What it leaves to others: which changes are safe (`membership`), joint consensus (`quorate_raft`).
-//!
-//! May be used by the node alone.
+//! `membership` decides which changes are safe, and `quorate_raft` implements joint consensus.
 
 pub(crate) mod addresses;
 pub(crate) mod administration;

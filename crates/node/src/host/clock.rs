@@ -1,17 +1,12 @@
-//! The clocks behind the agreed time, which expiry follows: one time for all nodes, which never runs backwards.
+//! The clocks behind cluster time, the monotonic time that expiry follows on all nodes.
 //!
-//! - [`WallClock`] is the operating system's clock; it may be wrong, and may jump.
-//! - [`SharedClock`] knows what the wall clocks of the voters say. One wrong clock among three moves nothing. On the leader
-//!   they count only while those of a quorum are known: a node that has just started knows its own alone.
-//! - [`LeaderClock`] is the agreed time itself. It runs on the monotonic clock, and goes towards the middle of the voters'
-//!   clocks by running a little faster or slower: by a sixteenth at most, so it neither leaps nor waits.
+//! - [`WallClock`] is the operating system's clock. It may be wrong, and may jump.
+//! - [`SharedClock`] holds samples of the voters' wall clocks, so one wrong clock among three has no effect. The leader
+//!   uses it only with samples from a quorum: a node that has just started knows only its own clock.
+//! - [`LeaderClock`] is cluster time itself. It follows the monotonic clock and slews towards the voters' median.
 //!
-//! What it leaves to others: who hands out time, and how it goes on when the leader changes (`cluster_clock`).
-//!
-//! Invariants: a [`LeaderClock`] never runs backwards, and never faster or slower than by a sixteenth, whatever wall
-//! clocks say.
-//!
-//! Called by: the leader task for stamps, the barrier service for barriers, the ping loop for samples.
+//! Invariant: a [`LeaderClock`] never runs backwards, and its rate is within 1/16 of the monotonic clock's, whatever
+//! the wall clocks say. `replication` carries cluster time across leader changes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -25,22 +20,22 @@ use tokio::time::Instant;
 
 use crate::membership::rules;
 
-/// How far above the newest applied stamp a read barrier's time may lie. Below the shortest election,
-/// above the longest distance of two stamps (see `leader.rs`).
+/// How far a read's time may run ahead of the newest applied timestamp. Shorter than the shortest election, and longer
+/// than the largest gap between two timestamps (see `leader.rs`).
 pub const GRANT: Duration = Duration::from_millis(450);
 
-/// Clocks that differ by more are worth a word to the operator.
+/// The clock skew above which the operator is warned.
 pub const APART_MAX: Duration = Duration::from_secs(1);
 
-/// How long a sample of another node's clock counts.
+/// How long a sample of another node's clock stays valid.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
-/// The agreed time is faster or slower than the monotonic clock by one part in so many, at most.
+/// Cluster time slews by at most 1 / this of the elapsed time.
 const SLEW_DIVISOR: i128 = 16;
 const NANOS_PER_MILLI: i128 = 1_000_000;
-/// Nothing is corrected that is no more than this, in nanoseconds: samples of other clocks are not better.
+/// Smaller offsets are not corrected, because the samples are no more precise.
 const TOLERANCE_NANOS: i128 = 10 * NANOS_PER_MILLI;
 
-/// A source of wall-clock time; a test or a simulation hands in its own.
+/// A source of wall-clock time. Tests and simulations inject their own.
 pub trait WallClock: Send + Sync + 'static {
     /// Milliseconds since the Unix epoch.
     fn now(&self) -> Millis;
@@ -58,7 +53,7 @@ impl WallClock for SystemClock {
     }
 }
 
-/// What a node knows of the voters' wall clocks.
+/// A node's samples of the voters' wall clocks.
 pub struct SharedClock {
     wall: Box<dyn WallClock>,
     base: Millis,
@@ -81,7 +76,7 @@ impl SharedClock {
         SharedClock { wall, base, started: Instant::now(), samples: Mutex::default(), sampled: Notify::new() }
     }
 
-    /// What this node's wall clock says, for others to sample.
+    /// Returns this node's wall clock, for peers to sample.
     pub fn wall(&self) -> Millis {
         self.wall.now()
     }
@@ -90,12 +85,12 @@ impl SharedClock {
         self.base.0.saturating_add(i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Notes what another voter's wall clock said in an exchange that took `round_trip`.
+    /// Records another voter's wall clock, as reported in an RPC that took `round_trip`.
     pub fn sample(&self, node: NodeId, reported: Millis, round_trip: Duration) {
         let half = i64::try_from(round_trip.as_millis() / 2).unwrap_or(0);
         let offset = reported.0.saturating_add(half).saturating_sub(self.monotonic());
         let mut samples = self.samples.lock();
-        // A host that has lost its disk is back under a new id, with the same clock.
+        // A host that lost its disk returns under a new id, with the same clock.
         samples.retain(|other, _| rules::number_of(*other) != rules::number_of(node));
         samples.insert(node, Sample { offset, taken: Instant::now() });
         drop(samples);
@@ -107,12 +102,12 @@ impl SharedClock {
         self.samples.lock().values().filter(|sample| sample.taken.elapsed() < SAMPLE_AGE_MAX).count()
     }
 
-    /// Waits until so many other voters have a fresh sample.
+    /// Waits until `others` other voters have a fresh sample.
     pub(crate) async fn until_sampled(&self, others: usize) {
         self.until(|| self.sampled() >= others).await;
     }
 
-    /// Waits until the clocks of so many other voters are known, or those that are differ by `apart` at most.
+    /// Waits until `others` other voters have a fresh sample, or the two median clocks differ by at most `apart`.
     pub(crate) async fn until_certain(&self, others: usize, apart: Duration) {
         let agree = || {
             let (least, most) = self.median_range();
@@ -131,7 +126,7 @@ impl SharedClock {
         }
     }
 
-    /// What the fresh samples say now, by node; this node's own clock is not among them.
+    /// Returns the other voters' clocks, extrapolated from the fresh samples.
     fn others(&self) -> BTreeMap<NodeId, Millis> {
         let monotonic = self.monotonic();
         let samples = self.samples.lock();
@@ -146,8 +141,8 @@ impl SharedClock {
         clocks.into_iter().map(|(node, clock)| (node, clock.0.saturating_sub(time.0))).collect()
     }
 
-    /// The clock in the middle; of an even number the two in the middle, the one that is behind first. While fewer
-    /// clocks are wrong than right, the right time is not before the first and not after the second.
+    /// Returns the lower and upper median of the known clocks. While fewer clocks are wrong than right, the true time
+    /// lies between them.
     pub(crate) fn median_range(&self) -> (Millis, Millis) {
         let mut clocks: Vec<Millis> = self.others().into_values().collect();
         clocks.push(self.wall.now());
@@ -155,8 +150,8 @@ impl SharedClock {
         (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2])
     }
 
-    /// The time that the known clocks agree on, the nearest to `time`. It is that of this node's own clock, if that is right:
-    /// samples of the others are not as good.
+    /// Clamps `time` to the median range. Prefers this node's own clock if that is within tolerance of the result,
+    /// because it is more precise than the samples.
     pub(crate) fn clamp_to_median(&self, time: Millis) -> Millis {
         let (least, most) = self.median_range();
         let (own, middle) = (self.wall.now(), time.clamp(least, most));
@@ -165,35 +160,35 @@ impl SharedClock {
         if is_right { own } else { middle }
     }
 
-    /// Where a clock should go that shows `time`, if so many other voters have a fresh sample. Of two clocks one may be
-    /// wrong, and nobody knows which: then any time between them is as good, and it stays.
+    /// Returns the time that a clock showing `time` should slew towards, if `others` other voters have a fresh sample.
+    /// With two median clocks either may be wrong, so any time between them is left as it is.
     pub(crate) fn slew_target(&self, others: usize, time: Millis) -> Option<Millis> {
         let (least, most) = self.median_range();
         (self.sampled() >= others).then(|| time.clamp(least, most))
     }
 
-    /// The median of the voters' clocks, this node's own among them; of an even number the lower middle.
+    /// Returns the (lower) median of the voters' clocks, including this node's.
     pub fn now(&self) -> Millis {
         self.median_range().0
     }
 }
 
-/// The agreed time, as it runs on the leader, and as any other node goes on with it.
+/// Cluster time, as the leader runs it and as other nodes extrapolate it.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderClock {
-    /// Nanoseconds since the Unix epoch, so that nothing is lost by looking often.
+    /// Nanoseconds since the Unix epoch, so that frequent updates lose nothing to rounding.
     nanos: i128,
-    /// When it showed that.
+    /// When the clock showed `nanos`.
     at: Instant,
 }
 
 impl LeaderClock {
-    /// The clock of a leader that knows nothing but the newest stamp: above whatever barriers may have told.
+    /// Creates the clock of a leader that knows only the newest timestamp. It starts above any time given to a read.
     pub fn new(applied: Millis) -> LeaderClock {
         LeaderClock::new_at(plus_grant(applied), Instant::now())
     }
 
-    /// A clock that showed this then.
+    /// Creates a clock that showed `time` at `at`.
     pub(crate) fn new_at(time: Millis, at: Instant) -> LeaderClock {
         LeaderClock { nanos: i128::from(time.0) * NANOS_PER_MILLI, at }
     }
@@ -202,13 +197,12 @@ impl LeaderClock {
         i128::try_from(now.saturating_duration_since(self.at).as_nanos()).unwrap_or(i128::MAX / 2)
     }
 
-    /// What it shows if nothing corrects it.
+    /// Returns the time without slewing.
     pub(crate) fn now(&self) -> Millis {
         millis(self.nanos + self.elapsed(Instant::now()))
     }
 
-    /// The time for the next entry's stamp, a little nearer to `now`. Where nobody knows what time it is, it runs as
-    /// the monotonic clock does.
+    /// Returns the next entry's timestamp, slewed towards `now`. With `None`, it follows the monotonic clock.
     pub fn stamp(&mut self, now: Option<Millis>) -> Millis {
         let at = Instant::now();
         let elapsed = self.elapsed(at) / if Mutation::TimeLost.is_on() { 2 } else { 1 };
@@ -220,13 +214,13 @@ impl LeaderClock {
         millis(self.nanos)
     }
 
-    /// The time for a read barrier; `applied` is the state's clock now.
+    /// Returns the time for a read index. `applied` is the newest applied timestamp.
     pub fn barrier(&mut self, now: Option<Millis>, applied: Millis) -> Millis {
         self.stamp(now).min(plus_grant(applied))
     }
 
-    /// Hears what the leader's clock showed a moment ago. It shows no less than this one would at its slowest: what
-    /// says less took long to arrive.
+    /// Follows a recent reading of the leader's clock. A reading below this clock's slowest rate was delayed in
+    /// transit, so that rate is the lower bound.
     pub(crate) fn observe(&mut self, time: Millis) {
         let now = Instant::now();
         let elapsed = self.elapsed(now);
@@ -235,7 +229,7 @@ impl LeaderClock {
             LeaderClock { nanos: heard.nanos.max(self.nanos + elapsed - elapsed / SLEW_DIVISOR), at: now };
     }
 
-    /// Never shows less than this from now on.
+    /// Advances the clock to at least `least`.
     pub(crate) fn raise(&mut self, least: Millis) {
         if self.now() < least {
             *self = LeaderClock::new_at(least, Instant::now());
@@ -252,7 +246,7 @@ pub(crate) fn plus_grant(time: Millis) -> Millis {
     Millis(time.0.saturating_add(GRANT.as_millis() as i64))
 }
 
-/// Time since the Unix epoch by this node's clock, for figures that people read.
+/// Returns this node's wall-clock time, for display only.
 #[expect(clippy::disallowed_methods, reason = "nothing that is replicated follows from it")]
 pub(crate) fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
@@ -336,7 +330,7 @@ mod tests {
             advance(Duration::from_millis(1_600)).await;
             assert_eq!(clock.stamp(wish.map(Millis)), Millis(expected), "towards {wish:?}");
         }
-        // Nothing is lost by looking often.
+        // Frequent updates lose nothing to rounding.
         let mut clock = LeaderClock::new_at(Millis(0), Instant::now());
         for _ in 0..10_000 {
             advance(Duration::from_micros(100)).await;
@@ -349,7 +343,7 @@ mod tests {
     async fn a_read_time_stays_within_the_grant_and_below_later_timestamps() {
         let mut clock = LeaderClock::new(Millis(0));
         let stamp = clock.stamp(None);
-        assert_eq!(stamp, plus_grant(Millis(0)), "barriers before may have told as much");
+        assert_eq!(stamp, plus_grant(Millis(0)), "earlier reads may have seen this time");
         advance(Duration::from_millis(200)).await;
         let barrier = clock.barrier(None, stamp);
         assert_eq!(barrier, Millis(stamp.0 + 200));

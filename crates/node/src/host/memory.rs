@@ -1,18 +1,15 @@
-//! How much memory is left before the system ends this process.
+//! Memory pressure: how close this process and the other voters are to being OOM-killed.
 //!
-//! All nodes hold the same data, so all run out of memory at about the same time, and a process that is ended comes
-//! back with the same data. So writes that add data are refused before that, on all nodes alike.
+//! All nodes hold the same data, so they run out of memory together, and a killed process restarts with the same data.
+//! Writes that add data are therefore rejected before that point (`session::admit`).
 //!
 //! ```text
-//!  used, of what the node may have:   80 % a warning   90 % no command that adds data   95 % no script either
+//! share of the limit in use:   80 % warn   90 % reject commands that add data   95 % reject scripts too
 //! ```
 //!
-//! What a node may have is the least of a setting, its control group's limit and the machine's memory. Each node tells
-//! the others with its ping how it is. A few nodes of small hosts do not decide: requests are refused where no majority
-//! of the voters would be left, as with full disks.
-//!
-//! For: looking, and judging. Leaves to others: pings (`watch`), refusing (`session::admit`). `maxmemory` is another
-//! limit: it is the data's, and the same at the same entry on every node.
+//! A node's limit is the least of a setting, its cgroup limit and the host's memory. Nodes exchange their pressure in
+//! pings. As with full disks, a minority does not decide: requests are rejected only if no majority of voters has
+//! memory left. `maxmemory` is a separate limit on the data, enforced at the same entry on every node.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,23 +22,22 @@ use quorate_raft::NodeId;
 
 use super::process;
 
-/// What another node has said of itself holds for so long.
+/// How long a peer's report stays valid.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
-/// A machine's memory counts where this process takes at least so much of it: otherwise it is filled by others.
+/// The host's memory counts only if this process uses at least this share of it. Otherwise others are filling it.
 const SHARE_MIN_PERCENT: u64 = 20;
 
-/// How much a node has left.
+/// A node's memory pressure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum MemoryPressure {
-    /// Enough.
     #[default]
     Normal,
-    /// It is time to do something about it.
+    /// The operator is warned.
     Warning,
-    /// None for more data.
+    /// Commands that add data are rejected.
     RejectData,
-    /// None for scripts either, which may add data without saying so.
+    /// Scripts are rejected too, because they may add data without declaring it.
     RejectScripts,
 }
 
@@ -58,12 +54,12 @@ impl MemoryPressure {
     }
 }
 
-/// Memory in use, and what there is at most.
+/// Memory in use, and its limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Usage {
     used: u64,
     max: u64,
-    /// Whose limit that is.
+    /// The limit's name, for the log.
     limit: &'static str,
 }
 
@@ -82,17 +78,17 @@ impl Usage {
     }
 }
 
-/// What is known of the nodes' memory.
+/// The memory pressure of this node, its peers and the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterMemory {
     own: AtomicU8,
     others: Mutex<BTreeMap<NodeId, (MemoryPressure, Instant)>>,
-    /// What holds for requests.
+    /// The pressure that decides on requests.
     effective: AtomicU8,
 }
 
 impl ClusterMemory {
-    /// Looks how this node is; `max` is the setting, 0 for none.
+    /// Measures this node's pressure. `max` is the setting, 0 for none.
     pub(crate) fn measure(&self, max: u64) {
         let Some(tightest) = usages(max).into_iter().max_by_key(Usage::percent) else { return };
         let pressure = tightest.pressure();
@@ -110,34 +106,32 @@ impl ClusterMemory {
         }
     }
 
-    /// How this node is.
     pub(crate) fn own(&self) -> MemoryPressure {
         MemoryPressure::from_byte(self.own.load(Ordering::Relaxed))
     }
 
-    /// Another node has said how it is; one of an older version says nothing.
+    /// Records a peer's report. An older version sends an empty one.
     pub(crate) fn record_peer(&self, node: NodeId, report: &[u8]) {
         let room = report.first().map_or(MemoryPressure::Normal, |place| MemoryPressure::from_byte(*place));
         self.others.lock().insert(node, (room, Instant::now()));
     }
 
-    /// Decides what requests are refused, by these voters.
+    /// Recomputes the effective pressure from these voters.
     pub(crate) fn update_effective(&self, voters: impl IntoIterator<Item = NodeId>, me: NodeId) {
         let others = self.others.lock();
         let of = |node: NodeId| match others.get(&node) {
             _ if node == me => self.own(),
             Some((room, at)) if at.elapsed() < REPORT_AGE_MAX => *room,
-            // It holds nobody up.
+            // A node without a recent report blocks no request.
             _ => MemoryPressure::Normal,
         };
         let mut rooms: Vec<MemoryPressure> = voters.into_iter().map(of).collect();
         rooms.sort_unstable();
-        // The last of the smallest majority: that many have at least as much left.
+        // A majority has at most this pressure.
         let verdict = rooms.get(rooms.len() / 2).copied().unwrap_or_default();
         self.effective.store(verdict as u8, Ordering::Relaxed);
     }
 
-    /// What the cluster has left.
     pub(crate) fn effective(&self) -> MemoryPressure {
         MemoryPressure::from_byte(self.effective.load(Ordering::Relaxed))
     }
@@ -174,13 +168,13 @@ fn machine_usage(meminfo: &str) -> Option<Usage> {
     Some(Usage { used: max.saturating_sub(available), max, limit: "the host's total memory" })
 }
 
-/// What the control groups have left, of either version: the tightest of the process's own and those around it. Within
-/// a container the own one is where the files are mounted, whatever its name is outside.
+/// Returns the tightest usage among the process's cgroup (v1 or v2) and its ancestors. In a container, the process's
+/// cgroup is the mount root, whatever its name outside.
 fn tightest_cgroup(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<Usage> {
     cgroup_usages(groups, read).into_iter().max_by_key(Usage::percent)
 }
 
-/// The process's cgroup and those around it, as far as they have a limit.
+/// Returns the usage of the process's cgroup and its ancestors, where they have a limit.
 fn cgroup_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Usage> {
     let (mut files, mut name) = (("memory.max", "memory.current", ""), None);
     for line in groups.lines() {
@@ -200,7 +194,7 @@ fn cgroup_usages(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Vec<Us
         let number = |name: &str| read(&group.join(name))?.trim().parse::<u64>().ok();
         let (max, used) = (number(files.0)?, number(files.1)?);
         let stat = read(&group.join("memory.stat")).unwrap_or_default();
-        // What files are cached with is taken back before any process is ended.
+        // The kernel reclaims the page cache before it kills a process.
         let cached = ["inactive_file ", "active_file "].map(|kind| {
             let bytes = |line: &str| line.strip_prefix(files.2)?.strip_prefix(kind)?.parse::<u64>().ok();
             stat.lines().find_map(bytes).unwrap_or(0)
@@ -236,7 +230,7 @@ mod tests {
             tightest_cgroup(groups, read).map(|usage| (usage.used, usage.pressure()))
         };
         assert_eq!(room("0::/pod/node\n", "memory.max"), Some((85_000, MemoryPressure::Warning)));
-        // In a container the group has another name than outside, and its files are where those of all groups begin.
+        // In a container, the cgroup has another name than outside, and its files are at the mount root.
         assert_eq!(room("0::/elsewhere/x\n", ""), Some((46_000, MemoryPressure::RejectData)));
         assert_eq!(room("4:memory:/old\n1:cpu:/\n0::/\n", ""), Some((960, MemoryPressure::RejectScripts)));
         assert_eq!(room("", ""), None);
@@ -260,7 +254,7 @@ mod tests {
             rooms.update_effective(voters, NodeId(1));
             rooms.effective()
         };
-        assert_eq!(verdict([&[], &[]]), MemoryPressure::Normal, "older programs say nothing");
+        assert_eq!(verdict([&[], &[]]), MemoryPressure::Normal, "older versions report nothing");
         assert_eq!(verdict([&[3], &[]]), MemoryPressure::Normal, "one small host is not the cluster");
         assert_eq!(verdict([&[3], &[2]]), MemoryPressure::RejectData);
         assert_eq!(verdict([&[9], &[3]]), MemoryPressure::RejectScripts);

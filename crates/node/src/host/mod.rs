@@ -1,9 +1,4 @@
-//! What the machine under the node says: its clock, its memory, the figures of this process.
-//!
-//! Nothing here is replicated. What it leaves to others: what time the cluster agrees on (`replication`), and what is
-//! refused for want of memory (`session`).
-//!
-//! May be used by the storeys above it.
+//! The local host: its clock, its memory, and process statistics. Nothing here is replicated.
 
 pub mod clock;
 pub(crate) mod memory;

@@ -1,17 +1,14 @@
-//! What the operating system tells of this process, for `INFO`.
-//!
-//! For: memory and processor figures from `/proc`. Leaves to others: the allocator's own figures (the binary).
-//! Invariant: where a figure cannot be had it is 0, never an error.
+//! Memory and CPU statistics of this process from `/proc`, for `INFO`. An unavailable value is 0, never an error.
 
 use std::fs;
 use std::sync::OnceLock;
 
-/// Ticks of `/proc/self/stat` in a second; fixed by the kernel's interface on all common platforms.
+/// `USER_HZ`, the unit of `/proc/self/stat`. It is fixed on all common platforms.
 const TICKS_PER_SECOND: u64 = 100;
-/// `/proc/self/statm` counts in pages; those of 4 KiB everywhere but on some arm64 and powerpc kernels.
+/// The unit of `/proc/self/statm`. Only some arm64 and powerpc kernels use larger pages.
 const PAGE_BYTES: u64 = 4096;
 
-/// Processor time in microseconds.
+/// CPU time in microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct CpuTime {
     pub(crate) user: u64,
@@ -36,12 +33,10 @@ pub(crate) fn machine_bytes() -> u64 {
     })
 }
 
-/// Processor time of the process.
 pub(crate) fn cpu_time() -> CpuTime {
     parse_cpu_time(&fs::read_to_string("/proc/self/stat").unwrap_or_default())
 }
 
-/// Processor time of its main thread alone.
 pub(crate) fn main_thread_cpu_time() -> CpuTime {
     let stat = format!("/proc/self/task/{}/stat", std::process::id());
     parse_cpu_time(&fs::read_to_string(stat).unwrap_or_default())
@@ -67,7 +62,7 @@ pub(crate) fn operating_system() -> &'static str {
     })
 }
 
-/// The program's file.
+/// Returns the path of the binary.
 pub(crate) fn executable() -> String {
     std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default()
 }

@@ -1,11 +1,10 @@
-//! Which batches of each origin have been applied: what makes a repeat harmless.
+//! The deduplication table that makes each batch take effect exactly once (like Raft's client sessions).
 //!
-//! An origin numbers its batches without gaps and resends whatever is open to a new leader, so the same
-//! batch may stand in the log more than once. This table lets exactly the first one through. It is part
-//! of the replicated state and of every snapshot.
+//! An origin numbers its batches without gaps and resends those in flight to a new leader, so a batch may be in the log
+//! more than once. This table admits only the first copy. It is replicated state, and part of every snapshot.
 //!
-//! Invariant: for one origin, batches pass in the order 1, 2, 3 …, each once; a batch of an earlier
-//! incarnation never passes after one of a later incarnation did.
+//! Invariant: an origin's batches are admitted in the order 1, 2, 3 …, each once, and never after a batch of a later
+//! incarnation of the same node.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use quorate_raft::NodeId;
 
 use crate::log::batch::Origin;
 
-/// The last batch that was let through, by node.
+/// The last admitted batch of each node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Origins {
     nodes: BTreeMap<NodeId, Last>,
@@ -26,21 +25,21 @@ struct Last {
     sequence: u64,
 }
 
-/// Where a batch stands among those of its origin.
+/// A batch's position in its origin's sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     /// It is the next of its origin: apply it.
     Next,
     /// It has been applied before: skip it.
     Repeat,
-    /// An earlier one is missing: skip it; the origin resends from the lowest open number.
+    /// An earlier one is missing: skip it. The origin resends from its oldest batch in flight.
     Gap,
-    /// Its origin has started again since: skip it.
+    /// Its node has restarted since: skip it.
     Stale,
 }
 
 impl Origins {
-    /// Decides on a batch, and remembers it if it passes.
+    /// Classifies a batch, and records it if it is the next.
     pub(crate) fn admit(&mut self, origin: Origin, sequence: u64) -> Order {
         let last = self.nodes.entry(origin.node).or_insert(Last { incarnation: 0, sequence: 0 });
         if origin.incarnation < last.incarnation {
@@ -58,7 +57,7 @@ impl Origins {
         Order::Next
     }
 
-    /// The last sequence number of an origin that was let through; 0 if none.
+    /// Returns an origin's last admitted sequence number; 0 if none.
     pub(crate) fn last(&self, origin: Origin) -> u64 {
         match self.nodes.get(&origin.node) {
             Some(last) if last.incarnation == origin.incarnation => last.sequence,
@@ -66,12 +65,12 @@ impl Origins {
         }
     }
 
-    /// After which of its starts a node has written last; 0 if it never has.
+    /// Returns the incarnation of a node's last admitted batch; 0 if none.
     pub(crate) fn incarnation(&self, node: NodeId) -> u64 {
         self.nodes.get(&node).map_or(0, |last| last.incarnation)
     }
 
-    /// Forgets nodes that are no longer members; their ids are never given again.
+    /// Forgets nodes that are no longer members. Their ids are never reused.
     pub(crate) fn retain(&mut self, mut member: impl FnMut(NodeId) -> bool) {
         self.nodes.retain(|node, _| member(*node));
     }
@@ -87,7 +86,7 @@ impl Origins {
         }
     }
 
-    /// Reads what [`encode`](Origins::encode) wrote, and what is left after it; `None` if damaged.
+    /// Decodes the table and returns the remaining bytes; `None` if corrupt.
     pub(crate) fn decode(bytes: &[u8]) -> Option<(Origins, &[u8])> {
         let (count, mut rest) = bytes.split_first_chunk::<4>()?;
         let mut nodes = BTreeMap::new();

@@ -1,18 +1,16 @@
-//! What an administrator asks of a cluster, and is told: plain values.
+//! The requests and responses of cluster administration, shared by the HTTP API, the CLI and the library.
 //!
-//! The HTTP API, the command line and the embedding API all speak in these types; the cluster's rules
-//! live in `cluster::administration`. Every call may be made on any node, which forwards it to the leader.
-//! Every call is idempotent or says what it changed.
+//! Any node accepts a call and forwards it to the leader. Every call is idempotent or reports what it changed.
 //!
-//! Invariant: these types are JSON on the outside (`serde_json`, field names are API) and travel
-//! between nodes as JSON as well, so that a mixed-version cluster can still be administered.
+//! These types are JSON both in the API and between nodes, so that a mixed-version cluster can be administered. Their
+//! field names must not change.
 
 use std::collections::BTreeMap;
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// One administrative change or question.
+/// An admin operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "call", rename_all = "kebab-case")]
 pub enum Call {
@@ -39,7 +37,7 @@ pub enum Call {
         #[serde(default)]
         force: bool,
     },
-    /// Removes nodes from the cluster; a leader among them hands over its leadership first.
+    /// Removes nodes from the cluster. A leader among them transfers leadership first.
     Remove {
         /// The nodes.
         nodes: Vec<u64>,
@@ -47,9 +45,9 @@ pub enum Call {
         #[serde(default)]
         force: bool,
     },
-    /// Puts one node in the place of another in a single joint change.
+    /// Replaces one voter with another node in a single joint-consensus change.
     Replace {
-        /// The node that goes.
+        /// The node to remove.
         old: u64,
         /// The learner that takes its place.
         new: u64,
@@ -57,15 +55,15 @@ pub enum Call {
         #[serde(default)]
         force: bool,
     },
-    /// Changes a node's announced addresses, until it starts again and tells its own. The leader sees to that of its
-    /// peer port, and writes down where it finds it.
+    /// Changes a node's advertised addresses until it restarts and advertises its own. The leader also overwrites the
+    /// peer address with the one at which it reaches the node.
     SetAddresses {
         /// The node.
         node: u64,
         /// Its new addresses; empty strings keep the old ones.
         addresses: Addresses,
     },
-    /// Hands the leadership over.
+    /// Transfers leadership.
     Transfer {
         /// The node to lead, or `None` for the voter that is furthest ahead.
         to: Option<u64>,
@@ -75,18 +73,18 @@ pub enum Call {
         /// The node, or `None` for every node.
         node: Option<u64>,
     },
-    /// Prepares a node for a planned stop: refuses new connections, finishes open requests, hands over
-    /// leadership. `on: false` takes it back.
+    /// Prepares a node for a graceful shutdown: it refuses new connections, finishes open requests and transfers
+    /// leadership.
     Drain {
         /// The node.
         node: u64,
-        /// Whether to drain or to take it back.
+        /// `true` starts draining, `false` ends it.
         on: bool,
     },
 }
 
 impl Call {
-    /// Whether a node votes no more after it.
+    /// Returns whether the call takes `node`'s vote away.
     pub(crate) fn ends_vote_of(&self, node: u64) -> bool {
         match self {
             Call::Demote { nodes, .. } | Call::Remove { nodes, .. } => nodes.contains(&node),
@@ -115,42 +113,42 @@ pub struct Addresses {
     pub sentinel: String,
 }
 
-/// What a call did.
+/// The result of a successful call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
-    /// Whether anything changed (`false`: it was so already).
+    /// Whether anything changed.
     pub changed: bool,
-    /// One line for a person.
+    /// A human-readable summary.
     pub message: String,
     /// The nodes that the call was about, for example the id given to an added node.
     #[serde(default)]
     pub nodes: Vec<u64>,
 }
 
-/// A backup that a node has made, and serves for a while.
+/// A backup that a node has created and serves for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// Its name.
     pub id: String,
     /// The last entry of the log that it includes.
     pub index: u64,
-    /// The agreed time of that entry, in milliseconds since the Unix epoch.
+    /// The cluster time of that entry, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// Bytes of its file.
     pub bytes: u64,
 }
 
-/// Why a call was refused or failed.
+/// Why a call was rejected or failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{detail}")]
 pub struct Refusal {
-    /// What kind of refusal it is.
+    /// The category of the error.
     pub kind: RefusalKind,
-    /// The reason, for a person.
+    /// A human-readable reason.
     pub detail: String,
 }
 
-/// The reactions that a refusal asks for.
+/// The category of a rejected call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RefusalKind {
@@ -158,19 +156,19 @@ pub enum RefusalKind {
     Invalid,
     /// No such node (HTTP 404).
     NotFound,
-    /// It would risk the quorum or leave an even number of voters; `force` does it all the same (HTTP 409).
+    /// It would risk the quorum or leave an even number of voters; `force` overrides this (HTTP 409).
     Unsafe,
     /// Another change is under way, or the node has not caught up; try again later (HTTP 409).
     Busy,
     /// There is no leader or no quorum; try again later (HTTP 503).
     Unavailable,
-    /// It took too long; whether it took effect is seen in the status (HTTP 504).
+    /// It timed out; the cluster status shows whether it took effect (HTTP 504).
     Timeout,
-    /// A fault of this node (HTTP 500).
+    /// An internal error of this node (HTTP 500).
     Internal,
 }
 
-/// A node's part in consensus.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
@@ -178,15 +176,15 @@ pub enum Role {
     Leader,
     /// A voter that follows.
     Follower,
-    /// A voter that asks for votes.
+    /// A voter that is requesting votes.
     Candidate,
     /// It receives the log and does not vote.
     Learner,
-    /// It is no member (yet, or any more).
+    /// It is not a member yet, or has been removed.
     Outsider,
 }
 
-/// The cluster as one node sees it, with what it could ask of the others.
+/// The cluster as one node sees it, with the reports of the nodes that it could reach.
 #[derive(Debug, Clone, Deserialize)]
 pub struct ClusterStatus {
     /// The cluster's id in hexadecimal; empty before it has formed.
@@ -201,9 +199,9 @@ pub struct ClusterStatus {
     pub committed: u64,
     /// Whether a majority of voters answered.
     pub quorum: bool,
-    /// Whether a change of membership is half done.
+    /// Whether the cluster is in a joint configuration.
     pub joint: bool,
-    /// What the entries of the log may be made of, as all members know it.
+    /// The cluster's feature level, which all members support.
     #[serde(default)]
     pub feature_level: u32,
     /// The members, by id.
@@ -253,9 +251,9 @@ impl Serialize for ClusterStatus {
 pub struct NodeStatus {
     /// Its id in the cluster; a node that lost its disk comes back under a new one.
     pub id: u64,
-    /// Its number in the configuration; stays.
+    /// Its number in the configuration, which never changes.
     pub number: u32,
-    /// Its part in consensus.
+    /// Its Raft role.
     pub role: Role,
     /// Whether it votes.
     pub voter: bool,
@@ -263,25 +261,25 @@ pub struct NodeStatus {
     pub alive: bool,
     /// Where it listens.
     pub addresses: Addresses,
-    /// What it told of itself; `None` if it did not answer.
+    /// Its own report; `None` if it did not reply.
     pub report: Option<NodeReport>,
-    /// Why it did not answer, as far as the node knows that was asked; empty if it did.
+    /// Why it did not reply, as far as the queried node knows; empty if it did.
     #[serde(default)]
     pub trouble: String,
-    /// By how many milliseconds its wall clock is ahead of the agreed time, as the node that was asked knows it, if it
-    /// does; negative where it is behind. Only of voters.
+    /// For a voter: how many milliseconds its wall clock is ahead of cluster time (negative if behind), if the queried
+    /// node knows.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// What a node tells of itself.
+/// A node's report on itself.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The version of the program.
+    /// The version of its binary.
     pub version: String,
     /// Seconds since it started.
     pub uptime_seconds: u64,
-    /// The number of its start, counted on its disk.
+    /// How many times it has started.
     pub incarnation: u64,
     /// Its term.
     pub term: u64,
@@ -307,9 +305,9 @@ pub struct NodeReport {
     pub ready: bool,
     /// Why it does not serve, or what is wrong; empty if all is well.
     pub trouble: String,
-    /// Whether it drains for a planned stop.
+    /// Whether it is draining for a graceful shutdown.
     pub draining: bool,
-    /// The highest feature level that its program knows.
+    /// The highest feature level that its binary supports.
     #[serde(default)]
     pub feature_level: u32,
     /// The process id.

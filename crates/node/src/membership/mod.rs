@@ -1,8 +1,6 @@
-//! Who belongs to a cluster: what may be asked of it, which changes are safe, what its programs know.
+//! Cluster membership as plain values and pure functions: admin types, safety rules and feature levels.
 //!
-//! Plain values and pure functions of them. What it leaves to others: asking, deciding and carrying out (`cluster`).
-//!
-//! The lowest storey: everything above may use it, and it uses nothing of this crate.
+//! `cluster` carries the changes out. This is the lowest layer, and uses nothing else in this crate.
 
 pub mod admin;
 pub mod level;

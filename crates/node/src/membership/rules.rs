@@ -1,10 +1,8 @@
-//! The rules of membership: which changes are safe, and what they change. Pure functions of what the
-//! leader knows; [`crate::cluster`] carries them out.
+//! Safety rules for membership changes, as pure functions. [`crate::cluster`] carries the changes out.
 //!
-//! The rules: the number of voters stays odd, a majority of the voters stays
-//! alive, a node that is promoted has caught up, and no node id is ever used twice. `force` overrides the
-//! first three by name. A node's *id* is its number plus a thousand for each disk that it lost: node 3
-//! comes back as 1003, then 2003. A forgotten vote can thus never be cast again.
+//! The number of voters stays odd, a majority of them stays alive, a promoted node has caught up, and no node id is
+//! used twice. `force` overrides the first three. A node's *id* is its number plus 1000 for each disk that it has lost:
+//! node 3 returns as 1003, then as 2003. So a node that has forgotten its vote cannot vote again under the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,15 +26,15 @@ pub(crate) fn first_id(number: u32) -> NodeId {
     NodeId(u64::from(number))
 }
 
-/// The id that the node gets when it begins anew with an empty disk.
+/// Returns the id under which a node rejoins after losing its disk.
 pub(crate) fn rejoin_id(id: NodeId) -> NodeId {
     NodeId(id.0 + ID_STRIDE)
 }
 
-/// What the leader knows beyond the membership.
+/// The leader's knowledge of the members, beyond the membership itself.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaderView {
-    /// How many entries each member lacks; absent if it has not been heard of lately.
+    /// How many entries each member lags; absent if it is unreachable.
     pub lag: BTreeMap<NodeId, u64>,
     /// The highest id that each number ever had, members or not.
     pub highest_ids: BTreeMap<u32, NodeId>,
@@ -61,12 +59,11 @@ pub(crate) fn voters(members: &Members) -> BTreeSet<NodeId> {
     members.voters.iter().flatten().copied().collect()
 }
 
-/// How many other voters any quorum has, with this node in it.
+/// Returns how many other voters a quorum needs besides this node.
 pub(crate) fn others_in_quorum(members: &Members) -> usize {
     members.voters.iter().map(|set| set.len() / 2).max().unwrap_or(0)
 }
 
-/// Refuses while a change is half done.
 fn check_not_joint(members: &Members) -> Result<(), Refusal> {
     if members.voters.len() > 1 {
         return Err(reject(RefusalKind::Busy, "another membership change is in progress; try again later"));
@@ -85,7 +82,7 @@ fn check_member(members: &Members, id: NodeId) -> Result<(), Refusal> {
     ))
 }
 
-/// Refuses a set of voters that is even or that has no living majority.
+/// Rejects a voter set that is even or has no live majority.
 fn check_voters(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<(), Refusal> {
     if target.is_empty() {
         return Err(reject(RefusalKind::Invalid, "a cluster needs at least one voter"));
@@ -115,7 +112,7 @@ fn check_live_majority(target: &BTreeSet<NodeId>, known: &LeaderView) -> Result<
     Ok(())
 }
 
-/// The voters after promoting learners; `None` if they vote already.
+/// Returns the voters after promoting `nodes`; `None` if they are voters already.
 pub(crate) fn promote(
     members: &Members,
     known: &LeaderView,
@@ -144,7 +141,7 @@ fn check_caught_up(id: NodeId, known: &LeaderView) -> Result<(), Refusal> {
     if known.caught_up(id) { Ok(()) } else { Err(reject(RefusalKind::Busy, detail())) }
 }
 
-/// The voters after demoting or removing some; `None` if none of them votes.
+/// Returns the voters after demoting or removing `nodes`; `None` if none of them is a voter.
 pub(crate) fn without(
     members: &Members,
     known: &LeaderView,
@@ -169,7 +166,7 @@ pub(crate) fn without(
     Ok(Some(target))
 }
 
-/// The voters after one node took another's place; `None` if it has done so already.
+/// Returns the voters after replacing `old` with `new`; `None` if that has been done already.
 pub(crate) fn replace(
     members: &Members,
     known: &LeaderView,
@@ -202,11 +199,11 @@ pub(crate) fn replace(
     Ok(Some(target))
 }
 
-/// The id for a node that is to be added, and whether it is a member already.
+/// Returns the id for a node that is being added, and whether it is a member already.
 ///
-/// A number whose node is a member with the same peer address stays that member, unless the caller says
-/// that its disk was lost. From another address nobody gets the number of a node that is alive: that would be a second
-/// host with a copy of its settings, and the healing of lost disks would put it in the place of the first.
+/// A member with the same number and peer address keeps its id, unless `disk_lost`. The number of a live node is never
+/// given to another address: that would be a second host with a copy of its settings, and the reconciler would let it
+/// replace the first.
 pub(crate) fn admit(
     members: &Members,
     known: &LeaderView,
@@ -260,8 +257,8 @@ fn free_number(members: &Members, known: &LeaderView) -> Result<u32, Refusal> {
         .ok_or_else(|| reject(RefusalKind::Invalid, "cannot assign a node number: all numbers are in use"))
 }
 
-/// Members that came back with an empty disk and still wait to take the place of their former ids: `(old, new)`,
-/// the newest first. They may vote already, if somebody has promoted them.
+/// Returns `(old, new)` for the members that rejoined with an empty disk and have yet to replace their former ids,
+/// newest first. They may be voters already, if an operator has promoted them.
 pub(crate) fn pending_replacements(members: &Members) -> Vec<(NodeId, NodeId)> {
     members.nodes.keys().rev().filter_map(|new| Some((former_voter(members, *new)?, *new))).collect()
 }
@@ -277,7 +274,7 @@ pub(crate) fn unpromoted(members: &Members) -> BTreeSet<NodeId> {
     members.nodes.keys().copied().filter(|id| !voting.contains(&number_of(*id))).collect()
 }
 
-/// Former ids of nodes that lost their disks. They do not vote any more, and are to be removed.
+/// Returns the former ids of nodes that lost their disks. They no longer vote, and are to be removed.
 pub(crate) fn obsolete_ids(members: &Members) -> BTreeSet<NodeId> {
     let voters = voters(members);
     let newest = |id: &NodeId| {

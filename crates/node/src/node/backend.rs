@@ -1,11 +1,6 @@
-//! A cluster's node as its sessions see it.
+//! The [`Backend`] of a real node: passes writes to the batcher and reads to the read index, and gathers `INFO` data.
 //!
-//! What it leaves to others: everything; it passes requests to the pipeline and the barriers, and figures
-//! to `INFO`.
-//!
-//! Invariant: before the node knows its cluster, nothing is served and nothing is queued: `-LOADING`.
-//!
-//! Called by: connection tasks.
+//! Until the node knows its cluster, requests are rejected with `-LOADING` and none is queued.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,10 +28,10 @@ use crate::requests::internal_requests;
 use crate::session::{self, Admission, Backend, MemberFacts, NodeFacts, ReadMode, ServerContext};
 use crate::state::shared::NEVER_DUE;
 
-/// The reply to a local read that would be older than the bound on staleness.
+/// The reply to a local read that would exceed `staleness-max`.
 const TOO_STALE: &str =
     "CLUSTERDOWN This node has had no contact with a leader within staleness-max; the read would be stale";
-/// How long the way to another node and back may take when it is asked how far it is.
+/// The round-trip allowance of a query for a peer's durable index.
 const PROGRESS_RPC_TIMEOUT: Duration = Duration::from_millis(500);
 const PORT: SettingId = SettingId::of("port");
 
@@ -49,7 +44,7 @@ impl Node {
         }
     }
 
-    /// How many other nodes are known to have an entry on their disks that this node has applied; waits for `wanted`.
+    /// Waits until `wanted` other nodes have fsynced the entry, which this node has applied. Returns how many have.
     async fn others_durable(
         &self,
         running: &Running,
@@ -60,7 +55,7 @@ impl Node {
         let mut members = running.raft.members_watch();
         loop {
             let now = Arc::clone(&members.borrow_and_update());
-            // What this node has acknowledged is on a majority, which may or may not include this node.
+            // An applied entry is on a majority, which may include this node.
             let certain = rules::voters(&now).len() / 2;
             let me = running.identity.node;
             let others: Vec<_> = now.nodes.keys().copied().filter(|node| *node != me).collect();
@@ -78,7 +73,7 @@ impl Node {
                     Some(()) = queries.next() => if reached() >= wanted { return reached() },
                     changed = members.changed() => match changed {
                         Ok(()) => break,
-                        // The node stops.
+                        // The node is stopping.
                         Err(_) => return reached(),
                     },
                     () = sleep_until(until) => return reached(),
@@ -104,7 +99,7 @@ impl Backend for Node {
                     running.shared.wait_applied(alone.index).await;
                     Ok(running.shared.clock())
                 }
-                // What a follower has received and not applied may take longer than the leader's word.
+                // A follower may need longer to apply its received entries than to obtain a read index.
                 _ => running.read_index.wait(true).await.map_err(with_cause),
             },
             ReadMode::Local => {
@@ -113,7 +108,7 @@ impl Backend for Node {
                 let has_leader = leadership.leader_is_me
                     || leadership.leader.is_some_and(|leader| self.inner.peers.replied_within(leader, bound));
                 let state_time = running.shared.clock();
-                // Right after the start only wall clocks tell.
+                // Right after startup, only wall clocks are available.
                 let now = running.leader.time.now().unwrap_or_else(|| self.inner.clock.now());
                 if has_leader && (is_recent(state_time, now, bound) || running.contact.is_within(bound)) {
                     Ok(state_time)
@@ -145,7 +140,7 @@ impl Backend for Node {
             return self.inner.clock.now();
         }
         let known = self.inner.running.get().and_then(|running| running.leader.time.now());
-        // Before a leader's first stamp the state's clock is all that is known.
+        // Before the first entry timestamp, only the state's clock is known.
         known.unwrap_or(Millis(i64::MIN))
     }
 
@@ -157,7 +152,8 @@ impl Backend for Node {
         let Some(running) = self.inner.running.get() else { return Ok(()) };
         let receipts = running.batcher.acks();
         while !receipts.is_fresh(ticket) {
-            // After an election, say. A node that was cut off for longer learns here that others have it.
+            // The claim is stale, after an election for example. Renewing it reveals whether a longer partition has let
+            // the element go to another client.
             let requested_at = tokio::time::Instant::now();
             let renewal = vec![Slot::Internal(delivery_acks::renewal(ticket))];
             let is_renewed = running.batcher.write(renewal.into()).await.is_ok();
@@ -188,7 +184,7 @@ impl Backend for Node {
         let peers = &self.inner.peers;
         let others = self.inner.reachable_peers().into_iter();
         let kind = Bytes::copy_from_slice(kind);
-        // One that does not answer in time, or is of an older program, is left out.
+        // Nodes that time out or run an older version are omitted.
         let lists = others.map(|node| peers.clients(node, kind.clone()));
         join_all(lists).await.into_iter().flatten().collect()
     }
@@ -222,7 +218,7 @@ impl Backend for Node {
             return if self.inner.is_removed() { Admission::Removed } else { Admission::Loading };
         }
         if !self.inner.is_caught_up.load(Ordering::Acquire) {
-            // With a leader, it is catching up.
+            // With a leader, the node is merely catching up.
             let has_leader = self.inner.running.get().is_some_and(|running| running.contact.has_quorum());
             return if has_leader { Admission::Loading } else { Admission::Unled };
         }
@@ -265,7 +261,7 @@ impl Backend for Node {
 
     fn shutdown(&self) {
         let node = self.clone();
-        // Apart from the client's runtime, which may end before the node has.
+        // Not on the client's runtime, which may shut down before the node has stopped.
         self.inner.spawn(async move { node.stop().await });
     }
 
@@ -340,7 +336,8 @@ impl Backend for Node {
 }
 
 impl Running {
-    /// What this node must have applied to answer a read by its lease, which is renewed in time.
+    /// Returns the index that this node must have applied to serve a lease read. Renews a lease that is about to
+    /// expire.
     fn lease_read(&self) -> Option<LeaseRead> {
         let lease = self.source.lease_read()?;
         if lease.expires_soon {
@@ -349,12 +346,12 @@ impl Running {
         Some(lease)
     }
 
-    /// The last entry that this node has applied and has on its disk.
+    /// Returns the last entry that this node has both applied and fsynced.
     pub(crate) fn durable(&self) -> u64 {
         self.shared.applied().min(self.raft.durable())
     }
 
-    /// Waits until this node has applied an entry and has it on its disk: either may come first.
+    /// Waits until this node has applied and fsynced an entry. Either may happen first.
     pub(crate) async fn wait_durable(&self, index: u64) {
         self.shared.wait_applied(index).await;
         self.raft.wait_durable(index).await;
@@ -362,21 +359,21 @@ impl Running {
 }
 
 impl Inner {
-    /// The other members that were heard of lately.
+    /// Returns the other members that are reachable.
     pub(crate) fn reachable_peers(&self) -> Vec<NodeId> {
         let Some(running) = self.running.get() else { return Vec::new() };
         let nodes = running.raft.members().nodes.into_keys();
         nodes.filter(|node| *node != running.identity.node && self.peers.is_alive(*node)).collect()
     }
 
-    /// Waits until another node has an entry on its disk.
+    /// Waits until another node has fsynced an entry.
     async fn wait_peer_durable(&self, node: NodeId, index: u64) {
         let peers = self.peers.clone();
         let query = move |index| {
             let peers = peers.clone();
             async move { peers.progress(node, index, PROGRESS_RPC_TIMEOUT).await.ok() }
         };
-        // All who wait for that node do so through one task, on the runtime of consensus.
+        // All waiters for that node share one task, on the consensus runtime.
         let spawn = |task| {
             let _inside = self.handle.enter();
             self.critical_tasks.until(&self.stop, &TaskTracker::new()).spawn_once("progress", task);
@@ -385,7 +382,7 @@ impl Inner {
     }
 }
 
-/// Resolves then; never where there is no end.
+/// Sleeps until the deadline, or forever without one.
 async fn sleep_until(until: Option<tokio::time::Instant>) {
     match until {
         Some(until) => tokio::time::sleep_until(until).await,
@@ -393,10 +390,10 @@ async fn sleep_until(until: Option<tokio::time::Instant>) {
     }
 }
 
-/// Whether a state whose clock shows this is no older than the bound.
+/// Returns whether the state's clock lags `now` by at most `bound`.
 ///
-/// A leader that was cut off goes on believing that it leads, and so do the nodes that hear no other. But it commits
-/// nothing, so the clock of the state stands still there.
+/// A partitioned leader still believes that it leads, and so do the nodes on its side. But it commits nothing, so the
+/// state's clock stalls there.
 fn is_recent(state_time: Millis, now: Millis, bound: Duration) -> bool {
     i128::from(now.0) - i128::from(state_time.0) <= i128::try_from(bound.as_millis()).unwrap_or(i128::MAX)
 }

@@ -1,22 +1,18 @@
-//! Backups: one node's snapshot at one position of the log, as a file of its own; and new clusters made from one.
+//! Backup, restore and recovery.
 //!
 //! ```text
-//! backup:   barrier ─► snapshot of this node ─► its file, as it is, by offset ─► the caller
-//! restore:  file ─► every checksum, every value ─► state without the old cluster's connections ─► a new data directory
+//! backup:   read index ─► snapshot of this node ─► the caller reads its file by offset
+//! restore:  file ─► verify checksums and values ─► drop the old cluster's connections ─► a new data directory
 //! ```
 //!
-//! A backup is a snapshot file: complete, checksummed block by block, and never changed. Restoring makes the first
-//! snapshot of a cluster that never was before: the state, at the index that it had, under term 0, with the members of
-//! the new cluster. Each of its nodes is restored from the same file; the cluster's id holds a mark of what it was made
-//! from, so that nodes with different beginnings do not take each other for members of one cluster.
+//! A backup is an immutable snapshot file with a checksum per block. It includes every write that was acknowledged
+//! before it was requested.
 //!
-//! What it leaves to others: bytes and checksums of the file (`quorate_storage`), what the blocks mean
-//! (`quorate_commands`, `state::machine`).
+//! A restore creates the first snapshot of a new cluster: the same state and index, with term 0 and the new members.
+//! Restore every node from the same file. The cluster id includes a fingerprint of the backup and the restore options,
+//! so nodes that were restored differently cannot join each other.
 //!
-//! Invariants: a backup holds everything that was acknowledged before it was asked for; nothing is written into a
-//! directory that holds anything; the directory belongs to a cluster only once its state is durable.
-//!
-//! Called by: the admin API (`Node::backup`), the command line (`verify`, `restore`), which runs no node.
+//! A restore writes only to an empty directory, and assigns it to the cluster only after the state is durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -44,22 +40,22 @@ mod recover;
 
 pub use self::recover::{RecoverError, Recovered, Recovery};
 
-/// What is in a backup.
+/// A summary of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contents {
-    /// Its name: position and checksums.
+    /// Its id, made of its log position and checksums.
     pub id: String,
     /// The last entry of the log that it includes.
     pub index: u64,
-    /// The agreed time of that entry, in milliseconds since the Unix epoch.
+    /// The cluster time of that entry, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// Bytes of the file.
     pub bytes: u64,
-    /// What the state holds, if it was looked at.
+    /// The counts of keys and users, if the values were decoded.
     pub state: Option<Counts>,
 }
 
-/// What a state holds.
+/// The numbers of keys and users in a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts {
     /// Keys of all databases, expired ones included.
@@ -71,25 +67,24 @@ pub struct Counts {
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The file cannot be read, or is not what was written; it says at which byte. Or the new directory cannot be
-    /// written.
+    /// The file is unreadable or corrupt (the error gives the offset), or the new directory cannot be written.
     #[error(transparent)]
     Storage(#[from] quorate_storage::Error),
-    /// Every checksum is right, and a value cannot be read: a version that this program does not know, or a fault.
+    /// The checksums are valid, but a value cannot be decoded: its version is unknown, or there is a bug.
     #[error("{file}: cannot read the snapshot: {reason}")]
     State {
         /// The file.
         file: String,
-        /// What is wrong.
+        /// The decoding error.
         reason: String,
     },
-    /// A restore makes a new node. It changes none that exists.
+    /// The data directory is not empty. A restore never modifies an existing node.
     #[error("{0} is not empty: restore the backup into a new or empty directory")]
     NotEmpty(PathBuf),
     /// The node's number is not among its peers.
     #[error("node {0} is not listed in peers")]
     NotAPeer(u32),
-    /// The given cluster was made from something else.
+    /// The given cluster was restored from another backup, or with other options.
     #[error(
         "cluster {given} was restored from another backup, or with different peers or flags; use the same \
          backup, peers and flags on all nodes"
@@ -101,27 +96,27 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// Whether the file is whole, as far as one can tell, and something else than a backup.
+    /// Returns whether the file is not a backup at all, as opposed to a corrupt one.
     #[must_use]
     pub fn is_other_file(&self) -> bool {
         matches!(self, Self::Storage(quorate_storage::Error::Foreign { .. }))
     }
 }
 
-/// The file of a backup, open.
+/// An open backup file.
 pub struct BackupFile(SnapshotReader);
 
 impl BackupFile {
-    /// Its length.
+    /// Returns the file's length.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.0.info().file_bytes
     }
 
-    /// Bytes at an offset; fewer at the end, none beyond it. Reads the disk.
+    /// Reads up to `bytes_max` bytes at an offset; none beyond the end. Blocks on the disk.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// The operating system's error.
     pub fn read_at(&self, offset: u64, bytes_max: usize) -> std::io::Result<Bytes> {
         self.0.read_at(offset, bytes_max).map_err(std::io::Error::other)
     }
@@ -132,11 +127,11 @@ fn reject(kind: RefusalKind, detail: impl Into<String>) -> Refusal {
 }
 
 impl Node {
-    /// Takes a snapshot of this node that holds everything that was acknowledged anywhere before the call. Its file can
-    /// be read with [`Node::open_backup`] until two newer ones were taken.
+    /// Takes a snapshot of this node that includes every write acknowledged by any node before the call.
+    /// [`Node::open_backup`] can open its file until two newer snapshots exist.
     ///
     /// # Errors
-    /// There is no leader, no room, or the node does not run.
+    /// There is no leader, the disk is full, or the node is not running.
     pub async fn backup(&self) -> Result<Backup, Refusal> {
         let unavailable = |text: &str| reject(RefusalKind::Unavailable, text);
         let running = self.inner.running.get().ok_or_else(|| unavailable("the node is starting"))?;
@@ -164,10 +159,10 @@ impl Node {
         })
     }
 
-    /// Opens the file of a backup; it stays readable while it is open.
+    /// Opens a backup's file. It stays readable while it is open.
     ///
     /// # Errors
-    /// There is none of that name, or none any more.
+    /// The backup does not exist, or no longer does.
     pub fn open_backup(&self, id: &str) -> Result<BackupFile, Refusal> {
         let missing = |error: quorate_storage::Error| reject(RefusalKind::NotFound, error.to_string());
         let snapshots = self
@@ -191,11 +186,11 @@ fn contents(info: &SnapshotInfo, state: Option<&State>) -> Contents {
     }
 }
 
-/// Checks every checksum of a backup, and that every value in it can be read, which takes the memory that its data
-/// takes in a node. With `checksums_only` it takes none.
+/// Verifies every checksum of a backup, and decodes every value. Decoding needs as much memory as a node needs for the
+/// data; `checksums_only` skips it.
 ///
 /// # Errors
-/// The first thing that is wrong, and at which byte.
+/// The first defect found, with its offset.
 pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError> {
     let mut reader = SnapshotReader::open_file(file)?;
     reader.verify()?;
@@ -206,7 +201,7 @@ pub fn verify(file: &Path, checksums_only: bool) -> Result<Contents, BackupError
     Ok(contents(reader.info(), Some(&replicated.state)))
 }
 
-/// The state of a backup, without what belonged to connections of the nodes that it was taken of.
+/// Decodes a backup's state, without the parts that belong to the old cluster's connections.
 fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupError> {
     let invalid = |reason: String| BackupError::State { file: file.display().to_string(), reason };
     let head = reader.next_block()?.ok_or_else(|| invalid("the snapshot is empty".to_owned()))?;
@@ -228,20 +223,20 @@ fn read(file: &Path, reader: &mut SnapshotReader) -> Result<Replicated, BackupEr
     Ok(replicated)
 }
 
-/// How a node of a new cluster is made from a backup.
+/// The options for restoring one node of a new cluster from a backup.
 #[derive(Debug, Clone)]
 pub struct Restore {
-    /// The new node's data directory; empty, or not there yet.
+    /// The new node's data directory, which must be empty or absent.
     pub data_dir: PathBuf,
     /// The node's number.
     pub number: u32,
-    /// Peer addresses by number, this node's included: all of them will vote.
+    /// Peer addresses by number, including this node's. All become voters.
     pub peers: BTreeMap<u32, String>,
-    /// The new cluster's id as the first node's restore told it; none makes a new one.
+    /// The cluster id that the first node's restore returned, or `None` to generate one.
     pub cluster: Option<u128>,
-    /// Whether users and passwords are taken over.
+    /// Whether to restore users and passwords.
     pub users: bool,
-    /// Whether cluster settings are taken over.
+    /// Whether to restore cluster settings.
     pub settings: bool,
     /// The log's format on disk.
     pub log_engine: LogEngineKind,
@@ -249,21 +244,21 @@ pub struct Restore {
     pub segment_bytes: u64,
 }
 
-/// What a restore made.
+/// The result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// The id of the new cluster; the restore of its other nodes is told it.
+    /// The new cluster's id. Pass it to the restores of the other nodes.
     pub cluster: u128,
     /// What was restored.
     pub contents: Contents,
 }
 
 impl Restore {
-    /// Makes the data directory of one node of a new cluster.
+    /// Creates the data directory of one node of a new cluster.
     ///
     /// # Errors
-    /// Nothing is written unless the whole backup can be read. If writing fails, the directory is of no cluster and has
-    /// to be removed.
+    /// Nothing is written unless the whole backup is readable. If writing fails, the directory belongs to no cluster
+    /// and must be removed.
     pub fn from_file(&self, file: &Path) -> Result<Restored, BackupError> {
         if !self.peers.contains_key(&self.number) {
             return Err(BackupError::NotAPeer(self.number));
@@ -318,7 +313,7 @@ impl Restore {
         directory: &DataDir,
     ) -> Result<SnapshotInfo, BackupError> {
         let index = old.manifest.last_log_id.map_or(0, |last| last.index);
-        // Before every term in which anybody can be elected.
+        // Term 0 precedes every term in which a leader can be elected.
         let position = LogId { leader: LeaderId { term: 0, node: 0 }, index };
         let members = self.members();
         let mut writer = directory.snapshots.create()?;
@@ -330,7 +325,7 @@ impl Restore {
         Ok(writer.finish(Some(position), membership.into(), old.manifest.created_ms)?)
     }
 
-    /// All peers, as voters. Where else they listen each tells itself when it starts.
+    /// Returns all peers as voters. Each node advertises its other addresses when it starts.
     fn members(&self) -> Members {
         let node = |(number, peer): (&u32, &String)| {
             let info = NodeInfo { number: *number, peer: peer.clone(), ..NodeInfo::default() };
@@ -340,7 +335,7 @@ impl Restore {
         Members { voters: vec![nodes.keys().copied().collect()], learners: BTreeSet::new(), nodes }
     }
 
-    /// The new cluster's id: chance, and in its last 32 bits a mark of what all its nodes must have in common.
+    /// Returns the new cluster's id: random, except for a 32-bit fingerprint of the inputs that all nodes must share.
     fn cluster_id(&self, backup: &SnapshotInfo) -> Result<u128, BackupError> {
         let inputs = format!("{} {:?} {} {}", backup.id, self.peers, self.users, self.settings);
         // Any fixed seed will do: this is a checksum, not a hash table.

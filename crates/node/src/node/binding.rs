@@ -1,12 +1,8 @@
-//! The addresses at which one port listens: one, or several as Redis' `bind` takes them.
+//! Bind address lists, in the syntax of Redis' `bind`. Used for the peer port and for all ports of the server.
 //!
 //! ```text
-//! 10.0.0.5:6379 127.0.0.1:6379 -[fd00::5]:6379     set apart by spaces or commas; with a `-` it may be missing
+//! 10.0.0.5:6379 127.0.0.1:6379 -[fd00::5]:6379     separated by spaces or commas; `-` marks an optional address
 //! ```
-//!
-//! What it leaves to others: the sockets themselves, and which hosts and ports make sense.
-//!
-//! Called by: a node for its peer port, the server for all others.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,12 +18,12 @@ use crate::node::Error;
 pub struct BindAddress<'a> {
     /// `host:port`.
     pub address: &'a str,
-    /// Whether the port does without it where this machine does not have that address.
+    /// Whether the address is skipped if this host does not have it.
     pub may_be_missing: bool,
 }
 
 impl<'a> BindAddress<'a> {
-    /// The addresses of a list.
+    /// Parses a list.
     pub fn list(text: &'a str) -> impl Iterator<Item = BindAddress<'a>> {
         let parts = text.split(|c: char| c == ',' || c.is_whitespace()).filter(|part| !part.is_empty());
         parts.map(|part| match part.strip_prefix('-') {
@@ -37,21 +33,21 @@ impl<'a> BindAddress<'a> {
     }
 }
 
-/// An address that cannot be listened on.
+/// An address that cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {source}")]
 pub struct Unbound {
-    /// As the list has it.
+    /// The address, as written in the list.
     pub address: String,
-    /// What the system said.
+    /// The operating system's error.
     pub source: io::Error,
 }
 
-/// Listens at the addresses of a list, in its order. `bind` is told whether there are several: a socket at `[::]` must
-/// then leave those of IPv4 to others.
+/// Binds the addresses of a list in order. The second argument of `bind` is true if there are several; a socket on
+/// `[::]` must then be IPv6-only.
 ///
 /// # Errors
-/// One that must be there cannot be listened on, or none is there.
+/// A required address cannot be bound, or all addresses are missing.
 pub async fn listen_at<T>(
     list: &str,
     mut bind: impl FnMut(SocketAddr, bool) -> BoxFuture<'static, io::Result<T>> + Send,
@@ -86,7 +82,7 @@ impl From<Unbound> for Error {
     }
 }
 
-/// Listens at the first address of a name that can be had.
+/// Binds the first usable address that a name resolves to.
 async fn listen_at_one<T>(
     address: &str,
     several: bool,
@@ -105,7 +101,7 @@ async fn listen_at_one<T>(
     Err(failed)
 }
 
-/// Whether there is no such address, or no such kind of address. One that another program has is not missing.
+/// Returns whether the host lacks the address or its family. An address that is in use is not missing.
 fn is_missing(error: &io::Error) -> bool {
     !matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)
 }
@@ -114,7 +110,7 @@ fn is_missing(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    /// Listens as if this machine had 127.0.0.1 alone, with its port 1 taken.
+    /// Binds as if this host had only 127.0.0.1, with port 1 in use.
     async fn listened(list: &str) -> Result<Vec<String>, String> {
         let bind = |address: SocketAddr, several: bool| {
             let kind = match address.to_string().as_str() {

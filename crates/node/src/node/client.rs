@@ -1,9 +1,6 @@
-//! A typed client inside the process: a session without a socket.
+//! The in-process client: a session without a socket, for embedding applications and the admin API.
 //!
-//! Reads and writes have the same promises as over a socket (`docs/consistency.md`); clones are
-//! connections of their own, so tasks need not wait for each other.
-//!
-//! Called by: programs that embed a node, and the admin API's settings.
+//! It has the same guarantees as a network connection (`docs/consistency.md`).
 
 mod transaction;
 
@@ -166,7 +163,7 @@ impl Client {
         keys: &[impl AsRef<[u8]>],
         wait: Option<Duration>,
     ) -> Result<Option<(Bytes, Bytes)>, ClientError> {
-        // Zero is for ever to Redis, and for no time at all here.
+        // In Redis a timeout of zero means forever, so round a zero duration up.
         let seconds = wait.map_or(0.0, |wait| wait.as_secs_f64().max(0.001)).to_string();
         let mut args: Vec<&[u8]> = vec![b"BLPOP"];
         args.extend(keys.iter().map(AsRef::as_ref));
@@ -193,12 +190,12 @@ impl Client {
     }
 }
 
-/// Runs requests on a session; a reply for each. Afterwards there is none where it cannot be used any more.
+/// Runs requests on a session and returns one reply for each. Leaves `None` if the session is no longer usable.
 async fn round_trip(
     slot: &mut Option<Session<Node>>,
     mut requests: VecDeque<Request>,
 ) -> Result<Vec<Value>, ClientError> {
-    // Taken out while it works: a dropped future leaves no half-done session behind.
+    // Take the session out, so that a dropped future leaves no half-finished session behind.
     let mut session = slot.take().ok_or(ClientError::Unknown)?;
     let request_count = requests.len();
     let mut buffer = BytesMut::new();
@@ -209,7 +206,7 @@ async fn round_trip(
             break flow;
         }
     };
-    // The caller has them: nothing comes in between any more.
+    // There is no await from here on, so the replies certainly reach the caller.
     session.client().note_written(&**session.backend());
     if flow == Flow::Continue {
         *slot = Some(session);

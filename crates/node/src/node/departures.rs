@@ -1,12 +1,10 @@
 //! Detection of dead peers, and removal of their Pub/Sub subscriptions from the replicated state.
 //!
-//! The kernel closes the connections of a process that ends. Every node watches for that, so that a new leader already
-//! knows that its predecessor is dead. A host that loses its power closes nothing, and is noticed by a timeout.
+//! The kernel closes the connections of a process that exits. Every node watches for that, so that a new leader already
+//! knows that its predecessor is dead. A host that loses power closes nothing, and is detected by a timeout.
 //!
-//! Invariant: a wrong verdict is harmless. A living node whose subscriptions were removed registers them again.
-//! Decisions that depend on a timeout for their safety, such as those on pending deliveries, do not use this verdict.
-//!
-//! Called by: two tasks of the node.
+//! A false positive is harmless: a live node whose subscriptions were removed registers them again. Decisions whose
+//! safety depends on a timeout, such as those on pending deliveries, do not use this detector.
 
 use std::sync::Arc;
 use std::time::Duration;

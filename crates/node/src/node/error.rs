@@ -1,4 +1,4 @@
-//! Why a node cannot run.
+//! The fatal errors of a node.
 
 use std::sync::Arc;
 

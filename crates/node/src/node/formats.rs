@@ -1,8 +1,4 @@
-//! The versions of everything that a node writes to its disk and sends to others, in one place.
-//!
-//! What it leaves to others: the formats themselves; `docs/formats.md` collects their bytes.
-//!
-//! Called by: those that tell an operator which versions a program writes.
+//! The versions of all disk and wire formats, for display to operators.
 
 use crate::log::batch;
 use crate::state::machine;

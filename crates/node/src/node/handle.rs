@@ -1,16 +1,12 @@
-//! A node: its start, its parts, its end.
+//! The [`Node`] handle: startup, status and shutdown.
 //!
 //! ```text
 //! start ─► peer port ─► identity (formation) ─► data directory ─► raft ─► serving ─► stop
-//!          └── the handle is there from here on; until "serving" clients hear -LOADING
+//!          └── the handle exists from here on; until "serving", clients get -LOADING
 //! ```
 //!
-//! What it leaves to others: ports for clients and administrators (server).
-//!
-//! Invariants: the data directory stays locked until the log is closed; whatever fails after the start
-//! shows in [`Node::phase`] and stops the node; nothing here retries a failed sync.
-//!
-//! Called by: the server's composition, embedding programs, tests.
+//! The data directory stays locked until the log is closed. Any failure after startup stops the node and shows in
+//! [`Node::phase`]. A failed fsync is never retried.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -51,10 +47,10 @@ use crate::session::ServerContext;
 use crate::state::divergence::Divergence;
 use crate::state::shared::SharedState;
 
-/// What a message between nodes holds at most beside the largest group: other entries, and all headers.
+/// The allowance in a peer message beyond the largest request group, for other entries and headers.
 const FRAME_OVERHEAD_BYTES: usize = 16 << 20;
 
-/// How long consensus has to end before the log is closed under it.
+/// How long Raft may take to shut down before the log is closed under it.
 const RAFT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The lifecycle phase of a node.
@@ -75,7 +71,7 @@ pub enum Phase {
     Failed(Error),
 }
 
-/// What a node that was removed says of itself.
+/// The status message of a removed node.
 pub(crate) const REMOVED: &str = "this node has been removed from its cluster; stop it, or empty its data directory and restart it to \
      join as a new member";
 
@@ -103,21 +99,21 @@ pub(crate) struct Inner {
     pub(crate) blocked_clients: Arc<BlockedClients>,
     pub(crate) divergence: Arc<Divergence>,
     pub(crate) progress: Progress,
-    /// Forty hexadecimal digits, new with every start, as Redis has them.
+    /// Redis' `run_id`: 40 hexadecimal digits, new at every start.
     pub(crate) run_id: String,
     pub(crate) running: OnceLock<Running>,
     pub(crate) form: mpsc::Sender<FormRequest>,
-    /// Mirrors the phase for sessions, which ask at every request.
+    /// Mirrors the phase for sessions, which check it on every request.
     pub(crate) serving: AtomicBool,
     pub(crate) draining: AtomicBool,
     pub(crate) has_reported_clone: AtomicBool,
-    /// The last leader that somebody was told of; 0 before there was one.
+    /// The last leader that was reported to a client, or 0.
     pub(crate) last_leader: AtomicU64,
-    /// Whether it has looked into its data directory, and found that it belongs to no cluster.
+    /// Whether the data directory was checked and belongs to no cluster.
     pub(crate) is_blank: AtomicBool,
-    /// Whether it has applied what a leader knew after the start ([`crate::node::readiness`]).
+    /// Whether the node has applied a commit index that a leader reported after startup ([`crate::node::readiness`]).
     pub(crate) is_caught_up: AtomicBool,
-    /// In a simulation nothing may depend on the real machine, or on the process that it runs in.
+    /// In a simulation, nothing may depend on the real host or process.
     pub(crate) is_simulated: bool,
     pub(crate) started: Instant,
     pub(crate) allocated_bytes: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
@@ -125,13 +121,13 @@ pub(crate) struct Inner {
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
-    /// Spawns those among the tasks that the node cannot live without.
+    /// Spawns the critical tasks.
     pub(crate) critical_tasks: CriticalTasks,
-    /// Consensus has a runtime of its own, unless the caller lends one.
+    /// Raft's dedicated runtime, unless it runs on the caller's.
     _runtime: Option<RaftRuntime>,
 }
 
-/// What a node has once it knows who it is.
+/// The parts of a node that exist once it has an identity.
 pub(crate) struct Running {
     pub(crate) identity: PeerIdentity,
     pub(crate) raft: Raft,
@@ -155,8 +151,8 @@ impl Node {
         Node::start_boxed(options, components).await
     }
 
-    /// Boxed, so that all of a node, consensus included, is compiled here. The body of an `async fn` is compiled by
-    /// every crate that awaits it.
+    /// Boxed, so that the whole node, Raft included, is compiled in this crate. The body of an `async fn` is compiled
+    /// again by every crate that awaits it.
     fn start_boxed(options: NodeOptions, components: Components) -> BoxFuture<'static, Result<Node, Error>> {
         Box::pin(Node::start_unboxed(options, components))
     }
@@ -274,7 +270,7 @@ impl Node {
 
     /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
     pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
-        // The first one stays: a process has one allocator.
+        // Keep the first callback: a process has one allocator.
         let _second = self.inner.allocated_bytes.set(Box::new(measure));
     }
 
@@ -386,7 +382,7 @@ impl Node {
     /// take over.
     pub async fn drain(&self) {
         if let Some(running) = self.inner.running.get() {
-            // Without an heir the others elect one; that only takes longer.
+            // Without a successor, the other nodes elect a leader, which only takes longer.
             let drain = Call::Drain { node: running.identity.node.0, on: true };
             let _no_successor = running.cluster.call(drain).await;
         }
@@ -398,14 +394,14 @@ impl Node {
     pub async fn stop(&self) {
         let inner = &self.inner;
         if matches!(*inner.phase.borrow(), Phase::Failed(_)) {
-            // It has nothing to hand over, and answers nobody any more.
+            // A failed node has no leadership to transfer and no requests to finish.
             return self.kill().await;
         }
         inner.draining.store(true, Ordering::Release);
         self.drain().await;
         if let Some(running) = inner.running.get() {
             let deadline = Instant::now() + inner.options.drain_max;
-            // Clients that still wait are let go, so that nothing is taken for them any more.
+            // Disconnect blocked clients, so that no more elements are popped for them.
             inner.blocked_clients.dismiss();
             while !(inner.blocked_clients.is_empty() && running.batcher.idle()) && Instant::now() < deadline {
                 tokio::time::sleep(Duration::from_millis(2)).await;
@@ -452,7 +448,6 @@ impl Node {
 }
 
 impl Inner {
-    /// What this node tells of itself.
     pub(crate) fn report(&self) -> NodeReport {
         let health = self.health();
         let running = self.running.get();
@@ -480,19 +475,19 @@ impl Inner {
         }
     }
 
-    /// Whether this node is known to be no member of its cluster any more.
+    /// Returns whether this node is known to have been removed from its cluster.
     pub(crate) fn is_removed(&self) -> bool {
         matches!(*self.phase.borrow(), Phase::Removed { .. })
     }
 
-    /// Enters a phase. What has ended does not begin again.
+    /// Changes the phase. A node that has stopped, failed or been removed never starts or serves again.
     pub(crate) fn set_phase(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
             let is_over = !matches!(now, Phase::Starting(_) | Phase::Serving);
             if is_over && matches!(phase, Phase::Starting(_) | Phase::Serving) {
                 return false;
             }
-            // What fails after that follows from it.
+            // Keep the first failure: later ones are its consequences.
             if matches!((&*now, &phase), (Phase::Failed(_), Phase::Failed(_))) {
                 return false;
             }
@@ -502,18 +497,18 @@ impl Inner {
         });
     }
 
-    /// Runs something on the node's own runtime.
+    /// Spawns a task on the node's runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.handle.spawn(task);
     }
 
-    /// The snapshots on this node's disk, while it is open.
+    /// Returns the snapshot store while the data directory is open.
     pub(crate) fn snapshots(&self) -> Option<SnapshotStore> {
         let directory = self.running.get()?.directory.lock();
         directory.as_ref().map(|open| open.snapshots.clone())
     }
 
-    /// Says what the start waits for.
+    /// Reports what startup is waiting for.
     pub(crate) fn report_startup(&self, why: String) {
         if !matches!(&*self.phase.borrow(), Phase::Starting(known) if *known == why) {
             tracing::info!("{why}");
@@ -523,7 +518,7 @@ impl Inner {
 }
 
 impl Running {
-    /// Ends consensus on this node. Where it waits for a disk that has no room, only closing the log lets it go on.
+    /// Shuts Raft down. If it is stuck on a full disk, closes the log to unblock it.
     pub(crate) async fn shut_down_raft(&self) {
         let mut ended = std::pin::pin!(self.raft.shutdown());
         if tokio::time::timeout(RAFT_SHUTDOWN_TIMEOUT, &mut ended).await.is_ok() {
@@ -531,13 +526,13 @@ impl Running {
         }
         let log = self.directory.lock().as_ref().map(|open| open.log.clone());
         if let Some(log) = log {
-            // That not everything became durable is what it waits for.
+            // An error is expected: Raft is stuck because some writes did not become durable.
             let _full = tokio::task::spawn_blocking(move || log.close()).await;
         }
         ended.await;
     }
 
-    /// Whether there is anything in the log, or was.
+    /// Returns whether the log has ever had an entry.
     pub(crate) fn has_log(&self) -> bool {
         self.directory.lock().as_ref().is_some_and(|open| open.log.state().last.is_some())
     }

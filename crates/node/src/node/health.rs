@@ -1,11 +1,7 @@
-//! Readiness of a node: the one verdict behind `/readyz`, `quorate health`, the status, the metrics and the Sentinel port.
+//! Readiness of a node: the single check behind `/readyz`, `quorate health`, the status, the metrics and Sentinel.
 //!
-//! It combines the node's phase, its disk and its membership with the state of replication
-//! ([`crate::replication::health`]). The same cause goes into the log and into the errors that clients get.
-//!
-//! Invariant: a check only reads. It sends no message and writes no log entry.
-//!
-//! Called by: health checks, sessions whose request has failed, and a task of its own (`log_changes`).
+//! It combines the node's phase, disk and membership with the state of replication ([`crate::replication::health`]).
+//! The server log and the clients' errors name the same cause. A check sends no message and writes no log entry.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;

@@ -1,9 +1,7 @@
 //! Reports this node's memory limit through the log, so that the cluster's memory ceiling follows it.
 //!
 //! A node reports before it becomes ready, and again when its limit changes or the cluster reaches the feature level.
-//! It writes nothing while the replicated value is right. What follows from the limits: [`crate::state::voter_memory`].
-//!
-//! Called by: the node's start, and a task of its own.
+//! It writes nothing while the replicated value is right. [`crate::state::voter_memory`] derives the ceiling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +61,7 @@ pub(crate) async fn keep_reported(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
     inner.stop.run_until_cancelled(reporting).await;
 }
 
-/// Reports the limit if the cluster has another one for this node; whether a report was applied.
+/// Reports the limit if it differs from the replicated one. Returns whether a report was applied.
 async fn report(inner: &Inner, pipeline: &Batcher) -> bool {
     let limit = limit(inner);
     inner.context.memory.set_limit(limit.filter(|_| !inner.is_simulated));

@@ -1,9 +1,6 @@
-//! A node as a whole: its settings, its start, the tasks that live on it, its end; and what programs hold that embed
-//! one.
+//! The node as a whole: options, startup, background tasks, shutdown, and the API for embedding applications.
 //!
-//! What it leaves to others: everything that a storey below can do.
-//!
-//! The highest storey: it may use all others, and none uses it.
+//! This is the highest layer: it may use all others, and none uses it.
 
 mod backend;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! What a node is told at its start: plain values with defaults, and the components that a test replaces.
+//! The options of a node, and the components that tests and simulations replace.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ pub struct NodeOptions {
 }
 
 impl NodeOptions {
-    /// By which this node and its peers know each other.
+    /// Returns the secrets with which this node and its peers authenticate each other.
     pub(crate) fn all_secrets(&self) -> Secrets {
         if let Some(secret) = &self.secret {
             self.secrets.add(secret.clone());

@@ -1,19 +1,14 @@
-//! When a node that has just started knows enough to serve: once a leader has told it how far the cluster is, and it
-//! has applied that far.
+//! Catching up at startup: a node serves only after it has applied a commit index that it obtained from a leader.
 //!
-//! Until then it goes by what its own disk holds: users who have been deleted meanwhile, and passwords that have been
-//! changed. So nobody logs in there, and nothing but the way to a login is served, however open it was when it stopped.
+//! Until then, its state may include deleted users and old passwords. So it accepts no logins and serves only the
+//! commands that precede a login, even if it needed no password when it stopped. A task that sees `is_caught_up` also
+//! sees the users and settings as of that commit index.
 //!
-//! In a new cluster it also waits for the first feature level. Without one, newer commands are refused, and an element on its
-//! way to a client is lost with its node.
+//! In a new cluster, the node also waits for the first feature level. Without one, newer commands are rejected, and an
+//! element on its way to a client is lost if its node fails.
 //!
-//! What it leaves to others: what clients hear meanwhile ([`crate::session`]), reads later on
-//! ([`crate::replication::barrier`]), whether it stays ready ([`crate::node::health`]).
-//!
-//! Invariants: a task that sees that the node is settled sees the users and settings that a leader knew after the
-//! start. A leader is waited for only so long; then clients hear that there is none, instead of a start.
-//!
-//! Called by: the node's start, and a task of its own where no leader was there in time.
+//! The wait for a leader is bounded: after it, clients get `-CLUSTERDOWN` instead of `-LOADING`. Later readiness is in
+//! [`crate::node::health`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,12 +18,12 @@ use crate::membership::level;
 use crate::node::{Inner, memory_limit};
 use crate::replication::read_index::{ReadIndex, ReadIndexSource};
 
-/// The pause after a question without an answer, if the leadership does not change before.
+/// The pause after a failed request for the commit index, unless the leader changes first.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
-/// How long the first feature level is waited for. A member that is down holds it back, and the others have to serve.
+/// How long to wait for the first feature level. A member that is down delays it, and the others must still serve.
 const FEATURE_LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits until the node is settled, or until no leader has answered for as long as requests are held.
+/// Waits until the node has caught up, or until no leader has replied for `hold-max`.
 pub(crate) async fn catch_up(inner: &Arc<Inner>, source: &ReadIndexSource) {
     inner.report_startup("waiting for a leader to report the commit index".into());
     match tokio::time::timeout(inner.options.limits.hold, first_read_index(inner, source)).await {
@@ -44,7 +39,7 @@ pub(crate) async fn catch_up(inner: &Arc<Inner>, source: &ReadIndexSource) {
     }
 }
 
-/// Goes on waiting, for as long as it takes.
+/// Continues to wait, without a timeout.
 pub(crate) async fn catch_up_later(inner: Arc<Inner>, source: ReadIndexSource) {
     let settled = async { apply_up_to(&inner, &source, first_read_index(&inner, &source).await).await };
     if inner.stop.run_until_cancelled(settled).await.is_some() {
@@ -52,7 +47,7 @@ pub(crate) async fn catch_up_later(inner: Arc<Inner>, source: ReadIndexSource) {
     }
 }
 
-/// What a leader says, as soon as there is one.
+/// Obtains a read index as soon as there is a leader.
 async fn first_read_index(inner: &Inner, source: &ReadIndexSource) -> ReadIndex {
     let contact = &inner.running.get().expect("consensus has started").contact;
     let mut leadership = source.raft.leadership();
@@ -62,7 +57,7 @@ async fn first_read_index(inner: &Inner, source: &ReadIndexSource) -> ReadIndex 
             return barrier;
         }
         tokio::select! {
-            // Once consensus has stopped nothing changes any more, and only the pause is left.
+            // After Raft has stopped, this branch is disabled and only the backoff remains.
             Ok(()) = leadership.changed() => {}
             () = tokio::time::sleep(RETRY_BACKOFF) => {}
         }
@@ -79,7 +74,7 @@ async fn apply_up_to(inner: &Inner, source: &ReadIndexSource, barrier: ReadIndex
         );
     }
     memory_limit::report_at_start(inner).await;
-    // Before anybody is told: sessions go by a copy.
+    // Refresh before setting the flag, because sessions read a copy of the settings.
     source.shared.read_async(|replicated| inner.context.refresh(&replicated.state)).await;
     inner.is_caught_up.store(true, Ordering::Release);
 }

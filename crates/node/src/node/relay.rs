@@ -1,11 +1,8 @@
-//! What clients of other nodes are to be told, on its way.
+//! Relays invalidations and `MONITOR` lines to clients of other nodes, with one call in flight per node.
 //!
-//! For: sending them, one call under way per node, and what becomes of those that do not arrive. Leaves to others: the
-//! outboxes (`clients::notifications::outbox`), what the other node does with them (`session::elsewhere`).
-//! Invariant: a client that keeps keys is told of a change, or is disconnected: it never goes on with an old value
-//! because another node could not be reached.
-//!
-//! Called by: the node's start.
+//! If an invalidation cannot be delivered, the tracking client is disconnected, so it never keeps a stale value because
+//! another node was unreachable. The queues are in `clients::notifications::outbox`, and the receiving side is
+//! `session::remote_clients`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +16,12 @@ use crate::membership::rules;
 use crate::node::Inner;
 use crate::session::{OutputLimits, remote_clients};
 
-/// How long messages are tried to be sent.
+/// How long a send is retried.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// How often other nodes hear that somebody watches their clients.
+/// How often other nodes are notified that this node has monitors.
 const MONITOR_ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sends what there is, for as long as the node runs.
 pub(crate) async fn run(inner: Arc<Inner>) {
     tokio::select! {
         () = inner.stop.cancelled() => {}
@@ -47,7 +43,6 @@ async fn relay_messages(inner: &Inner) {
     }
 }
 
-/// Tells other nodes that somebody watches, for as long as somebody does.
 async fn announce_monitors(inner: &Inner) {
     loop {
         sleep(MONITOR_ANNOUNCE_INTERVAL).await;
@@ -55,13 +50,13 @@ async fn announce_monitors(inner: &Inner) {
             let watches = remote_clients::encode_monitor_announcement(inner.context.clients.number());
             let calls =
                 inner.reachable_peers().into_iter().map(|node| inner.peers.client_ops(node, watches.clone()));
-            // Who has not heard is told again.
+            // A node that misses this is notified in the next round.
             let _heard = futures_util::future::join_all(calls).await;
         }
     }
 }
 
-/// Sends messages to a node, and all that come meanwhile.
+/// Sends messages to a node, followed by those that are queued meanwhile.
 async fn deliver(inner: &Inner, number: u32, messages: Vec<Outgoing>) {
     let mut next = Some(messages);
     while let Some(messages) = next {
@@ -87,7 +82,7 @@ async fn send(inner: &Inner, number: u32, messages: &[Outgoing]) -> Option<Vec<i
     }
 }
 
-/// Sees to what did not reach its clients.
+/// Handles undelivered invalidations: reports a broken redirect, or disconnects the client if the outcome is unknown.
 fn handle_undelivered(messages: Vec<Outgoing>, answers: Option<&[i64]>, limits: &OutputLimits) {
     let answers = answers.filter(|answers| answers.len() == messages.len());
     for (i, message) in messages.into_iter().enumerate() {
@@ -109,8 +104,7 @@ mod tests {
     fn a_tracking_client_gets_its_invalidation_or_is_disconnected() {
         let limits = ServerContext::new(quorate_commands::Settings::default()).tunables().output_limits;
         let registry = Arc::new(ClientRegistry::default());
-        // What the other node has answered, if it has; whether the client is ended, and whether it hears that nobody is
-        // told.
+        // The other node's reply, whether the client is disconnected, and whether its redirect is marked broken.
         for (answers, is_ended, is_broken) in [
             (Some(&[1][..]), false, false),
             (Some(&[0]), false, true),

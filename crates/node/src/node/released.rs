@@ -1,4 +1,4 @@
-//! What a node writes into the log, into snapshots and to other nodes, as the released version does.
+//! Format tests: log entries, snapshots and peer messages must match the fixtures of the released version.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,7 +61,7 @@ fn entries_of_the_log_are_those_of_the_released_version() {
         ("silence", stamped(batch::node_timeout(ORIGIN))),
         ("level", stamped(batch::level(7))),
     ];
-    // That each is read as it was meant, the tests of `batch` say.
+    // The tests of `batch` check the decoded contents.
     for (entry, (name, _)) in kept::check("fixtures/v1/entries.txt", &written).iter().zip(written) {
         if let EntryData::Batch { requests, .. } = EntryData::decode(entry).expect(name) {
             assert!(requests.into_iter().all(|request| request.is_ok()), "{name}");
@@ -93,7 +93,7 @@ fn the_head_of_a_snapshot_has_the_memory_limits_from_level_4_on() {
     assert_eq!(machine::decode_head(&kept[0]).expect("the released format").memory, replicated.memory);
 }
 
-/// All layers of a snapshot together: what is read from a released one is written as it was.
+/// Covers all layers of a snapshot: decoding and encoding a released one reproduces its bytes.
 #[test]
 fn a_backup_is_written_again_as_it_was() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/v1/backup");
@@ -138,7 +138,7 @@ fn calls_between_nodes_are_those_of_the_released_version() {
     kept::check("fixtures/v1/calls.txt", &written);
 }
 
-/// A message in JSON, and whether a text is read as one and says the same when it is written again.
+/// A JSON message, and a function that decodes and encodes a value of its type.
 struct Message {
     name: &'static str,
     json: Value,
@@ -217,7 +217,7 @@ fn messages() -> Vec<Message> {
     ]
 }
 
-/// Whether everything in `old` is in `new` with the same value. Fields may join it.
+/// Returns whether `new` has every field of `old` with the same value. It may have more.
 fn is_subset(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {

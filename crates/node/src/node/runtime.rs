@@ -1,6 +1,4 @@
-//! The runtime that consensus has for itself, so that no client can keep it waiting.
-//!
-//! Called by: the node's start.
+//! The dedicated Tokio runtime of Raft, so that clients cannot starve it.
 
 use std::sync::Arc;
 
@@ -8,12 +6,11 @@ use tokio::runtime::{Handle, Runtime};
 
 use crate::node::Error;
 
-/// Threads of the runtime that consensus has for itself. Its tasks hand everything on to one another: with a second
-/// thread there were a quarter more context switches for each write, half as many again for each read, and less
-/// throughput. What may take long is applied where it keeps none of them waiting ([`crate::requests::long_commands`]).
+/// Raft's tasks form a chain. A second thread caused 25 % more context switches per write, 50 % more per read, and
+/// lower throughput. Long commands are applied elsewhere ([`crate::requests::long_commands`]).
 const RAFT_THREADS: usize = 1;
 
-/// Ends without being waited for: what drops it may be one of its own threads, or one that must not block.
+/// Shuts down without blocking, because it may be dropped on one of its own threads or in async code.
 pub(crate) struct RaftRuntime(Option<Runtime>);
 
 impl RaftRuntime {

@@ -1,9 +1,6 @@
-//! What this node answers its peers; the other end of [`crate::replication::peers`].
+//! The handler of peer RPCs: the server side of [`crate::replication::peers`].
 //!
-//! Invariants: a batch that is forwarded here joins the leader's queue in the order of its arrival; a
-//! message that cannot be read is answered with an error.
-//!
-//! Called by: the transport's connection tasks.
+//! Forwarded batches enter the leader's queue in arrival order. A malformed message gets an error reply.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
@@ -29,7 +26,6 @@ use crate::replication::peers::{
 };
 use crate::session::remote_clients;
 
-/// Serves this node's peers.
 pub(crate) struct Service {
     pub(crate) node: Weak<Inner>,
 }
@@ -54,7 +50,7 @@ impl PeerService for Service {
                 READ_INDEX | LEASE => {
                     let running = node.running.get().ok_or("the node is starting")?;
                     let requester = LeadershipAck::decode(body).map(|support| (from.identity.node, support));
-                    // Without support it is a health probe, for which no client waits.
+                    // A request without a leadership ack is a health probe, for which no client waits.
                     if requester.is_some() {
                         running.raft.notify_commit_eagerly(from.identity.node);
                     }
@@ -90,11 +86,11 @@ impl PeerService for Service {
                 CALL => {
                     let running = node.running.get().ok_or("the node is starting")?;
                     let call: Call = read(&body)?;
-                    // A call that came over the network is carried out here or not at all, so that two
-                    // nodes which both take the other for the leader do not send it to and fro.
+                    // Do not forward a call from a peer again: two nodes that each take the other for the leader would
+                    // bounce it forever.
                     let done = match call {
                         Call::Drain { .. } | Call::Snapshot { .. } => running.cluster.call(call).await,
-                        // But for a node that has moved, which may reach nobody else.
+                        // The exception is a node that has moved, which may be unable to reach any other.
                         Call::SetAddresses { node, .. } if node == from.identity.node.0 => {
                             running.cluster.call(call).await
                         }
@@ -134,8 +130,8 @@ impl PeerService for Service {
     }
 }
 
-/// Answers a forwarded batch if it is refused. Of one that is taken the origin learns by applying it: a message that says
-/// so would wake it once more for each write.
+/// Replies to a forwarded batch only if it is rejected. The origin learns of an accepted batch by applying it; a reply
+/// would wake it once more per write.
 struct RejectionReply(Option<ForwardResponder>);
 
 impl RejectionReply {
@@ -172,11 +168,11 @@ fn ping(node: &Inner, requester: NodeId, body: &[u8]) -> Bytes {
     .encode()
 }
 
-/// Answers as soon as the index has been applied and is on this node's disk, or after a while.
+/// Replies once this node has applied and fsynced the index, or after a timeout.
 async fn progress(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
     let index = decode_u64(body).ok_or("the message is malformed")?;
     let running = node.running.get().ok_or("the node is starting")?;
-    // Where it takes long, how far it is has to do.
+    // On timeout, report the progress so far.
     let _in_time = tokio::time::timeout(PROGRESS_TIMEOUT, running.wait_durable(index)).await;
     Ok(Bytes::copy_from_slice(&running.durable().to_le_bytes()))
 }
@@ -188,7 +184,7 @@ async fn discovered(node: &Inner) -> Discovered {
     };
     let identity = node.peers.transport().identity();
     let (formed, undecided) = match node.running.get() {
-        // The first entry of every log is a membership; consensus tells of it a moment after it has read the log.
+        // The first entry of every log is a membership, but Raft reports it only shortly after reading the log.
         Some(running) => (running.has_log() || !running.raft.members().nodes.is_empty(), false),
         None => {
             let may_have_cluster = match &node.options.membership {
@@ -225,7 +221,7 @@ async fn form(node: &Inner, body: &[u8]) -> Result<Bytes, String> {
 async fn join(node: &Inner, body: &[u8]) -> Result<Result<Joined, Refusal>, String> {
     let join: Join = read(body)?;
     let running = node.running.get().ok_or("the node is starting")?;
-    // A node that asks to be let in has no identity: whatever it had under a former id is lost.
+    // A joining node has no identity: whatever it had under a former id is lost.
     let admitted = running.cluster.admit(join).await;
     let cluster = format!("{:032x}", running.identity.cluster);
     Ok(admitted.map(|id| Joined { cluster, node: id.0 }))

@@ -1,12 +1,8 @@
-//! How a node starts: identity, data directory, consensus, and the tasks that live on it.
+//! Node startup: identity, data directory, Raft, and the background tasks.
 //!
-//! What it leaves to others: how an identity is found ([`crate::cluster::formation`]), what each task does, what ends
-//! it ([`crate::node::supervision`]).
-//!
-//! Invariants: nothing is sent under an identity before the data directory has made it durable; a log that
-//! was rolled back is set aside, and its node joins anew instead of voting.
-//!
-//! Called once, by the node's start.
+//! Nothing is sent under an identity until that identity is durable. A log that was rolled back is quarantined, and its
+//! node rejoins as a new member instead of voting. See also [`crate::cluster::formation`] and
+//! [`crate::node::supervision`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -47,10 +43,9 @@ use crate::state::machine::{Machine, SharedState};
 use crate::state::reclaim::Reclaimer;
 use crate::state::traced::{Traced, Tracer};
 
-/// How often a recovery says how far it is.
+/// How often recovery logs its progress.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Who a node is since this start.
 fn identity_of(directory: &DataDir) -> PeerIdentity {
     PeerIdentity {
         cluster: directory.identity.cluster_id.unwrap_or(0),
@@ -59,7 +54,7 @@ fn identity_of(directory: &DataDir) -> PeerIdentity {
     }
 }
 
-/// How far its data goes.
+/// Returns the last entry and the term that the data directory holds.
 fn position_of(directory: &DataDir) -> directory_check::LocalLog {
     let log = directory.log.state();
     let covered = directory.snapshots.list().into_iter().filter_map(|info| info.manifest.last_log_id).max();
@@ -71,8 +66,8 @@ fn position_of(directory: &DataDir) -> directory_check::LocalLog {
     }
 }
 
-/// Notes the last vote that others remember, if it is not in the log: with another one in the same term there could be
-/// two leaders.
+/// Restores and fsyncs a vote that peers remember but the log has lost. Voting again in that term could elect two
+/// leaders.
 async fn restore_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<quorate_storage::Error>> {
     let own = directory.log.state().vote.map(|vote| vote.leader).unwrap_or_default();
     if leader <= own {
@@ -88,7 +83,7 @@ async fn restore_vote(directory: &DataDir, leader: LeaderId) -> Result<(), Arc<q
         let _receiver_dropped = done.send(result);
     };
     directory.log.save_vote(Vote { leader, committed: false }, on_saved);
-    // A log that is closed meanwhile ends the node in another way.
+    // If the log was closed meanwhile, the node stops anyway.
     saved.await.unwrap_or(Ok(()))
 }
 
@@ -142,8 +137,8 @@ impl Startup {
         self.start_raft(directory, remembered, disk, reclaimer).await
     }
 
-    /// Opens the data directory, after finding out who this node is if it does not say. With it comes the last entry that
-    /// others remember.
+    /// Opens the data directory, first forming or joining a cluster if it has no identity. Also returns the last entry
+    /// that peers remember this node to have had.
     async fn open_data_dir(&mut self, disk: &Arc<dyn Disk>) -> Result<(DataDir, Option<LogId>), Error> {
         let storage = |error| Error::Storage(Arc::new(error));
         let system = |what| move |source: std::io::Error| Error::System { what, source: Arc::new(source) };
@@ -173,18 +168,18 @@ impl Startup {
                 self.inner.peers.transport().set_identity(identity_of(&directory));
                 return Ok((directory, recalled.committed));
             };
-            // The data is older than what this node has promised: it must not vote on its strength.
+            // The data is older than what this node has acknowledged, so it must not vote with it.
             tracing::error!(%why, "the log was rolled back; quarantining the data and rejoining as a new member");
             drop(directory);
             DataDir::quarantine(disk.as_ref(), &why).map_err(storage)?;
         }
         if self.inner.options.membership.has_no_addresses() {
-            // It would wait for ever: nobody knows of this node either.
+            // It would wait forever, since no other node knows of it either.
             let why = "the data directory holds no cluster data, and neither peers nor join addresses are configured";
             let source = Arc::new(std::io::Error::new(std::io::ErrorKind::InvalidInput, why));
             return Err(Error::System { what: "this node has no cluster", source });
         }
-        // From here on others may take this node into a new cluster, unless it had one: that one may still hold its
+        // From here on, others may take this node into a new cluster, unless it belonged to one that may still hold its
         // data.
         let is_blank = !DataDir::has_quarantine(disk.as_ref());
         self.inner.is_blank.store(is_blank, Ordering::Release);
@@ -193,7 +188,7 @@ impl Startup {
         directory.set_cluster_id(found.cluster_id).map_err(storage)?;
         self.inner.peers.transport().set_identity(identity_of(&directory));
         if let Some(durable) = durable {
-            // A former that does not wait any more asks again.
+            // If the forming node has stopped waiting, it retries.
             let _gone = durable.send(());
         }
         Ok((directory, None))
@@ -206,7 +201,7 @@ impl Startup {
                 segment_bytes: self.inner.options.segment_bytes,
                 when_full: WhenFull::Wait,
                 recent_bytes_max: memory_limit::log_cache_bytes(&self.inner),
-                // On a disk that was handed in, nothing may be random but by the seeds that came with it.
+                // With an injected disk, all randomness must come from the injected seeds.
                 salt_seed: self.disk.is_some().then(|| (self.seeds)()),
                 ..LogOptions::default()
             },
@@ -217,7 +212,7 @@ impl Startup {
         DataDir::open(disk.clone(), options).map_err(|error| Error::Storage(Arc::new(error)))
     }
 
-    /// Finds this node's cluster; the sender is to be told when the identity is durable.
+    /// Forms or joins a cluster. The caller must signal the returned sender once the identity is durable.
     async fn find_cluster(&mut self, may_form: bool) -> (AssignedIdentity, Option<oneshot::Sender<()>>) {
         let inner = self.inner.clone();
         let drawn = (u128::from((self.seeds)()) << 64 | u128::from((self.seeds)())).max(1);
@@ -238,7 +233,7 @@ impl Startup {
         found.await
     }
 
-    /// Starts consensus and everything that runs on it.
+    /// Starts Raft and the tasks that depend on it.
     async fn start_raft(
         &mut self,
         directory: DataDir,
@@ -280,7 +275,7 @@ impl Startup {
             started = Raft::start(me, raft_options(&inner.options), components) => started,
             never = progress => match never {},
         };
-        // No `.await` from here until `running` is set: a stop would cancel this task, and nobody would end consensus.
+        // No `.await` until `running` is set: a stop would cancel this task, and nothing would shut Raft down.
         let raft = started.map_err(raft_error)?;
         let time = ClusterClock::new(inner.clock.clone(), shared.clock());
         let (leader, proposals) = Leader::new(time, inner.peers.clone());
@@ -367,7 +362,7 @@ impl Startup {
             directory: Mutex::new(Some(directory)),
         };
         assert!(inner.running.set(running).is_ok(), "consensus is started once");
-        // Once a leader is heard of nobody needs it any more.
+        // Address discovery is needed only until the node has caught up with a leader.
         let settling = inner.clone();
         let is_settled = move || settling.is_caught_up.load(Ordering::Acquire);
         let discovery =
@@ -378,7 +373,7 @@ impl Startup {
             .spawn(async move { discovery_stop.run_until_cancelled(discovery).await.unwrap_or_default() });
         inner.context.clients.set_number(rules::number_of(identity.node));
         inner.critical_tasks.spawn("relay", relay::run(inner.clone()));
-        // From now on: what the start waits for may never come without consensus.
+        // Supervise Raft before waiting below, which would never end if Raft had stopped.
         inner.critical_tasks.spawn("consensus", supervision::wait_for_raft_exit(raft.clone()));
         self.form_or_wait(&raft).await?;
         readiness::catch_up(&inner, &first_source).await;
@@ -417,8 +412,8 @@ impl Startup {
         let inner = self.inner.clone();
         let cluster = inner.peers.transport().identity().cluster;
         let mut members = raft.members_watch();
-        // A node that has a log tells of its members a moment later. It forms nothing: a peer that has lost its disk
-        // would take its old id, and forget what it has voted.
+        // A node with a log reports its members shortly. It must not form the cluster again: a peer that has lost its
+        // disk would get its old id back and forget its vote.
         let has_log = inner.running.get().is_some_and(Running::has_log);
         while raft.members().nodes.is_empty() {
             if !has_log
@@ -444,8 +439,8 @@ impl Startup {
     }
 }
 
-/// Says how far the recovery is, for as long as it takes: a snapshot to read, then entries to apply, up to
-/// `snapshot_log_bytes` of them and more where the last snapshot failed.
+/// Logs the progress of recovery: loading a snapshot, then applying up to `snapshot_log_bytes` of entries, or more if
+/// the last snapshot failed.
 async fn log_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> Infallible {
     loop {
         tokio::time::sleep(PROGRESS_LOG_INTERVAL).await;
@@ -460,7 +455,7 @@ async fn log_progress(inner: Arc<Inner>, shared: Arc<SharedState>, log: Log) -> 
 fn raft_options(options: &NodeOptions) -> RaftOptions {
     RaftOptions {
         heartbeat: options.heartbeat,
-        // Raft waits for the lease first, which is `election_max`, then for something between the two.
+        // openraft first waits out the leader lease (`election_max`), then a random time between the two.
         election_min: options.election / 2,
         election_max: options.election,
         snapshot_log_bytes: options.snapshot_log_bytes,
@@ -484,7 +479,7 @@ mod tests {
         for (remembered, expected) in [
             (vote(0, 0), None),
             (vote(5, 2), Some(vote(5, 2))),
-            // Older ones say nothing new.
+            // An older vote changes nothing.
             (vote(5, 1), Some(vote(5, 2))),
             (vote(6, 3), Some(vote(6, 3))),
         ] {

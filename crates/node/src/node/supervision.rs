@@ -1,14 +1,8 @@
-//! What a node keeps an eye on while it lives: consensus itself, who leads, which nodes it hears of, whose clock is
-//! wrong, whether its state is what the others have, whether it is a member still, and which keys its reads have used;
-//! on the leader, whose waiters are to go because their node is silent.
+//! Background tasks that supervise a node: critical tasks, leadership, peer reachability, clock skew, state divergence
+//! and removal. They also report key accesses and subscriptions, and on the leader propose node timeouts.
 //!
-//! What it leaves to others: what makes states comparable ([`crate::state::divergence`]), what a phase means to
-//! clients and administrators ([`crate::node`]).
-//!
-//! Invariants: what changes is logged once, when it changes, so that a node that is down for a day costs its
-//! peers two lines; a node that diverged or was removed takes part no more before anybody is told of it.
-//!
-//! Called by: its own tasks, spawned when consensus has been started.
+//! A change is logged once, so a node that is down for a day costs each peer two log lines. A node that has diverged
+//! ([`crate::state::divergence`]) or was removed stops serving before that is reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,23 +27,22 @@ use crate::requests::internal_requests;
 use crate::state::divergence::Comparison;
 use crate::state::shared::Replicated;
 
-/// How often the log is told of reads.
+/// How often key accesses are written to the log.
 const ACCESS_REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// How often every other member is pinged, for its clock, and to hear whether it is there.
+/// How often each peer is pinged, to check that it is reachable and to sample its clock.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The same until the clocks of a quorum are known: no leader begins without them.
+/// Used until the clocks of a quorum are known, because a leader needs them to start.
 const INITIAL_PING_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Ends the node when a task has ended that it cannot live without. It leaves the cluster's work to the others, and
-/// its process goes on to say why.
+/// Stops the node when a critical task exits. The process keeps running, to report the cause.
 pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
     let ended = tokio::select! {
-        // A stop of the node ends its tasks after that.
+        // Check the stop first: a normal shutdown also ends the tasks.
         biased;
         () = inner.stop.cancelled() => return,
         ended = inner.critical_tasks.ended() => ended,
     };
-    // Most tasks end with consensus: then it says why.
+    // Most tasks exit because Raft has stopped, so prefer Raft's error.
     let consensus = inner.running.get().and_then(|running| running.raft.metrics().error);
     let error = match consensus {
         Some(error) => Error::Raft(Arc::new(quorate_raft::Error::Stopped(error))),
@@ -71,14 +64,13 @@ pub(crate) async fn stop_on_task_exit(inner: Arc<Inner>) {
     inner.peers.transport().shutdown().await;
 }
 
-/// Returns when consensus has ended by itself.
+/// Returns when Raft has stopped by itself.
 pub(crate) async fn wait_for_raft_exit(raft: Raft) {
     let mut metrics = raft.metrics_watch();
-    // Nothing is told any more where it has ended without a word.
+    // The channel closes if Raft stops without reporting an error.
     let _ended = metrics.wait_for(|metrics| metrics.error.is_some()).await;
 }
 
-/// Logs who leads.
 pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
     let mut leadership = raft.leadership();
     let mut last = None;
@@ -87,7 +79,7 @@ pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
         if now.leader != last {
             last = now.leader;
             match now.leader {
-                // The leader's own task tells when it begins to.
+                // The leader's own task logs this case.
                 Some(_) if now.leader_is_me => {}
                 Some(leader) => tracing::info!(%leader, term = now.term, "following a new leader"),
                 None => tracing::info!(term = now.term, "no leader is known"),
@@ -100,7 +92,7 @@ pub(crate) async fn log_leader_changes(raft: Raft, stop: CancellationToken) {
     }
 }
 
-/// Tells the log which keys this node's reads have used.
+/// Writes the keys that this node's reads have accessed to the log.
 pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
     let reporting = async {
         loop {
@@ -111,11 +103,11 @@ pub(crate) async fn report_key_accesses(inner: Arc<Inner>, pipeline: Arc<Batcher
     inner.stop.run_until_cancelled(reporting).await;
 }
 
-/// Tells the log of subscriptions that have ended.
+/// Writes ended subscriptions to the log.
 pub(crate) async fn report_subscriptions(inner: Arc<Inner>, pipeline: Arc<Batcher>) {
     let me = pipeline.origin().node.0;
     if inner.shared.read_async(|replicated| replicated.state.subscriptions.has(me)).await {
-        // They are from before this start.
+        // They belong to an earlier incarnation.
         inner.context.notifications.request_recount();
     }
     tokio::select! {
@@ -124,8 +116,8 @@ pub(crate) async fn report_subscriptions(inner: Arc<Inner>, pipeline: Arc<Batche
     }
 }
 
-/// On the leader: has the waiters of nodes go that it does not hear of, before they take what nobody is there to get,
-/// and what they have taken go back.
+/// On the leader: proposes a node timeout for unreachable nodes. It removes their blocked clients before more elements
+/// are popped for them, and returns their pending deliveries.
 pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader: Arc<Leader>) {
     let me = inner.peers.transport().identity().node;
     let mut rounds = inner.peers.transport().ticker().every(PING_INTERVAL);
@@ -139,11 +131,11 @@ pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader:
             leading_since = None;
             continue;
         }
-        // A leader has to have had the time to hear of the others.
+        // A new leader needs time to hear from its peers.
         if leading_since.get_or_insert_with(Instant::now).elapsed() < LIVENESS_TIMEOUT {
             continue;
         }
-        // Whether anybody waits there, or only what was given is still open.
+        // For each origin: whether it has blocked clients, or only pending deliveries.
         let origins = |replicated: &Replicated| -> BTreeMap<Origin, bool> {
             let State { waiters, hand_overs, .. } = &replicated.state;
             let pending = hand_overs.iter().map(|one| ((one.node, one.incarnation), false));
@@ -158,7 +150,7 @@ pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader:
                 if waits {
                     tracing::warn!(node = %origin.node, "peer unreachable; removing its blocked clients from the wait queues");
                 }
-                // Where it is refused, the next round says it again.
+                // If the proposal is rejected, the next round repeats it.
                 leader.propose(Proposal { data: batch::node_timeout(origin), on_rejected: Box::new(|_| ()) });
             }
         }
@@ -166,8 +158,8 @@ pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader:
 }
 
 impl Node {
-    /// By how many milliseconds the wall clock of each voter is ahead of the agreed time, by node id, as far as this
-    /// node knows; negative where it is behind.
+    /// Returns how many milliseconds each voter's wall clock is ahead of cluster time (negative if behind), by node id,
+    /// as far as this node knows.
     pub fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
         self.inner.clocks_ahead().into_iter().map(|(node, ahead)| (node.0, ahead)).collect()
     }
@@ -186,7 +178,7 @@ impl Inner {
     }
 }
 
-/// Samples the other members' clocks, notes who is alive, and compares states and memberships.
+/// Pings the other members, and checks their reachability, clocks, state digests and view of the membership.
 pub(crate) async fn monitor_peers(inner: Arc<Inner>, raft: Raft, disk: Arc<dyn Disk>) {
     let me = inner.peers.transport().identity().node;
     let results = Arc::new(PingResults::default());
@@ -278,36 +270,34 @@ async fn ping(inner: Arc<Inner>, results: Arc<PingResults>, node: NodeId, is_vot
     inner.peers.poll_readiness(node, PING_INTERVAL).await;
 }
 
-/// What pings have brought.
 #[derive(Debug, Default)]
 struct PingResults {
     /// Why the last ping to each node failed.
     errors: Mutex<BTreeMap<NodeId, String>>,
-    /// The highest log index for which another node said that this one is no member.
+    /// The highest log index at which a peer reported that this node is not a member.
     non_member_index: Mutex<u64>,
 }
 
 impl PingResults {
-    /// The log index at which this node is known to be no member any more, given what it knows itself: whether
-    /// it is a member, and after which entry.
+    /// Returns a log index at which this node is known to have been removed. The argument is its own view: whether it
+    /// is a member, and its applied index.
     ///
-    /// Both sides speak of committed entries, and no id is given twice ([`crate::membership::rules`]): so a node that
-    /// was a member, and is none at a later index, is none for good. A node that has not yet seen the entry that makes
-    /// it a member is told that it is none as well, but of an earlier index than that entry's.
+    /// Both sides refer to committed entries, and ids are never reused ([`crate::membership::rules`]), so a member that
+    /// is missing at a later index was removed for good. A peer that has not yet applied this node's addition also
+    /// reports it as missing, but at an earlier index.
     fn removed(&self, (is_member, applied): (bool, u64)) -> Option<u64> {
         let without = *self.non_member_index.lock();
         (is_member && without > applied).then_some(without)
     }
 }
 
-/// Who has been told to be silent, so that nobody is told twice.
+/// Tracks which peers are unreachable, so that each change is logged once.
 #[derive(Debug, Default)]
 struct Reachability {
     first_seen: BTreeMap<NodeId, Instant>,
     unreachable: BTreeSet<NodeId>,
 }
 
-/// What is worth a line in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
     Unreachable,
@@ -320,19 +310,19 @@ impl Reachability {
         if is_reachable {
             return self.unreachable.remove(&node).then_some(Change::Reachable);
         }
-        // A node that was met just now has not had the time to answer.
+        // A new peer has not yet had time to reply.
         (now - first_seen >= LIVENESS_TIMEOUT && self.unreachable.insert(node)).then_some(Change::Unreachable)
     }
 }
 
-/// Whose clock has been told to be wrong.
+/// Tracks which clocks were reported as skewed.
 #[derive(Debug, Default)]
 struct ClockSkew {
     skewed: BTreeSet<u64>,
 }
 
 impl ClockSkew {
-    /// Whether a clock is wrong, if that is news. Between right and wrong there is a gap, so that none goes to and fro.
+    /// Returns whether the clock is skewed, if that has changed. Hysteresis prevents flapping.
     fn update(&mut self, node: u64, ahead_ms: i64) -> Option<bool> {
         let (skew, limit) = (u128::from(ahead_ms.unsigned_abs()), APART_MAX.as_millis());
         if skew > limit {
@@ -342,7 +332,7 @@ impl ClockSkew {
     }
 }
 
-/// Ends all that this node does in the cluster. It lives on to tell why it serves no more.
+/// Stops all participation in the cluster. The process keeps running, to report the removal.
 async fn stop_as_removed(inner: &Inner, index: u64) {
     tracing::error!(index, "{REMOVED}");
     inner.set_phase(Phase::Removed { index });
@@ -353,7 +343,7 @@ async fn stop_as_removed(inner: &Inner, index: u64) {
     inner.peers.transport().shutdown().await;
 }
 
-/// Stops serving at once, and leaves a directory from which a restart joins anew.
+/// Stops serving at once, and quarantines the data so that a restart joins as a new member.
 async fn stop_as_diverged(inner: &Inner, disk: &dyn Disk, index: u64) {
     tracing::error!(
         index,
@@ -385,7 +375,7 @@ mod tests {
         assert_eq!(results.removed((true, 7)), None);
         *results.non_member_index.lock() = 7;
         assert_eq!(results.removed((false, 0)), None, "it has not seen itself become a member");
-        assert_eq!(results.removed((true, 9)), None, "who said so had not seen it become a member");
+        assert_eq!(results.removed((true, 9)), None, "the peer had not yet seen it become a member");
         assert_eq!(results.removed((true, 7)), None, "the same index cannot say both");
         assert_eq!(results.removed((true, 6)), Some(7));
     }

@@ -1,30 +1,24 @@
-//! The agreed time on one node, and how it goes on when the leader changes.
+//! Cluster time on one node, and its continuity across leader changes.
 //!
-//! The leader hands time out in the stamps of entries. Every node goes on with what the last stamp said, or
-//! what it has asked since, so the next leader begins where the last leader was, and time neither leaps nor waits.
+//! The leader publishes cluster time in entry timestamps. Every node extrapolates from the last timestamp, or from a
+//! later reading of the leader's clock. So the next leader starts where the last one was, and time neither jumps nor
+//! stalls.
 //!
 //! ```text
-//! leader   ──stamp─────────stamp──┐ dies, or hands over
-//! another  ───────hears─────────hears──┴─begins──stamp──
+//! leader    ──timestamp────timestamp──┐ dies, or transfers leadership
+//! follower  ─────observes─────observes┴─takes over──timestamp──
 //! ```
 //!
-//! What exists follows from the stamps alone: a key is there until an entry is applied whose stamp is at or after its
-//! expiry. So a new leader has to be no earlier than the newest stamp in its log, and finds that there. What a node
-//! *shows* of time between two stamps ([`ClusterClock::now`]) is its own idea of it, and decides nothing.
+//! Expiry follows the timestamps alone: a key exists until an entry is applied whose timestamp is at or after its
+//! expiry. A new leader therefore only has to start at or after the newest timestamp in its log. The time that a node
+//! *reports* between timestamps ([`ClusterClock::now`]) is an estimate and decides nothing. Below feature level 3,
+//! reads use a time ahead of the timestamps: see `legacy`.
 //!
-//! After a full stop nobody knows how much time has passed. Then the voters' clocks tell, and time may leap ahead,
-//! once, before anybody is served.
+//! After all nodes have stopped, the elapsed time is unknown. The voters' wall clocks ([`crate::host::clock`]) then
+//! decide, and time may jump forward once, before any client is served.
 //!
-//! Below feature level 3 reads go by a time that barriers tell, ahead of the stamps: see `older`.
-//!
-//! What it leaves to others: wall clocks, and the rate at which time is corrected ([`crate::host::clock`]); asking
-//! other nodes, and when stamps are made ([`crate::replication::leader`]).
-//!
-//! Invariants: for any two times that have decided what exists, the one that did later (in real time) is not smaller.
-//! What one node shows never runs backwards.
-//!
-//! Called by: the leader task, which also runs on nodes that do not lead; the barrier service; the peer service;
-//! sessions, for what they show.
+//! Invariants: of two times that have decided expiry, the later one in real time is not smaller. The time that one node
+//! reports never runs backwards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,81 +38,77 @@ use crate::replication::peers::ClockReport;
 
 mod legacy;
 
-/// After a full stop, how long the clocks of all voters are waited for where those that are known differ.
+/// After a full stop, how long to wait for all voters' clocks if the known ones disagree.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same where they differ by little.
+/// The same if they disagree only slightly.
 const CLOSE_CLOCKS_TIMEOUT: Duration = Duration::from_millis(1_200);
-/// A node that has listened to stamps for so long has heard one when it was made, or has asked the leader. The
-/// first ones after a start may have been in the log for a while.
+/// After observing timestamps for this long, a node has seen a fresh one or has queried the leader. The first ones
+/// after a start may be old log entries.
 const WARM_UP_DURATION: Duration = Duration::from_secs(2);
-/// What this node tells of the time is what the clocks say, if they are no further from the agreed time than this.
+/// The node reports the wall clocks' time if that is at most this far from cluster time.
 const NEAR_CLOCKS_MS: i64 = 50;
-/// How often it looks at the clocks for that.
+/// How often it reads the wall clocks for that.
 const CLOCKS_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How much faster than this node's clock the leader's may run: by a sixteenth while it is corrected, and by an eighth if
-/// the hosts' clocks differ as much as leases allow.
+/// How much faster than this node's clock the leader's may run: 1/16 for slewing, plus the 1/8 drift that leases allow.
 const LEADER_RATE_MAX: (u32, u32) = (6, 5);
-/// The pause before a new leader tries again to begin.
 const RETRY_BACKOFF: Duration = Duration::from_millis(1);
 
-/// What a new leader finds in the log, once it has applied every entry of earlier terms.
+/// What a new leader knows once it has applied every entry of earlier terms.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Takeover {
-    /// The state's clock.
+    /// The newest applied timestamp.
     pub(crate) applied: Millis,
-    /// The leader before.
+    /// The previous leader.
     pub(crate) last: LeaderId,
-    /// Whether that one has voted for this one: it was there a moment ago, and is worth asking.
+    /// Whether the previous leader voted for this one, so that it was alive a moment ago and is worth querying.
     pub(crate) is_transfer: bool,
-    /// Whether stamps alone decide what exists: from feature level [`level::EXPIRY_BY_LOG`] on.
-    ///
-    /// [`level::EXPIRY_BY_LOG`]: crate::membership::level::STAMPS_DECIDE
+    /// Whether the cluster has reached feature level `EXPIRY_BY_LOG`.
     pub(crate) expiry_by_log: bool,
 }
 
-/// What a node knows of the agreed time.
+/// A node's view of cluster time.
 pub(crate) struct ClusterClock {
     wall: Arc<SharedClock>,
-    /// The least that it can be: what the state's clock showed when this node started, and the time since.
+    /// A lower bound: the newest applied timestamp when this node started, plus its uptime.
     lower_bound: LeaderClock,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// None until a leader's stamp has been heard of since this start of the node.
+    /// `None` until this incarnation has observed a leader's timestamp.
     clock: Option<LeaderClock>,
-    /// The leader whose time that is.
+    /// The leader whose time `clock` follows.
     follows: LeaderId,
-    /// What was heard last, and when that began.
+    /// The last observed time, and when the first one was observed.
     last_observed: Option<Millis>,
     observing_since: Option<Instant>,
-    /// The latest time that was shown.
+    /// The latest time that was reported.
     shown: Millis,
-    /// What the leader's clock showed, and when it had been asked.
+    /// The last reading of the leader's clock, and when it was requested.
     leader_reading: Option<(Millis, Instant)>,
-    /// What the clocks said when they were last looked at.
+    /// The last reading of the wall clocks, and when it was taken.
     clocks: Option<(Millis, Instant)>,
-    /// While this node leads.
+    /// Set while this node publishes time as the leader.
     leading: Option<LeaderTerm>,
-    /// The last leadership in which this node handed out time, since this start.
+    /// The last term in which this incarnation published time.
     led: LeaderId,
-    /// The last leader that has asked what time it is. No leader before it hands out any here.
+    /// The newest leader that has queried this node's time. The node publishes none for an earlier term.
     successor: LeaderId,
 }
 
 struct LeaderTerm {
     leader: LeaderId,
-    /// What the clock showed at its beginning.
+    /// The cluster time at the start of the term.
     began: Millis,
     members: watch::Receiver<Arc<Members>>,
     expiry_by_log: bool,
-    /// The latest time that a barrier has told ahead of the stamps.
+    /// The latest time that a read index has carried ahead of the timestamps.
     read_time_max: Millis,
 }
 
 impl State {
-    /// The clock, if this node leads in that term, and where it should go.
+    /// Returns the clock and its slew target, if this node publishes time in `term`.
     fn clock_of(&mut self, term: u64, wall: &SharedClock) -> Option<(&mut LeaderClock, Option<Millis>)> {
         let office = self.leading.as_ref().filter(|office| office.leader.term == term)?;
         let others = rules::others_in_quorum(&office.members.borrow());
@@ -129,7 +119,7 @@ impl State {
 }
 
 impl ClusterClock {
-    /// `applied` is the state's clock.
+    /// `applied` is the newest applied timestamp.
     pub(crate) fn new(wall: Arc<SharedClock>, applied: Millis) -> ClusterClock {
         ClusterClock {
             wall,
@@ -138,17 +128,17 @@ impl ClusterClock {
         }
     }
 
-    /// What time it is, to tell it, as far as this node has heard of it since its start. Never less than it has said before.
+    /// Returns the time to report to clients, once this incarnation has observed one. It never decreases.
     ///
-    /// A stamp has come some milliseconds late, and clients compare what they are told with clocks of their own. So where the
-    /// clocks are right, it is their time.
+    /// Timestamps arrive a few milliseconds late, and clients compare the result with their own clocks. So while the
+    /// wall clocks are right, this is their time.
     pub(crate) fn now(&self) -> Option<Millis> {
         let mut state = self.state.lock();
         let now = state.clock.as_ref()?.now();
         let seen = state.clocks.filter(|(_, at)| at.elapsed() < CLOCKS_POLL_INTERVAL);
         let (said, at) = seen.unwrap_or_else(|| (self.wall.clamp_to_median(now), Instant::now()));
         state.clocks = Some((said, at));
-        // A clock that shows whole milliseconds is half of one behind.
+        // A clock truncated to milliseconds is half a millisecond behind on average.
         let since = (at.elapsed() + Duration::from_micros(500)).as_millis() as i64;
         let clocks = Millis(said.0.saturating_add(since));
         let is_near = clocks.0.saturating_sub(now.0).saturating_abs() <= NEAR_CLOCKS_MS;
@@ -156,35 +146,34 @@ impl ClusterClock {
         Some(state.shown)
     }
 
-    /// Hears what the leader's clock showed after it had been asked.
+    /// Records a reading of the leader's clock that was requested at `requested`.
     pub(crate) fn record_leader_reading(&self, time: Millis, requested: Instant) {
         self.state.lock().leader_reading = Some((time, requested));
     }
 
-    /// What the clock of the leader that was asked last shows by now, or a little more: as much as it can have been ahead of
-    /// this node's.
+    /// Returns an upper bound on the current time of the leader that was read last.
     pub(crate) fn leader_upper_bound(&self) -> Option<Millis> {
         let (time, asked) = self.state.lock().leader_reading?;
         let since = (asked.elapsed() * LEADER_RATE_MAX.0 / LEADER_RATE_MAX.1).as_millis() as i64 + 1;
         Some(Millis(time.0.saturating_add(since)))
     }
 
-    /// The time for an entry's stamp, if this node hands it out in that term.
+    /// Returns the next entry's timestamp, if this node publishes time in `term`.
     pub(crate) fn next_timestamp(&self, term: u64) -> Option<Millis> {
         let mut state = self.state.lock();
         let (clock, target) = state.clock_of(term, &self.wall)?;
         Some(clock.stamp(target))
     }
 
-    /// How long until a stamp that is made then says `due`, or later, on the leader.
+    /// Returns how long it takes until this clock reaches `due`.
     pub(crate) fn until(&self, due: Millis) -> Duration {
         let state = self.state.lock();
         let now = state.clock.as_ref().map_or(Millis(0), LeaderClock::now);
         Duration::from_millis(u64::try_from(due.since(now)).unwrap_or(0))
     }
 
-    /// The least time to read at that goes with a barrier, if this node hands out time in that term; `applied` looks at
-    /// the state's clock.
+    /// Returns the earliest time at which a read may be evaluated, if this node publishes time in `term`. `applied`
+    /// reads the newest applied timestamp.
     pub(crate) fn read_time(&self, term: u64, applied: impl FnOnce() -> Millis) -> Option<Millis> {
         let mut state = self.state.lock();
         let applied = applied();
@@ -192,13 +181,13 @@ impl ClusterClock {
         if !office.expiry_by_log {
             return state.legacy_read_time(term, applied, &self.wall);
         }
-        // Until the first stamp is applied, reads would be answered from before a stop of all nodes.
+        // Until this leader's first timestamp is applied, the state's clock may predate a full stop.
         (office.began <= applied || Mutation::EarlierTerm.is_on())
             .then_some(applied.max(office.read_time_max))
     }
 
-    /// Hears of a stamp that the present leader has made, or of what another node knows. The same stamp is heard once:
-    /// after it time goes on.
+    /// Follows a timestamp of the current leader, or a peer's time. A repeated value is ignored, so the clock keeps
+    /// running.
     pub(crate) fn observe(&self, time: Millis) {
         let mut state = self.state.lock();
         if state.last_observed.replace(time) == Some(time) {
@@ -211,7 +200,7 @@ impl ClusterClock {
         }
     }
 
-    /// Hears what the leader's clock showed a moment ago, where no stamp tells of it.
+    /// Follows a reading of the leader's clock, for when no recent timestamp has been applied.
     pub(crate) fn observe_probe(&self, time: Millis) {
         let mut state = self.state.lock();
         if let State { clock: Some(clock), leading: None, .. } = &mut *state {
@@ -219,8 +208,8 @@ impl ClusterClock {
         }
     }
 
-    /// Goes by the time of the leader that has made this stamp, if that is a new one. It may have begun a little behind, as
-    /// stamps reached it late. A node that stayed ahead of it would shorten the life of its keys when it leads itself.
+    /// Resets the clock to a new leader's timestamp. That leader may have started slightly behind, because timestamps
+    /// reached it late. A node that stayed ahead of it would shorten TTLs when it becomes the leader itself.
     pub(crate) fn follow(&self, leader: LeaderId, stamp: Millis) {
         let mut state = self.state.lock();
         if leader <= state.follows {
@@ -228,13 +217,13 @@ impl ClusterClock {
         }
         state.follows = leader;
         if let Some(clock) = &mut state.clock {
-            // A stamp that is further behind has been lying about.
+            // A timestamp that is further behind is merely old.
             let least = Millis(clock.now().0.saturating_sub(APART_MAX.as_millis() as i64));
             *clock = LeaderClock::new_at(stamp.max(least), Instant::now());
         }
     }
 
-    /// Answers a node that leads now: what this one knows, once it hands out nothing more as an earlier leader.
+    /// Answers a new leader's query. From then on this node publishes no time for an earlier term.
     pub(crate) fn report_to(&self, successor: LeaderId) -> Option<ClockReport> {
         let mut state = self.state.lock();
         state.successor = successor.max(state.successor);
@@ -245,18 +234,18 @@ impl ClusterClock {
         Some(ClockReport { time, led: state.led.term })
     }
 
-    /// This node leads no more.
+    /// Stops publishing time.
     pub(crate) fn step_down(&self) {
         self.state.lock().leading = None;
     }
 
-    /// Whether this node hands out time.
+    /// Returns whether this node publishes time.
     pub(crate) fn is_leading(&self) -> bool {
         self.state.lock().leading.is_some()
     }
 
-    /// Begins to hand out time as a new leader that has applied every entry of earlier terms; `ask` asks another node
-    /// what it [tells](ClusterClock::tell), for a bounded time.
+    /// Starts publishing time, as a new leader that has applied every entry of earlier terms. `query` fetches a peer's
+    /// [report](ClusterClock::report_to), with a timeout.
     pub(crate) async fn take_over<A: Future<Output = Option<ClockReport>>>(
         &self,
         leader: LeaderId,
@@ -266,8 +255,9 @@ impl ClusterClock {
     ) {
         let voters = rules::voters(&members.borrow());
         let others = voters.iter().copied().filter(|node| node.0 != leader.node);
-        // Who has just started asks the others. Who has heard the last leader's stamps needs nobody, but for `older`.
-        // But they came late, and leaders that follow each other quickly would lose most of their time that way.
+        // A freshly started node queries all voters. A node that has followed the last leader needs none, except for
+        // `legacy`. But timestamps arrive late, and a quick series of leaders would lose that delay each time, so a
+        // live predecessor is queried too.
         let is_sure = self.is_warmed_up();
         let knows_better = |node: NodeId| takeover.is_transfer && node.0 == takeover.last.node;
         let asked = others
@@ -277,7 +267,7 @@ impl ClusterClock {
                 async move { (node.0, answer.await) }
             });
         let mut answers: FuturesUnordered<_> = asked.collect();
-        // One of them may be dead and say nothing. Only `older` needs the word of a certain one.
+        // A voter may be dead, so a quorum is enough. Only `legacy` needs one particular reply.
         let mut missing = rules::others_in_quorum(&members.borrow());
         let mut has_report = takeover.expiry_by_log;
         while let Some((node, word)) = answers.next().await {
@@ -298,21 +288,19 @@ impl ClusterClock {
         }
     }
 
-    /// Whether this node has heard what time it is from a leader that made a stamp then, or was one itself.
+    /// Returns whether this node has observed a fresh timestamp, or has been the leader.
     fn is_warmed_up(&self) -> bool {
         let state = self.state.lock();
         state.led != LeaderId::default()
             || state.observing_since.is_some_and(|since| since.elapsed() >= WARM_UP_DURATION)
     }
 
-    /// Goes on after a stop of all nodes, once the clocks are known: of so many other voters, and of all others where
-    /// those differ. `applied` is the state's clock.
+    /// Resumes after a full stop. Waits for the wall clocks of `quorum` other voters, or of `all` if they disagree.
     ///
-    /// At least as much time has passed as this node runs. Where the clocks are ahead of that, keys have expired
-    /// meanwhile. Where they are behind, time goes on from where it was, so that what is set from now on lasts its
-    /// time.
+    /// At least this node's uptime has passed. If the wall clocks are ahead of that, keys have expired meanwhile. If
+    /// they are behind, time continues from where it was, so that new TTLs last their full duration.
     async fn resume(&self, applied: Millis, (quorum, all): (usize, usize)) {
-        // A node that has just started knows its own clock alone, and that may be the wrong one.
+        // A freshly started node knows only its own clock, which may be the wrong one.
         self.wall.until_sampled(quorum).await;
         let soon = Instant::now() + CLOSE_CLOCKS_TIMEOUT;
         if tokio::time::timeout(CLOCKS_TIMEOUT, self.wall.until_certain(all, APART_MAX)).await.is_err() {
@@ -320,18 +308,17 @@ impl ClusterClock {
                 "the voters' clocks disagree and some have not reported; cluster time may lag behind"
             );
         }
-        // Of two clocks the earlier one is taken. By as much as that is wrong, the next stop of all nodes would shorten
-        // the life of keys.
+        // Of two clocks the earlier one is taken, and its error would shorten TTLs at the next full stop.
         let near = Duration::from_millis(NEAR_CLOCKS_MS.unsigned_abs());
         let _one_is_missing = tokio::time::timeout_at(soon, self.wall.until_certain(all, near)).await;
         let mut clock = self.lower_bound;
-        // That stamp may have arrived a moment ago, however long this node runs.
+        // The newest timestamp may have just arrived, whatever this node's uptime.
         clock.raise(applied.max(self.wall.median_range().0));
         self.state.lock().clock.get_or_insert(clock);
     }
 
     /// # Errors
-    /// An earlier leader may have told a later time: try again after this while.
+    /// An earlier leader may have published a later time. Retry after the returned delay.
     fn begin(
         &self,
         leader: LeaderId,
@@ -342,7 +329,7 @@ impl ClusterClock {
         let mut state = self.state.lock();
         let State { clock: Some(clock), led, successor, .. } = &mut *state else { return Err(RETRY_BACKOFF) };
         if leader < *successor {
-            // This node will soon hear that it leads no more.
+            // This node has been deposed, and will learn so soon.
             return Err(RETRY_BACKOFF);
         }
         let others = rules::others_in_quorum(&members.borrow());
@@ -364,7 +351,7 @@ impl ClusterClock {
         Ok(())
     }
 
-    /// How many milliseconds the known wall clocks are ahead of the agreed time: the voters', and this node's own.
+    /// Returns how many milliseconds the voters' wall clocks, and this node's, are ahead of cluster time.
     pub(crate) fn clocks_ahead(&self, me: NodeId) -> BTreeMap<NodeId, i64> {
         self.now().map(|now| self.wall.ahead_of(now, me)).unwrap_or_default()
     }

@@ -1,10 +1,6 @@
-//! Keeps the pipeline connected to the node that leads, and its promises of time.
+//! The forwarder task: keeps the batcher connected to the current leader, and enforces its timeouts.
 //!
-//! What it leaves to others: what is sent, and again ([`crate::requests::pipeline`]).
-//!
-//! Invariant: there is at most one carrier, and everything open is sent again over each new one.
-//!
-//! Called by: its own task.
+//! Invariant: there is at most one link to a leader, and all batches in flight are resent over each new one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +16,11 @@ use crate::replication::peers::{BATCH_ACCEPTED, Peers};
 use crate::requests::batcher::{Batcher, LeaderLink};
 use crate::state::shared::SharedState;
 
-/// How often waiting requests are looked at for having waited too long.
+/// How often timeouts are checked and a missing link is retried.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause before everything open is sent again after a refusal.
+/// The pause before resending after a rejection.
 const RESEND_BACKOFF: Duration = Duration::from_millis(5);
 
-/// What the driver works with.
 pub(crate) struct Forwarder {
     pub(crate) peers: Peers,
     pub(crate) pipeline: Arc<Batcher>,
@@ -41,7 +36,7 @@ impl Forwarder {
         tokio::join!(self.connect(stop.clone()), looking);
     }
 
-    /// What is due now and then, whatever way to a leader is being looked for.
+    /// Expires requests and watches the disks, independently of connection attempts.
     async fn poll(&self) {
         let mut metrics = self.raft.metrics_watch();
         let mut full = false;
@@ -56,7 +51,7 @@ impl Forwarder {
             if !full && self.pipeline.idle() {
                 tokio::select! {
                     () = self.pipeline.activated() => {}
-                    // Disks fill with what other nodes write as well.
+                    // Other nodes' writes fill the disks too.
                     Ok(()) = metrics.changed() => {}
                 }
             }
@@ -67,7 +62,7 @@ impl Forwarder {
         let mut leadership = self.raft.leadership();
         let mut retry = tokio::time::interval(POLL_INTERVAL);
         retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Ends the tasks of the present carrier.
+        // Cancels the tasks of the current link.
         let mut link = stop.child_token();
         leadership.mark_changed();
         loop {
@@ -94,7 +89,7 @@ impl Forwarder {
             let now = *leadership.borrow_and_update();
             let carrier = tokio::select! {
                 carrier = self.open_link(now, &link) => carrier,
-                // A host without power answers no attempt to connect: the present leader is not to wait for its end.
+                // A connection attempt to a host without power hangs, and must not delay the link to a new leader.
                 changed = leadership.changed() => {
                     if changed.is_ok() {
                         leadership.mark_changed();
@@ -106,7 +101,7 @@ impl Forwarder {
         }
     }
 
-    /// While the disk is full writers get an error and readers are served; it heals by itself.
+    /// Rejects writes while the disk is full, and accepts them again once there is space. Reads continue.
     fn check_disk_space(&self, full: &mut bool) {
         let metrics = self.raft.metrics();
         self.pipeline.set_storable_bytes(metrics.entry_bytes_max.unwrap_or(u64::MAX));
@@ -132,7 +127,7 @@ impl Forwarder {
         self.open_remote_link(leader, link).await
     }
 
-    /// A stream of batches to another node, with a task that hears what was refused.
+    /// Opens a forwarding stream to a remote leader, with a task that listens for rejections.
     async fn open_remote_link(
         &self,
         leader: NodeId,
@@ -157,7 +152,7 @@ impl Forwarder {
                         break;
                     }
                 }
-                // The leader did not take a batch, or is gone.
+                // The leader rejected a batch, or is gone.
                 pipeline.resend();
             };
             ended.run_until_cancelled(listening).await;
@@ -166,10 +161,10 @@ impl Forwarder {
     }
 }
 
-/// The reply to writers while the disk has no room.
+/// The reply to writes while the disk is full.
 pub(crate) const DISK_FULL: &str = "MISCONF The disk of this node is full; the command was not executed";
 
-/// This node leads.
+/// The link when this node is the leader.
 struct LocalLeader {
     leader: Arc<Leader>,
     pipeline: Arc<Batcher>,
@@ -183,7 +178,7 @@ impl LeaderLink for LocalLeader {
     }
 }
 
-/// Another node leads. The thread that has a batch ready sends it.
+/// The link to another node. A batch is sent on the thread that sealed it.
 struct RemoteLeader {
     sender: ForwardSender,
 }

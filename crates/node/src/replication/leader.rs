@@ -1,16 +1,10 @@
-//! What only the leader does: it stamps batches, proposes them, and keeps time moving.
+//! The leader task: timestamps and proposes batches, and advances cluster time with ticks.
 //!
-//! Every node runs this task; on those that do not lead it only listens to what time it is. Batches come in one bounded
-//! queue, from this node's own pipeline and from the forward streams of the others, and are proposed in that order.
+//! Every node runs it; on a follower it only observes timestamps. Batches from the local batcher and from other nodes'
+//! forwarding streams share one bounded queue, and are proposed in its order.
 //!
-//! What it leaves to others: numbering and resending ([`crate::requests::pipeline`]), consensus (`quorate_raft`), what
-//! time it is ([`crate::replication::cluster_clock`]).
-//!
-//! Invariants: nothing is stamped before this node has applied every entry of earlier terms, because only
-//! then is it known which time was handed out last; a refused batch is reported to its sender, which sends it again, so
-//! nothing is ever dropped in silence.
-//!
-//! Called by: its own task, and the barrier service for the barrier's time.
+//! Invariants: nothing gets a timestamp before this node has applied every entry of earlier terms, because only then is
+//! the last published time known. A rejected batch is reported to its origin, which resends it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,36 +25,35 @@ use crate::state::shared::SharedState;
 
 /// Batches that may wait for the leader task.
 const INBOX_BATCHES: usize = 1024;
-/// The least distance of two ticks, and of two entries that remove what is due or evict.
+/// The minimum interval between ticks that expire or evict keys.
 const TICK_INTERVAL_MIN: Duration = Duration::from_millis(25);
-/// So many ticks may follow each other at once before that distance holds, so that lone keys go in time.
+/// The burst of ticks allowed before that interval applies, so that single keys expire on time.
 const TICK_BURST_MAX: u32 = 8;
-/// An idle leader proposes a tick this often, so that the log knows what time it was when all nodes stop. Nodes that run
-/// ask for it ([`crate::replication::contact`]).
+/// An idle leader ticks this often, so that the log has a recent time if all nodes stop. Running nodes get the time
+/// from their probes ([`crate::replication::contact`]).
 const IDLE_TICK_INTERVAL: Duration = Duration::from_secs(60);
 /// The same below feature level 3: less than [`crate::host::clock::GRANT`].
 const LEGACY_IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
-/// A leader looks this often whether a tick is due, as its clock may have been corrected. It makes one as often while its last
-/// stamp has not been applied: that may have been refused, and reads wait for a leader's first one.
+/// How often a leader rechecks whether a tick is due, because its clock slews. It also ticks this often while its last
+/// timestamp is unapplied: that entry may have been rejected, and reads wait for a leader's first timestamp.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Another node listens to stamps this often at most.
+/// A follower observes timestamps at most this often.
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(25);
-/// The leader has every node compute a digest of its state this often.
+/// How often the leader proposes a state check.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// How long a new leader tries to begin before it tries anew.
+/// How long a new leader tries to take over cluster time before it starts again.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long another node may take to say what time it is.
 const TIME_QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A sealed batch on its way into the log.
 pub(crate) struct Proposal {
-    /// The entry's data, stamp still empty.
+    /// The entry's payload, still without its timestamp.
     pub(crate) data: BytesMut,
-    /// Told at most once, if the leader did not take it or lost it.
+    /// Called at most once, if the leader rejects or loses the entry.
     pub(crate) on_rejected: Box<dyn FnOnce(LeaderRejection) + Send>,
 }
 
-/// What a node needs to lead.
+/// The handle of the leader task.
 pub(crate) struct Leader {
     inbox: mpsc::Sender<Proposal>,
     peers: Peers,
@@ -73,7 +66,7 @@ impl Leader {
         (Arc::new(Leader { inbox, peers, time }), proposals)
     }
 
-    /// Queues a batch, or refuses it at once.
+    /// Queues a batch, or rejects it at once if the queue is full.
     pub(crate) fn propose(&self, proposal: Proposal) {
         if let Err(error) = self.inbox.try_send(proposal) {
             let (mpsc::error::TrySendError::Full(proposal) | mpsc::error::TrySendError::Closed(proposal)) =
@@ -82,10 +75,10 @@ impl Leader {
         }
     }
 
-    /// What a read barrier tells of the time, or `None` while this node is no ready leader of `term`: what its clock shows,
-    /// and below feature level 3 the least time to read at.
+    /// Returns the time for a read index, or `None` unless this node is the ready leader of `term`. That is its cluster
+    /// time, or below feature level 3 the earliest time to read at.
     pub(crate) fn read_index_time(&self, term: u64, shared: &SharedState) -> Option<Millis> {
-        // A node that applies as far as the barrier says has this level as well.
+        // A node that applies up to the read index has this level too.
         let expiry_by_log = shared.level() >= level::EXPIRY_BY_LOG;
         let least = self.time.read_time(term, || shared.clock())?;
         if expiry_by_log { self.time.next_timestamp(term) } else { Some(least) }
@@ -104,8 +97,7 @@ impl Leader {
         mut proposals: mpsc::Receiver<Proposal>,
         stop: CancellationToken,
     ) {
-        // Until there is an election, a node that has just started takes the last leader that it knew for the present
-        // one.
+        // Until an election, a restarted node takes its last known leader for the current one.
         let log_end_at_start = raft.durable();
         let mut leadership = raft.leadership();
         let mut applied = shared.applied.subscribe();
@@ -116,7 +108,7 @@ impl Leader {
         let rounds = self.peers.transport().ticker();
         let mut timer = pin!(tokio::time::sleep(TICK_INTERVAL_MIN));
         loop {
-            // It may ring too early, and is set again then: so most batches leave it alone.
+            // The timer may fire early and is then set again, so most batches need not reset it.
             let next = rounds.next(POLL_INTERVAL).min(Instant::now() + self.until_tick(&times, &shared));
             if leading.is_some() && (next < timer.deadline() || timer.is_elapsed()) {
                 timer.as_mut().reset(next);
@@ -124,7 +116,7 @@ impl Leader {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                // The loop begins anew with what is due.
+                // Recompute the timer.
                 () = shared.due_moved(), if leading.is_some() => {}
                 changed = leadership.changed() => {
                     if changed.is_err() {
@@ -136,7 +128,7 @@ impl Leader {
                     match leading {
                         Some(term) => {
                             self.take_over(&raft, &shared, term, &stop).await;
-                            // The first stamp tells everybody what time it is.
+                            // The first timestamp publishes the time to all nodes.
                             times = TickSchedule::new(times.checked);
                             self.tick(&raft, &shared, term, &mut times, seeds()).await;
                         }
@@ -166,7 +158,7 @@ impl Leader {
         }
     }
 
-    /// How long until this leader has to make a tick, if no batch brings a stamp before.
+    /// Returns the time until the next tick, unless a batch brings a timestamp first.
     fn until_tick(&self, times: &TickSchedule, shared: &SharedState) -> Duration {
         let idle = if shared.level() < level::EXPIRY_BY_LOG {
             LEGACY_IDLE_TICK_INTERVAL
@@ -178,10 +170,10 @@ impl Leader {
         times.until_tick(idle, shared.next_due(), shared.has_more_to_evict(), |due| self.time.until(due))
     }
 
-    /// Makes a tick if it is time.
+    /// Proposes a tick if one is due.
     async fn tick(&self, raft: &Raft, shared: &SharedState, term: u64, times: &mut TickSchedule, seed: u64) {
         let Some(stamp) = self.timestamp(term, seed) else { return times.ticked() };
-        // Time that is being corrected may not be there yet.
+        // A slewing clock may not have reached the due time yet.
         if !self.until_tick(times, shared).is_zero() {
             return;
         }
@@ -194,7 +186,7 @@ impl Leader {
         }
         times.stamped(stamp.time);
         let data = if checks { batch::check(stamp) } else { batch::tick(stamp) };
-        // A tick that is refused is not missed: another follows, or the next leader makes its own.
+        // A rejected tick is harmless: another follows, or the next leader proposes its own.
         let _refused = raft.propose(data, |_| ()).await;
     }
 
@@ -224,9 +216,8 @@ impl Leader {
         }
     }
 
-    /// On a node that does not lead: goes on with what the leader's last stamp said. One of an earlier leader says
-    /// nothing of the present, and neither does one that was in the log at the start, up to entry `old`: it may be of
-    /// last week.
+    /// Follows the current leader's last timestamp. Ignores those of earlier leaders, and those up to
+    /// `log_end_at_start`, which may be arbitrarily old.
     fn observe_timestamp(&self, shared: &SharedState, now: Leadership, log_end_at_start: u64) {
         let present = now.leader.map(|leader| LeaderId { term: now.term, node: leader.0 });
         let stamped = shared.proposers().stamped;
@@ -236,7 +227,7 @@ impl Leader {
         }
     }
 
-    /// Makes this node's clock the cluster's for a term. Bounded; tried again at the next tick.
+    /// Takes over cluster time for a term. After a timeout it is retried at the next tick.
     async fn take_over(&self, raft: &Raft, shared: &SharedState, term: u64, stop: &CancellationToken) {
         let mut leadership = raft.leadership();
         let deposed =
@@ -267,15 +258,15 @@ impl Leader {
     }
 }
 
-/// When this leader has made stamps.
+/// Schedules a leader's ticks.
 struct TickSchedule {
-    /// None before the first one.
+    /// When the last timestamp was made.
     stamped: Option<Instant>,
-    /// When all ticks that were made because something was due, or tried, would have been made at their distance.
+    /// The rate limiter's virtual time: each tick for a due key, made or failed, advances it by `TICK_INTERVAL_MIN`.
     ticked: Option<Instant>,
-    /// What the last stamp said.
+    /// The last timestamp.
     time: Millis,
-    /// When the nodes were last told to compare their states.
+    /// When the last state check was proposed.
     checked: Instant,
 }
 
@@ -284,19 +275,19 @@ impl TickSchedule {
         TickSchedule { stamped: None, ticked: None, time: Millis(i64::MIN), checked }
     }
 
-    /// A batch brings a stamp.
+    /// Records a new timestamp.
     fn stamped(&mut self, time: Millis) {
         (self.stamped, self.time) = (Some(Instant::now()), time);
     }
 
-    /// The next tick follows after a while: this one reaches what was due, or could not be made.
+    /// Charges the rate limiter for a tick that reached a due key, or could not be made.
     fn ticked(&mut self) {
         let now = Instant::now();
         self.ticked = Some(self.ticked.map_or(now, |ticked| ticked.max(now)) + TICK_INTERVAL_MIN);
     }
 
-    /// How long until the next tick, if an idle leader makes one every `idle`, something is due then, and `until` tells
-    /// how long that is from now.
+    /// Returns the time until the next tick. `idle` is the idle interval, `due` the next expiry or deadline, and
+    /// `until` converts it to a duration.
     fn until_tick(
         &self,
         idle: Duration,
@@ -309,7 +300,7 @@ impl TickSchedule {
         let Some(stamped) = self.stamped else { return apart };
         let since = stamped.elapsed();
         let next = if has_more || due <= self.time {
-            // The last stamp has reached it. Whatever that leaves behind, the next one goes on with.
+            // The last timestamp has reached it, and the next entry continues the remaining work.
             TICK_INTERVAL_MIN.saturating_sub(since)
         } else {
             apart.max(until(due))
@@ -318,7 +309,7 @@ impl TickSchedule {
     }
 }
 
-/// Waits for an entry that is applied, on a node that has listened then.
+/// Waits for the next applied entry, but at least until `OBSERVE_INTERVAL` after `listened`.
 async fn next_entry(applied: &mut watch::Receiver<u64>, listened: Instant) {
     tokio::time::sleep_until(listened + OBSERVE_INTERVAL).await;
     // The state outlives this task.

@@ -1,14 +1,13 @@
-//! The read-index probe: every node requests a read barrier about once a second, whether or not a client reads.
+//! The leader probe: every node requests a read index about once a second, whether or not a client reads.
 //!
-//! A barrier touches no disk, so an idle cluster stays idle. It proves that the leader has a quorum, and it carries the
-//! commit index and the cluster time. Three things follow from it:
+//! A read index touches no disk, so an idle cluster stays idle. It proves that the leader has a quorum, and it carries
+//! the commit index and the cluster time. Three things follow from it:
 //! - readiness ([`crate::replication::health`]);
 //! - how stale a local read may be while nothing is written (`node::backend`);
 //! - the cluster time on a node whose newest applied timestamp is old, because the cluster is idle or the node lags.
 //!
-//! Invariant: if [`LeaderProbe::is_within`] holds, this node has applied everything that was acknowledged that long ago.
-//!
-//! Called by: its own task (`run`), the node's start (`probe`), connection tasks and health checks.
+//! Invariant: if [`LeaderProbe::is_within`] holds, this node has applied everything that was acknowledged that long
+//! ago.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,9 +43,9 @@ pub(crate) struct LeaderProbe {
 
 struct State {
     health: Health,
-    /// The newest barrier, and when it was requested.
+    /// The newest read index, and when it was requested.
     latest: Option<(ReadIndex, Instant)>,
-    /// When the newest applied barrier before that one was requested.
+    /// When the newest applied read index before that one was requested.
     up_to_date: Option<Instant>,
 }
 
@@ -123,7 +122,7 @@ impl LeaderProbe {
         }
     }
 
-    /// Requests one barrier and records it. A request `as_reader` saves the leader a round trip, but makes it send
+    /// Requests one read index and records it. A request `as_reader` saves the leader a round trip, but makes it send
     /// commit notices eagerly for a while, which costs throughput under load.
     pub(crate) async fn probe(&self, as_reader: bool) -> Option<ReadIndex> {
         let requested = Instant::now();
@@ -135,7 +134,7 @@ impl LeaderProbe {
             }
         };
         let barrier = timeout(PROBE_TIMEOUT, request).await.ok()??;
-        // Below that level a barrier's time is not the leader's clock, and the leader makes ticks instead.
+        // Below that level the time is not the leader's clock, and the leader proposes ticks instead.
         if self.source.shared.level() >= EXPIRY_BY_LOG {
             self.source.leader.time.observe_probe(barrier.time);
         }

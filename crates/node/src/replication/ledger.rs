@@ -1,15 +1,11 @@
-//! Keeps the ledger: a second memory of what this node has promised, beside the log.
+//! The task that copies this node's vote and log position into the ledger, a second record beside the log.
 //!
-//! At the next start the log is compared with it ([`quorate_storage::DataDir`]): a log that is older than
-//! its ledger was rolled back, as by a restored image, and must not vote.
+//! At the next start the log is compared with it ([`quorate_storage::DataDir`]). A log that is older than its ledger
+//! was rolled back, for example by restoring a disk image, and must not vote.
 //!
-//! What it leaves to others: the ledger's database and its durability (`quorate_storage`).
-//!
-//! Invariants: a vote is recorded only once the log has it; a position only once it is committed, so that
-//! it can never be truncated, and on this node's disk, which may be later than it is applied. The ledger lags
-//! behind the log, never the other way round; a ledger that cannot be written costs a warning, never a request.
-//!
-//! Called by: its own task.
+//! Invariants: the ledger is never ahead of the log. A vote is recorded only once the log has it, and a position only
+//! once it is both committed (so never truncated) and fsynced here. A failed ledger write causes a warning, never a
+//! failed request.
 
 use std::time::Duration;
 
@@ -17,10 +13,10 @@ use quorate_raft::{LogId, Metrics, Raft, Vote};
 use quorate_storage::Ledger;
 use tokio_util::sync::CancellationToken;
 
-/// Positions are recorded no more often than this: each record is a sync of its own.
+/// Positions are recorded at most this often, because each record costs an fsync.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What the ledger was told last.
+/// The last values written to the ledger.
 #[derive(Default)]
 struct Recorded {
     vote: Option<Vote>,
@@ -30,7 +26,7 @@ struct Recorded {
     is_failing: bool,
 }
 
-/// Records votes at once and positions now and then, until `stop`; then the last position.
+/// Records votes at once and positions periodically until `stop`, then the last position.
 pub(crate) async fn run(ledger: Ledger, raft: Raft, stop: CancellationToken) {
     let mut metrics = raft.metrics_watch();
     let mut checkpoints = tokio::time::interval(CHECKPOINT_INTERVAL);

@@ -1,9 +1,4 @@
-//! What passes between this node, the leader and the others: batches on their way into the log, barriers for reads, the
-//! agreed time.
-//!
-//! What it leaves to others: consensus itself (`quorate_raft`), who is a member (`cluster`).
-//!
-//! May be used by the storeys above it.
+//! Traffic between nodes, on top of Raft (`quorate_raft`): forwarding to the leader, the read index, and cluster time.
 
 pub(crate) mod cluster_clock;
 pub(crate) mod forwarding;

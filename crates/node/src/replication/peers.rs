@@ -1,35 +1,30 @@
-//! What nodes say to each other beside consensus: typed calls over `quorate_raft`'s transport.
+//! The RPCs between nodes outside Raft, over `quorate_raft`'s transport.
 //!
 //! ```text
-//! channel  kind            request                         answer
-//! Control  64 ping         u8 the asker's room, then where i64 wall clock, u64 applied index, u64 1 if the
-//!                          its peer port is; or –          asker is no member there, else 0; then per
-//!                                                          check u64 index, u64 digest (LE)
-//! Control  65 barrier      the asker's support, or –       u64 index, i64 agreed time (LE)
-//! Control  66 progress     u64 index (LE)                  u64 index (LE) applied and on disk, once it is no lower,
-//!                                                          or after a while
-//! Control  67 time         u64 the term in which the asker leads   i64 the agreed time, u64 the term in which the node
-//!                                                          handed it out last, or 0 (LE); – if it knows none
-//! Control  68 lease        the asker's promise             a barrier, u64 index, u64 lasts (LE): the node may read alone
-//!                                                          for so many µs once it has applied up to there; 0: it may not
-//! Forward   – batch        a sealed batch                  1 byte: 0 taken, 1 send it again
-//! Admin    80 discover     JSON Discover                   JSON Discovered
-//! Admin    81 form         JSON Form                       JSON null, once durable
-//! Admin    82 join         JSON Join                       JSON Result<Joined, Refusal>
-//! Admin    83 call         JSON admin::Call                JSON Result<Done, Refusal>
-//! Admin    84 report       –                               JSON admin::NodeReport
-//! Admin    85 past         JSON past::Start                JSON past::Past
-//! Admin    86 clients      type, or –                      lines of CLIENT LIST
-//! Admin    87 ask clients  requests: `session::elsewhere`  i64 each (LE)
-//! Admin    88 invite       JSON Invitation                 JSON null
+//! channel  kind            request                           response (integers are little-endian)
+//! Control  64 ping         u8 memory pressure, then the      i64 wall clock, u64 applied index, u64 1 if the sender
+//!                         peer address; or –                is not a member; per state check u64 index, u64 digest
+//! Control  65 read index   a leadership ack, or –            u64 index, i64 cluster time
+//! Control  66 progress     u64 index                         u64 index applied and fsynced, once it is no lower,
+//!                                                           or after a timeout
+//! Control  67 time         u64 the new leader's term         i64 cluster time, u64 last term in which the node
+//!                                                           published time, or 0; – if it knows no time
+//! Control  68 lease        a promise not to vote             a read index, u64 index to apply first, u64 duration
+//!                                                           of the lease in µs (0: none)
+//! Forward   – batch        a sealed batch                    1 byte: 0 accepted, 1 resend
+//! Admin    80 discover     JSON Discover                     JSON Discovered
+//! Admin    81 form         JSON Form                         JSON null, once durable
+//! Admin    82 join         JSON Join                         JSON Result<Joined, Refusal>
+//! Admin    83 call         JSON admin::Call                  JSON Result<Done, Refusal>
+//! Admin    84 report       –                                 JSON admin::NodeReport
+//! Admin    85 history      JSON HistoryQuery                 JSON NodeHistory
+//! Admin    86 clients      type, or –                        lines of CLIENT LIST
+//! Admin    87 client ops   requests for remote clients       i64 each
+//! Admin    88 invite       JSON Invitation                   JSON null
 //! ```
 //!
-//! Cold messages are JSON, so that nodes of neighbouring versions can still form and be administered;
-//! unknown fields are ignored, missing ones have defaults.
-//!
-//! Invariant: an answer that cannot be decoded is an error of the call, never a panic.
-//!
-//! Called by: barriers, the driver of the pipeline, the cluster's administration, formation, a node that starts.
+//! Infrequent messages are JSON, so that nodes of neighbouring versions can form a cluster and be administered: unknown
+//! fields are ignored, and missing ones have defaults. An undecodable response is an error, never a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,21 +59,21 @@ pub(crate) const HISTORY: u8 = USER_KIND_MIN + 21;
 pub(crate) const CLIENTS: u8 = USER_KIND_MIN + 22;
 pub(crate) const CLIENT_OPS: u8 = USER_KIND_MIN + 23;
 pub(crate) const INVITE: u8 = USER_KIND_MIN + 24;
-/// The answers to a forwarded batch: it went into the log, which version 0.1.0 says and others show by applying it; or it
-/// is to be sent again.
+/// The responses to a forwarded batch. Only version 0.1.0 confirms acceptance; with later versions the origin just sees
+/// the batch applied.
 pub(crate) const BATCH_ACCEPTED: &[u8] = &[0];
 pub(crate) const BATCH_RESEND: &[u8] = &[1];
 
-/// A node that has not been heard of for this long counts as dead in decisions about membership.
+/// A node that has not answered a ping for this long counts as dead in membership decisions.
 pub(crate) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node that takes longer than this to apply what this node has applied does not count as a replica.
 const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long a node that is asked for its progress keeps the answer back while there is none.
+/// How long a node holds a progress request while it has not reached the index.
 pub(crate) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long another node may take to list its clients, or to do something with them.
+/// How long another node may take to list its clients or operate on them.
 const CLIENTS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The answer to a ping.
@@ -88,7 +83,7 @@ pub(crate) struct Pong {
     pub(crate) wall: Millis,
     /// The last entry that it applied.
     pub(crate) applied: u64,
-    /// Whether the node that asked is a member there.
+    /// Whether the sender of the ping is in its membership.
     pub(crate) sender_is_member: bool,
     /// Its latest digests.
     pub(crate) checks: Vec<Check>,
@@ -114,12 +109,12 @@ impl Pong {
     }
 }
 
-/// What a node tells a new leader of the agreed time.
+/// A node's report of cluster time to a new leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClockReport {
-    /// What time it is there; no less than what it has handed out.
+    /// Its cluster time, which is at least any time that it has published.
     pub(crate) time: Millis,
-    /// The last term in which it handed out time, since its start; 0 if there was none.
+    /// The last term in which this incarnation published time; 0 if none.
     pub(crate) led: u64,
 }
 
@@ -135,15 +130,15 @@ impl ClockReport {
     }
 }
 
-/// A node asks another who it is.
+/// A query for a node's identity.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Discover {
-    /// The asker's number, if it has one.
+    /// The sender's number, if it has one.
     pub(crate) number: Option<u32>,
 }
 
-/// Who a node is.
+/// A node's identity.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Discovered {
@@ -151,22 +146,22 @@ pub(crate) struct Discovered {
     pub(crate) number: Option<u32>,
     /// Its cluster's id in hexadecimal, once it has one.
     pub(crate) cluster: Option<String>,
-    /// Whether that cluster has begun: its first membership is in the log.
+    /// Whether that cluster's first membership is in the log.
     pub(crate) formed: bool,
-    /// Whether it is just starting, and cannot say yet whether it belongs to a cluster that has begun.
+    /// Whether it is still starting, and cannot tell yet whether it belongs to a formed cluster.
     pub(crate) undecided: bool,
     /// Where it listens.
     pub(crate) addresses: Addresses,
 }
 
-/// The node with the lowest number tells the others the new cluster's id.
+/// The new cluster's id, sent by the node with the lowest number.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Form {
     /// The cluster's id in hexadecimal.
     pub(crate) cluster: String,
 }
 
-/// A node without an identity asks to be let in.
+/// The request of a node without an identity to join.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Join {
@@ -174,11 +169,11 @@ pub(crate) struct Join {
     pub(crate) number: Option<u32>,
     /// Where it listens.
     pub(crate) addresses: Addresses,
-    /// The highest feature level that its program knows.
+    /// The highest feature level that its binary supports.
     pub(crate) feature_level: u32,
 }
 
-/// The identity of a node that was let in.
+/// The identity of an admitted node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Joined {
     /// The cluster's id in hexadecimal.
@@ -215,12 +210,12 @@ impl Pace {
     }
 }
 
-/// Calls to other nodes.
+/// The RPC client for other nodes, and what their responses have shown.
 #[derive(Clone)]
 pub(crate) struct Peers {
     transport: Transport,
     last_pong: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
-    /// Those that said last that they take no clients: they start, are about to stop, or are cut off.
+    /// Nodes that last reported that they take no clients, because they are starting, draining or partitioned.
     unready: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Nodes whose process has ended, until they reply again (`node::departures`).
     dead: watch::Sender<BTreeSet<NodeId>>,
@@ -230,9 +225,9 @@ pub(crate) struct Peers {
     /// Peer addresses, by node number, of members that have invited this node (`cluster::former_cluster`).
     pub(crate) invitations: Arc<Mutex<BTreeMap<u32, String>>>,
     created: Instant,
-    /// What the nodes say of their memory, each with its ping.
+    /// The memory pressure that nodes report in their pings.
     pub(crate) memory: Arc<ClusterMemory>,
-    /// Where this node's own peer port is, as pings tell it.
+    /// This node's peer address, as advertised in pings.
     own_address: String,
 }
 
@@ -256,7 +251,7 @@ impl Peers {
         &self.transport
     }
 
-    /// Whether a node answered a ping lately.
+    /// Returns whether a node has answered a ping within `LIVENESS_TIMEOUT`.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
         self.replied_within(node, LIVENESS_TIMEOUT)
     }
@@ -303,12 +298,12 @@ impl Peers {
         ((node, reported_term) == (leader, term)).then_some(index)
     }
 
-    /// Whether a node takes clients, as far as it has said.
+    /// Returns whether a node last reported that it takes clients.
     pub(crate) fn is_ready(&self, node: NodeId) -> bool {
         !self.unready.lock().contains(&node)
     }
 
-    /// Asks a node whether it takes clients.
+    /// Fetches a node's report, and records its readiness and, if it leads, the end of its log.
     pub(crate) async fn poll_readiness(&self, node: NodeId, within: Duration) {
         let Some(report) = self.report(node, within).await else { return };
         if report.leader == Some(node.0) {
@@ -326,13 +321,12 @@ impl Peers {
         }
     }
 
-    /// Whether a node answered a ping no longer ago than this.
+    /// Returns whether a node has answered a ping within `span`.
     pub(crate) fn replied_within(&self, node: NodeId, span: Duration) -> bool {
         self.last_pong.lock().get(&node).is_some_and(|at| at.elapsed() < span)
     }
 
-    /// Asks a node for its wall clock, applied index and checks, and tells it how much memory there is here, and where
-    /// this node is.
+    /// Sends this node's memory pressure and address, and gets the peer's wall clock, applied index and digests.
     pub(crate) async fn ping(&self, node: NodeId, within: Duration) -> Result<Pong, CallError> {
         let body = [&[self.memory.own() as u8], self.own_address.as_bytes()].concat().into();
         let answer = self.transport.call(node, Channel::Control, PING, body, within).await?;
@@ -342,7 +336,6 @@ impl Peers {
         Ok(pong)
     }
 
-    /// Asks the leader for a read barrier.
     pub(crate) async fn read_index(
         &self,
         leader: NodeId,
@@ -354,7 +347,7 @@ impl Peers {
         ReadIndex::decode(&answer).ok_or_else(malformed)
     }
 
-    /// Asks the leader for a read barrier and a lease.
+    /// Requests a read index and a lease from the leader.
     pub(crate) async fn lease(
         &self,
         leader: NodeId,
@@ -365,7 +358,7 @@ impl Peers {
         decode_lease(&answer).ok_or_else(malformed)
     }
 
-    /// Waits, for a bounded time, until a node has an entry on its disk; the last that it has applied and has there.
+    /// Waits, with a timeout, until a node has fsynced `index`. Returns the last index that it has applied and fsynced.
     pub(crate) async fn progress(
         &self,
         node: NodeId,
@@ -378,14 +371,14 @@ impl Peers {
         decode_u64(&answer).ok_or_else(malformed)
     }
 
-    /// Asks a node what time it is, as the leader of this term. `None` if it does not know, or does not answer: one of
-    /// an older version does not understand.
+    /// Queries a node's cluster time, as the leader of `term`. `None` if it has none, fails to reply, or is too old to
+    /// know the RPC.
     pub(crate) async fn time(&self, node: NodeId, term: u64, within: Duration) -> Option<ClockReport> {
         let body = Bytes::copy_from_slice(&term.to_le_bytes());
         ClockReport::decode(&self.transport.call(node, Channel::Control, TIME, body, within).await.ok()?)
     }
 
-    /// Asks a node to carry out an administrator's call.
+    /// Runs an admin call on a node.
     pub(crate) async fn call(&self, node: NodeId, call: &Call, within: Duration) -> Result<Done, Refusal> {
         let body = json(call);
         let answer = self.transport.call(node, Channel::Admin, CALL, body, within).await;
@@ -401,19 +394,19 @@ impl Peers {
         parse::<Result<Done, Refusal>>(&answer).map_err(unreachable)?
     }
 
-    /// Asks a node to tell of itself.
+    /// Fetches a node's status report.
     pub(crate) async fn report(&self, node: NodeId, within: Duration) -> Option<NodeReport> {
         let answer = self.transport.call(node, Channel::Admin, REPORT, Bytes::new(), within).await.ok()?;
         parse(&answer).ok()
     }
 
-    /// Asks a node for its clients, of one type if one is named.
+    /// Lists a node's clients, optionally of one type.
     pub(crate) async fn clients(&self, node: NodeId, kind: Bytes) -> Option<String> {
         let answer = self.transport.call(node, Channel::Admin, CLIENTS, kind, CLIENTS_TIMEOUT).await.ok()?;
         String::from_utf8(answer.into()).ok()
     }
 
-    /// Asks a node to do something with its clients; gives an answer for each request.
+    /// Runs operations on a node's clients. Returns one result per request.
     pub(crate) async fn client_ops(&self, node: NodeId, requests: Bytes) -> Option<Vec<i64>> {
         let answer =
             self.transport.call(node, Channel::Admin, CLIENT_OPS, requests, CLIENTS_TIMEOUT).await.ok()?;
@@ -421,7 +414,7 @@ impl Peers {
         rest.is_empty().then(|| answers.iter().map(|answer| i64::from_le_bytes(*answer)).collect())
     }
 
-    /// Asks the node that listens at an address something of formation.
+    /// Sends a JSON request to the node at `address`, whose identity may be unknown.
     pub(crate) async fn call_address<A: DeserializeOwned>(
         &self,
         address: &str,
@@ -434,7 +427,7 @@ impl Peers {
     }
 }
 
-/// The answer to a node that asks for a lease.
+/// Encodes the response to a lease request.
 pub(crate) fn encode_lease(barrier: ReadIndex, lease: Option<Lease>) -> Bytes {
     let (from, lasts) = lease.map_or((0, 0), |lease| (lease.from, lease.duration.as_micros() as u64));
     [&barrier.encode()[..], &from.to_le_bytes(), &lasts.to_le_bytes()].concat().into()
@@ -448,17 +441,15 @@ pub(crate) fn decode_lease(bytes: &[u8]) -> Option<(ReadIndex, Option<Lease>)> {
     Some((ReadIndex::decode(barrier)?, (!lasts.is_zero()).then_some(lease)))
 }
 
-/// Reads the index of a question for progress, or of the answer; or the term of a question for the time.
+/// Decodes a little-endian `u64`, such as an index or a term.
 pub(crate) fn decode_u64(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_le_bytes)
 }
 
-/// Encodes a cold message.
 pub(crate) fn json(value: &impl Serialize) -> Bytes {
     Bytes::from(serde_json::to_vec(value).expect("our messages have string keys and no failing serialisers"))
 }
 
-/// Decodes a cold message.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
     serde_json::from_slice(bytes).map_err(|_| malformed())
 }

@@ -1,19 +1,7 @@
-//! How far other nodes have the log on their disks, for those who wait for more of them than a majority.
+//! Tracks how far other nodes have fsynced the log, for `WAIT` and `WAITAOF`.
 //!
-//! ```text
-//!  WAIT ─► reached(node, index) ─► one question at a time to that node: "say so once you have this on disk"
-//!                     ▲                                  │
-//!                     └────────── durable ◄──────────────┘
-//! ```
-//!
-//! For: `WAIT` and `WAITAOF`. Leaves to others: the call itself ([`crate::replication::peers`]), what the answer is
-//! worth ([`crate::node::backend`]).
-//!
-//! Invariants: at most one question to each node is under way, however many wait, and none while nobody waits; the
-//! lowest index that somebody waits for is asked for, so that nobody waits for what somebody else asks; what is known
-//! of a node never goes back.
-//!
-//! Called by: connection tasks that wait; a task for each node that is asked, for as long as somebody waits for it.
+//! Invariants: at most one long-polling RPC per node is in flight, however many clients wait, and none while no client
+//! waits. It asks for the lowest awaited index, so no client waits for another's. A node's known index never decreases.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,16 +12,15 @@ use parking_lot::Mutex;
 use quorate_raft::NodeId;
 use tokio::sync::watch;
 
-/// The pause before a node is asked again that has not answered.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What is known of the other nodes.
+/// The durable index of each other node.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     nodes: Mutex<BTreeMap<NodeId, Arc<PeerProgress>>>,
 }
 
-/// What is known of one node, and who waits for more.
+/// One node's durable index, and the indexes that clients wait for.
 #[derive(Debug, Default)]
 struct PeerProgress {
     durable: watch::Sender<u64>,
@@ -42,13 +29,13 @@ struct PeerProgress {
 
 #[derive(Debug, Default)]
 struct Wanted {
-    /// How many wait for each index.
+    /// The number of waiting clients per index.
     indexes: BTreeMap<u64, usize>,
-    /// A task asks the node.
+    /// A task is polling the node.
     is_polling: bool,
 }
 
-/// Somebody who waits for an index, for as long as it lives.
+/// A client's registration for an index. Dropping it unregisters the client.
 struct WaitGuard {
     follower: Arc<PeerProgress>,
     index: u64,
@@ -72,8 +59,8 @@ impl Progress {
         self.nodes.lock().get(&node).map_or(0, |follower| *follower.durable.borrow())
     }
 
-    /// Waits until a node has an entry on its disk. `spawn` has the node asked, by means of `ask`: a question for an
-    /// index, answered with the index that the node has there, which may be a lower one where it takes long.
+    /// Waits until a node has fsynced `index`. `spawn` starts the task that polls the node with `query`, which returns
+    /// the node's durable index, or a lower one after a timeout.
     pub(crate) async fn wait_durable<A, F>(
         &self,
         node: NodeId,
@@ -94,7 +81,7 @@ impl Progress {
         let _reached = durable.wait_for(|durable| *durable >= index).await;
     }
 
-    /// Forgets nodes that are no members any more.
+    /// Forgets nodes that are no longer members.
     pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
         self.nodes.lock().retain(|node, _| is_member(*node));
     }
@@ -112,7 +99,7 @@ impl PeerProgress {
         WaitGuard { follower: Arc::clone(self), index }
     }
 
-    /// Asks the node until nobody waits for it.
+    /// Polls the node until no client waits for it.
     async fn poll<A, F>(self: Arc<PeerProgress>, query: A)
     where
         A: Fn(u64) -> F + Send + Sync + 'static,
@@ -132,7 +119,7 @@ impl PeerProgress {
         }
     }
 
-    /// The lowest index that somebody waits for; nothing, and an end of asking, if nobody does.
+    /// Returns the lowest awaited index. With none, polling ends.
     fn next(&self) -> Option<u64> {
         let mut wanted = self.wanted.lock();
         let behind = Bound::Excluded(*self.durable.borrow());
@@ -153,7 +140,7 @@ mod tests {
 
     const NODE: NodeId = NodeId(2);
 
-    /// A node whose answers the test gives: the questions, and who answers them.
+    /// A node whose responses the test supplies.
     struct FakePeer {
         questions: mpsc::UnboundedSender<(u64, tokio::sync::oneshot::Sender<Option<u64>>)>,
         tasks: AtomicUsize,
@@ -203,7 +190,7 @@ mod tests {
         }
         node.reached(&progress, 11).now_or_never().expect("that is known");
         assert!(asked.try_recv().is_err());
-        // Nobody waits any more: nobody asks, until somebody does.
+        // Polling stops while no client waits.
         assert_eq!(node.tasks.load(SeqCst), 1);
         let gone = waits(20);
         let (_, answer) = asked.recv().await.expect("a question");

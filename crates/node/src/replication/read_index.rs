@@ -1,24 +1,32 @@
-//! Read barriers: how a read on any node is linearizable (Raft thesis 6.4).
+//! The read index (Raft's ReadIndex, thesis section 6.4) and read leases: linearizable reads on any node.
 //!
-//! A read that begins now must see every write that was acknowledged before now. So the node asks the
-//! leader for its commit index, the leader makes sure with a quorum that it still leads, and the node
-//! waits until it has applied that far. One barrier at a time is under way; all reads that arrive in the
-//! meantime share the next one, because that one begins after they arrived. On a node that lags, a barrier that takes
-//! long to apply is left to a task of its own, so that the next one can begin.
+//! A read must see every write that was acknowledged before it began. So the node requests the leader's commit index,
+//! the leader confirms its leadership with a quorum, and the node waits until it has applied that index. One request is
+//! in flight at a time. Reads that arrive meanwhile share the next one, which starts after they arrived. If a lagging
+//! node is slow to apply an index, a separate task waits for it, so that the next request can start.
 //!
-//! What exists follows from the log up to that index. The answer also tells what time it is for the leader, so that a read
-//! knows whether the log has yet to say that a key has expired. In a cluster with nodes of version 0.1.0 what exists
-//! follows from that time as well: a key that was seen expired anywhere is expired everywhere after.
+//! The response also carries the leader's cluster time, so that a read can tell whether the log has yet to expire a
+//! key. Below feature level 3, that time itself decides expiry: a key seen as expired on one node is then expired on
+//! all.
 //!
-//! With the mode `lease` a barrier also brings this node a lease, and until it is over reads need no barrier
-//! (`quorate_raft::Raft::alone`). It is renewed while somebody reads. A lease also ends when the wall clock says so: on a
-//! host that was suspended the monotonic clock has stood still, and the wall clock is set before programs go on. A wall
-//! clock that is wrong can only end a lease early.
+//! # Leases
 //!
-//! Invariants: a waiter is only ever released by a barrier that began after the waiter arrived; none waits once the
-//! task has ended.
+//! In read mode `lease`, the request also asks for a lease, which is renewed while clients read. While it lasts, reads
+//! skip the request. `quorate_raft` provides two guarantees, given that monotonic clock rates differ by at most 1/8:
+//! - No other leader is elected during the lease. The quorum that confirmed the leader has promised not to vote for a
+//!   time that is longer than the lease.
+//! - The leader commits no entry that a follower with a lease has not received.
 //!
-//! Called by: connection tasks (`wait`), its own task (`run`), the peer service on the leader (`answer`).
+//! So every acknowledged write is already in the holder's log, and a read is linearizable once the holder has applied
+//! all that it has received (on the leader: all that is committed). This module adds the holder's side:
+//! - The lease is counted from *before* the request was sent, so before any promise was made, and it ends before they
+//!   do.
+//! - The lease also ends by the wall clock. The monotonic clock stops while a host is suspended, but the wall clock is
+//!   set before processes resume. A wrong wall clock can only end a lease early, because both clocks must agree that it
+//!   lasts.
+//!
+//! Invariants: a read is only released by a request that started after the read arrived. No read is left waiting once
+//! the task has ended.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -41,20 +49,20 @@ use crate::requests::coalesce;
 use crate::requests::group::Failure;
 use crate::state::shared::SharedState;
 
-/// One try of a barrier waits this long for the leader's answer.
+/// How long one attempt waits for the leader's response.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The pause after a try that failed, if the leadership does not change before.
+/// The pause after a failed attempt, unless the leader changes first.
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
-/// The reply to a read whose barrier the leader has confirmed, and this node has not applied in time.
+/// The reply to a read whose confirmed read index this node has not applied in time.
 pub(crate) const BEHIND: &str =
     "CLUSTERDOWN This node is too far behind the leader to reply in time; the command was not executed";
 
-/// What a leader answers: apply this far, and what time it is.
+/// The leader's response to a read index request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadIndex {
-    /// The log index to have applied.
+    /// The log index to apply before reading.
     pub(crate) index: u64,
-    /// What the leader's clock showed. Where older nodes go by it: the least time to read at.
+    /// The leader's cluster time. Below feature level 3: the earliest time at which to evaluate the read.
     pub(crate) time: Millis,
 }
 
@@ -67,7 +75,6 @@ impl ReadIndex {
         bytes
     }
 
-    /// Reads what [`encode`](ReadIndex::encode) wrote.
     pub(crate) fn decode(bytes: &[u8]) -> Option<ReadIndex> {
         let (index, time) = bytes.split_first_chunk::<8>()?;
         let time = <[u8; 8]>::try_from(time).ok()?;
@@ -77,7 +84,7 @@ impl ReadIndex {
 
 type PendingRead = (Instant, oneshot::Sender<Result<Millis, Failure>>);
 
-/// This node's read barriers.
+/// Batches this node's reads into read index requests.
 pub(crate) struct ReadIndexQueue {
     queue: Mutex<Queue>,
     wake: Notify,
@@ -87,9 +94,9 @@ pub(crate) struct ReadIndexQueue {
 #[derive(Default)]
 struct Queue {
     waiting: Vec<PendingRead>,
-    /// Whether the next barrier is to bring a lease, even if nobody waits for it.
+    /// Whether the next request asks for a lease, even if no read is waiting.
     wants_lease: bool,
-    /// No barrier will ever begin again.
+    /// The task has ended.
     closed: bool,
 }
 
@@ -98,10 +105,10 @@ impl ReadIndexQueue {
         Arc::new(ReadIndexQueue { queue: Mutex::default(), wake: Notify::new(), hold })
     }
 
-    /// Waits for a barrier that begins after this call; returns the least time to read at.
+    /// Waits until a read index requested after this call is applied. Returns the earliest time to read at.
     ///
     /// # Errors
-    /// No leader confirmed itself in time; the read is not answered from stale state.
+    /// No leader confirmed its leadership in time. The read is never served from stale state.
     pub(crate) async fn wait(&self, wants_lease: bool) -> Result<Millis, Failure> {
         let (released, waiter) = oneshot::channel();
         let is_first = {
@@ -119,20 +126,20 @@ impl ReadIndexQueue {
         waiter.await.unwrap_or_else(|_| Err(Failure::Refused(STOPPING.into())))
     }
 
-    /// Has the lease renewed, and waits for nothing.
+    /// Schedules a renewal of the lease, without waiting for it.
     pub(crate) fn renew_lease(&self) {
         if !std::mem::replace(&mut self.queue.lock().wants_lease, true) {
             self.wake.notify_one();
         }
     }
 
-    /// Runs until `stop`. Reads that wait then are refused, and those that come later.
+    /// Runs until `stop`, then rejects all waiting and later reads.
     pub(crate) async fn run(&self, source: ReadIndexSource, stop: CancellationToken) {
         stop.run_until_cancelled(self.serve(source, &stop)).await;
         self.close();
     }
 
-    /// Dropping a waiter refuses it.
+    /// Dropping a read's sender rejects it.
     fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closed = true;
@@ -157,7 +164,7 @@ impl ReadIndexQueue {
                 let reached = tokio::select! {
                     biased;
                     reached = attempt => reached.ok().flatten(),
-                    // A leader that lost its power does not answer; its successor is asked at once.
+                    // A leader that lost power never responds, so retry on its successor at once.
                     Ok(()) = leadership.changed() => continue,
                 };
                 if let Some(time) = reached {
@@ -170,12 +177,12 @@ impl ReadIndexQueue {
                     break;
                 }
                 if let Some(barrier) = confirmed {
-                    // A newer barrier would be further ahead still, and a node that lags would never reach one.
+                    // Keep this index: a newer one would be further ahead, and a lagging node would never reach any.
                     let lagging = release_late(source.clone(), barrier, asked, waiters, self.hold);
                     tokio::spawn(stop.clone().run_until_cancelled_owned(lagging));
                     break;
                 }
-                // The next try also serves those who came meanwhile: it begins after they did.
+                // The next attempt also serves the reads that arrived meanwhile, because it starts after them.
                 let (mut more, want_lease) = self.take_waiting();
                 waiters.append(&mut more);
                 wants_lease |= want_lease;
@@ -190,7 +197,7 @@ impl ReadIndexQueue {
                     break;
                 }
                 tokio::select! {
-                    // Once consensus has stopped nothing changes any more, and only the pause is left.
+                    // Once consensus has stopped, only the backoff can fire.
                     Ok(()) = leadership.changed() => {}
                     () = tokio::time::sleep(RETRY_BACKOFF) => {}
                 }
@@ -198,14 +205,14 @@ impl ReadIndexQueue {
         }
     }
 
-    /// A barrier begins for all who wait now; and whether it is to bring a lease.
+    /// Takes the waiting reads for a new request, and whether it should ask for a lease.
     fn take_waiting(&self) -> (Vec<PendingRead>, bool) {
         let mut queue = self.queue.lock();
         (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.wants_lease))
     }
 }
 
-/// Releases waiters, oldest first, when their barrier has been applied, or rejects each after `hold`.
+/// Releases reads, oldest first, once their index is applied, or rejects each after `hold`.
 async fn release_late(
     source: ReadIndexSource,
     read_index: ReadIndex,
@@ -222,30 +229,30 @@ async fn release_late(
     }
 }
 
-/// Where barriers come from.
+/// Requests read indexes and leases from the leader, and serves them on the leader.
 #[derive(Clone)]
 pub(crate) struct ReadIndexSource {
     pub(crate) raft: Raft,
     pub(crate) leader: Arc<Leader>,
     pub(crate) shared: Arc<SharedState>,
     pub(crate) peers: Peers,
-    /// Whether the last question for a lease is without an answer. Each comes with a promise to the leader, and if it has
-    /// died, no other is elected before that is over.
+    /// Whether the last lease request is unanswered. Each request carries a promise not to vote, so repeating it to a
+    /// dead leader would keep delaying the election.
     pub(crate) lease_unanswered: Arc<AtomicBool>,
     pub(crate) wall: Arc<SharedClock>,
-    /// What the wall clock shows when this node's lease is over.
+    /// The wall-clock time at which this node's lease ends.
     pub(crate) lease_ends: Arc<AtomicI64>,
 }
 
 impl ReadIndexSource {
-    /// What this node must have applied to answer a read alone that begins now, if it has a lease by both of its clocks.
+    /// Returns the index to apply before a local read that starts now, if the lease is valid by both clocks.
     pub(crate) fn lease_read(&self) -> Option<LeaseRead> {
-        // Read before the lease, and written after it: the end of a new one never prolongs an old one.
+        // Loaded before the lease and stored after it, so that a new lease's end never extends an old lease.
         let ends = self.lease_ends.load(Ordering::Acquire);
         self.raft.lease_read().filter(|_| self.wall.wall().0 < ends)
     }
 
-    /// Waits until a barrier is applied here; returns the least time to read at.
+    /// Waits until a read index is applied. Returns the earliest time to read at.
     async fn wait_applied(&self, read_index: ReadIndex, requested: Instant) -> Millis {
         if !Mutation::ReadAhead.is_on() {
             self.shared.wait_applied(read_index.index).await;
@@ -258,7 +265,7 @@ impl ReadIndexSource {
         if Mutation::EarlyExpiry.is_on() { clock::plus_grant(least) } else { least }
     }
 
-    /// One barrier for which no client waits. It carries no support, which tells the leader so.
+    /// Requests a read index that no client waits for. The leader recognises it by the missing leadership ack.
     pub(crate) async fn request_in_background(&self) -> Option<ReadIndex> {
         let leadership = *self.raft.leadership().borrow();
         if leadership.leader_is_me {
@@ -267,7 +274,7 @@ impl ReadIndexSource {
         self.peers.read_index(leadership.leader?, None, ATTEMPT_TIMEOUT).await.ok()
     }
 
-    /// One barrier, from the node that leads, and a lease for this node, if it is to be had.
+    /// Requests a read index from the leader, and a lease if wanted and available.
     pub(crate) async fn request(&self, wants_lease: bool) -> Option<ReadIndex> {
         let wants_lease = wants_lease && self.shared.level() >= LEASES;
         let leadership = *self.raft.leadership().borrow();
@@ -298,19 +305,19 @@ impl ReadIndexSource {
         Some(barrier)
     }
 
-    /// The leader's answer to a node that asks for a barrier, and that may have given its support with it. Who wants a
-    /// lease has given its promise.
+    /// Serves a read index request on the leader. `requester` carries a follower's leadership ack, which for a lease is
+    /// also its promise not to vote.
     ///
     /// # Errors
-    /// This node does not lead, or no quorum confirmed it.
+    /// This node is not the leader, or no quorum confirmed it.
     pub(crate) async fn serve(
         &self,
         requester: Option<(NodeId, LeadershipAck)>,
         wants_lease: bool,
     ) -> Result<(ReadIndex, Option<Lease>), LeaderRejection> {
         let term = self.raft.leadership().borrow().term;
-        // Taken before a quorum is asked: a node that leads after this one has not told any time yet. Where the asker's
-        // support makes the quorum it may have, but only to reads that were not done when this one began.
+        // Read before the quorum confirms, so no later leader has published a time yet. If the requester's ack
+        // completes the quorum, one may have, but only to reads that are concurrent with this one.
         let time = self
             .leader
             .read_index_time(term, &self.shared)
@@ -334,7 +341,7 @@ mod tests {
     use crate::host::clock::{SystemClock, WallClock};
     use crate::{Components, Membership, Node, NodeOptions};
 
-    /// The system's clock, and the milliseconds for which the host was suspended.
+    /// The system clock plus the milliseconds for which the host was suspended.
     #[derive(Clone, Default)]
     struct Suspended(Arc<AtomicI64>);
 
@@ -362,7 +369,7 @@ mod tests {
     async fn a_lease_does_not_outlast_a_host_that_was_suspended() {
         let clock = Suspended::default();
         let (node, source) = start(clock.clone()).await;
-        // On a busy machine a lease may end by itself meanwhile, which shows nothing.
+        // On a busy machine the lease may expire by itself, which proves nothing; then retry.
         let shown = async {
             loop {
                 source.request(true).await;

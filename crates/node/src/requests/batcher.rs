@@ -1,31 +1,26 @@
-//! The origin's side of the path of a write: groups wait here, become batches, and get their replies.
+//! The batcher: merges the request groups of all connections into batches, and tracks each batch until it is applied.
 //!
 //! ```text
-//! write(group) ─► waiting ─seal─► open: 5 6 7 ─send─► leader (this node or another)
-//!                                  ▲   │
-//!        resend from the lowest ───┘   └─► apply(5): replies of all its groups
+//! write(group) ─► queued ─seal─► in flight: 5 6 7 ─send─► leader (this node or another)
+//!                                    ▲   │
+//!          resend from the oldest ───┘   └─► apply(5): replies of all its groups
 //! ```
 //!
-//! While a batch is in flight the next one fills, so a single client waits for nothing and a busy node
-//! amortises everything. A second one goes out beside it when as much waits as is in flight, because a round is
-//! mostly waiting: for disks, for other nodes, for threads to wake. A first group waits for those of all connections
-//! that are ready as well ([`crate::requests::together`]).
+//! The next batch fills while one is in flight, so a single client never waits and a busy node amortises each round
+//! (group commit). A round is mostly waiting for disks, peers and threads, so a further batch is sent as soon as the
+//! queue is as large as everything in flight. The first group also waits for all other ready connections
+//! ([`crate::requests::together`]).
 //!
-//! An open batch is resent, under its number, to the node that leads, until this node has applied it; the replicated
-//! table of origins lets it through once ([`crate::log::origins`]). That it takes long is no reason to send it again:
-//! the node that has it says so if it does not get into the log, or the way to it breaks.
+//! A batch in flight is resent, under the same number, to each new leader until this node has applied it. The
+//! replicated table of origins admits it once ([`crate::log::origins`]). Slowness alone causes no resend: either the
+//! leader reports a rejection, or the link breaks.
 //!
-//! What it leaves to others: stamps and proposals ([`crate::replication::leader`]), execution
-//! ([`crate::state::machine`]).
-//!
-//! Invariants: sequence numbers are given when a batch is sealed, which happens only when there is a leader to send it
-//! to; so what still waits has never entered a log and may be refused, and what is open may take effect at any time and
-//! is never refused, as an error would be a lie. Batches close in the order of their numbers. All queues are bounded by
-//! [`Limits`]. Where an assertion on them fails, on whatever task, the lock is poisoned: the driver's next look ends the
-//! node.
-//!
-//! Called by: connection tasks (`write`), the apply task (`applied`, `overtaken`), its own driver task
-//! (leader changes, timeouts, resends). `pump` runs on whichever of them has a reason to send.
+//! Invariants:
+//! - A batch gets its sequence number when it is sealed, which happens only while there is a link to a leader. So a
+//!   queued group has never entered a log and may be rejected. A batch in flight may take effect at any time and is
+//!   never rejected.
+//! - Batches complete in sequence order, and [`Limits`] bounds all queues.
+//! - A failed assertion on any task poisons the lock, and the forwarder's next poll then stops the node.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -44,27 +39,27 @@ use crate::log::batch::{BatchBuilder, Origin, REQUESTS_MAX};
 use crate::requests::coalesce;
 use crate::requests::group::{Failure, RequestGroup, Slot};
 
-/// Bounds of the origin's queues.
+/// The limits of a node's write queues.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// Batches sent and not yet applied here.
     pub batches_in_flight_max: usize,
-    /// A batch of this many bytes is sealed beside any number in flight.
+    /// A batch of this many bytes is sealed without waiting for those in flight.
     pub batch_bytes_eager: usize,
-    /// No batch grows beyond this, but for a single larger group.
+    /// The largest batch, unless it is a single larger group.
     pub batch_bytes_max: usize,
     /// No batch holds more groups than this.
     pub batch_groups_max: usize,
-    /// Bytes of requests that wait to be sealed; beyond it a connection waits with its group in hand.
+    /// The most bytes of queued requests. Beyond it, a connection waits before it can queue its group.
     pub waiting_bytes_max: usize,
-    /// A larger group is refused: it would not fit into a message between nodes.
+    /// A larger group is rejected, because it would not fit into a message between nodes.
     pub group_bytes_max: usize,
-    /// How long a request waits for a leader before it is refused, and how long an open one waits for its
+    /// How long a request waits for a leader before it is rejected, and how long a request in flight waits for its
     /// outcome before its connection is closed.
     pub hold: Duration,
 }
 
-/// Bytes of the largest group that nodes send each other, unless told otherwise: as many as a batch may be allowed.
+/// The default limit of a group, which is the largest value that `batch-bytes-max` allows.
 pub(crate) const MESSAGE_BYTES_MAX: usize = settings::BATCH_BYTES_MAX.allowed.max as usize;
 
 impl Default for Limits {
@@ -81,17 +76,17 @@ impl Default for Limits {
     }
 }
 
-/// A batch goes out beside others when it holds as many groups as they do together, and at least this many: a smaller
-/// one costs more than it brings.
+/// A batch is sent alongside others once it has as many groups as they have together, and at least this many. A smaller
+/// one costs more than it gains.
 const CONCURRENT_GROUPS_MIN: usize = 4;
 
-/// The reply to a request that never entered the log for want of a leader. Clients retry it.
+/// The reply to a request that never entered the log because there was no leader. Clients retry it.
 pub(crate) const NO_LEADER: &str =
     "CLUSTERDOWN No leader could be reached in time; the command was not executed";
 /// The reply to a request that could not even be queued.
 pub(crate) const OVERLOADED: &str =
     "CLUSTERDOWN Too many requests are queued (hold-bytes-max); the command was not executed";
-/// The reply to a request that no other node could be sent.
+/// The reply to a request that is too large to send to another node.
 pub(crate) const TOO_LARGE: &str =
     "ERR The request exceeds the maximum size of a log entry; the command was not executed";
 /// The reply to a request that would fill the disk for good.
@@ -100,10 +95,9 @@ const TOO_LARGE_FOR_DISK: &str =
 /// The reply while the node stops.
 pub(crate) const STOPPING: &str = "CLUSTERDOWN The node is stopping; the command was not executed";
 
-/// Where a batch goes: the leader, by whatever way reaches it. Sending never blocks.
+/// A non-blocking link to the leader.
 pub(crate) trait LeaderLink: Send {
-    /// Sends a sealed batch; batches arrive in the order in which they were sent. `false`: the way is
-    /// closed, and the driver looks for another.
+    /// Sends a sealed batch, in order. Returns `false` if the link is closed; the forwarder then opens another.
     fn send(&mut self, data: BytesMut) -> bool;
 }
 
@@ -126,14 +120,14 @@ impl PendingGroup {
     }
 }
 
-/// A batch from when it has its number until it is applied here. Its slots are kept, and written out whenever it is sent.
+/// A batch from sealing until it is applied here. It keeps its slots, and serialises them each time it is sent.
 #[derive(Debug)]
 struct InFlightBatch {
     sequence: u64,
     groups: Vec<PendingGroup>,
-    /// What the log is told along with them; no slot is for it.
+    /// Delivery acks that piggyback on the batch. They have no slot.
     acks: Option<Request>,
-    /// The batch once nobody waits for it any more.
+    /// The serialised batch, once its clients have stopped waiting.
     orphaned: Option<Bytes>,
     sealed: Instant,
     /// How long the node has been busy since then. That time does not count against [`Limits::hold`].
@@ -145,7 +139,7 @@ impl InFlightBatch {
         if let Some(data) = &self.orphaned {
             return BytesMut::from(&data[..]);
         }
-        // It gets all its room at once: what a buffer grows by stays in the log's memory.
+        // Allocate the full size at once: spare capacity from growing would stay in the log's memory.
         let bytes: usize = self.groups.iter().map(|handed| handed.bytes).sum();
         let mut batch = BatchBuilder::with_capacity(bytes + 64);
         for slot in self.groups.iter().flat_map(|handed| &handed.group.slots) {
@@ -161,14 +155,14 @@ impl InFlightBatch {
 struct Inner {
     queued: VecDeque<PendingGroup>,
     queued_bytes: usize,
-    /// A connection lets the others that are ready add their groups, and pumps after them.
+    /// A connection has yielded so that other ready ones can add their groups, and will flush afterwards.
     is_coalescing: bool,
     in_flight: VecDeque<InFlightBatch>,
-    /// How many of `open`, from the front, went over the present carrier.
+    /// How many batches at the front of `in_flight` were sent over the current link.
     sent: usize,
     sequence: u64,
     link: Option<Box<dyn LeaderLink>>,
-    /// Set when the node stops or can take no more writes: new groups are refused with this text.
+    /// Set while the node is stopping or cannot take writes: new groups are rejected with this text.
     rejection: Option<&'static str>,
     /// A larger group does not fit on this node's disk.
     storable_bytes: u64,
@@ -185,18 +179,17 @@ pub struct Gauges {
     pub open: usize,
 }
 
-/// The origin's queues.
+/// A node's queued groups and batches in flight.
 pub(crate) struct Batcher {
     origin: Origin,
     limits: Limits,
-    /// What the log is to be told of this node's clients goes with the next batch.
     acks: DeliveryAcks,
     inner: Mutex<Inner>,
-    /// Wakes the driver: the carrier broke, a batch was refused or skipped.
+    /// Wakes the forwarder: the link broke, or a batch was rejected or skipped.
     resend_needed: Notify,
-    /// Wakes the driver: there is a request whose time it has to watch.
+    /// Wakes the forwarder: there is a request whose timeout it must watch.
     activated: Notify,
-    /// Wakes connections that wait for room.
+    /// Wakes connections that wait for space in the queue.
     space_freed: Notify,
 }
 
@@ -243,10 +236,10 @@ impl Batcher {
         self.inner.lock().expect("the queue lock is not poisoned")
     }
 
-    /// Takes a group, and returns its replies when this node has applied it.
+    /// Queues a group, and returns its replies once this node has applied it.
     ///
     /// # Errors
-    /// See [`Failure`]: refused means never executed, unknown means that nothing true can be said.
+    /// See [`Failure`]: a rejected group is never executed, and an unknown one may be.
     pub(crate) async fn write(&self, group: RequestGroup) -> Result<Bytes, Failure> {
         let bytes: usize = group.slots.iter().map(Slot::bytes).sum();
         if bytes > self.limits.group_bytes_max {
@@ -293,7 +286,7 @@ impl Batcher {
         replies.await.unwrap_or(Err(Failure::Unknown))
     }
 
-    /// Seals and sends as much as the bounds allow.
+    /// Seals and sends as many batches as the limits allow. Runs on whichever task has a reason to send.
     fn flush(&self, inner: &mut Inner, now: Instant) {
         if inner.link.is_none() {
             return;
@@ -321,12 +314,12 @@ impl Batcher {
         inner.queued.len() >= enough || inner.queued_bytes >= self.limits.batch_bytes_eager
     }
 
-    /// Makes a batch of those that have waited longest, up to the bounds. One group may be larger than a batch.
+    /// Seals the oldest queued groups into a batch, up to the limits. A single group may exceed them.
     fn seal(&self, inner: &mut Inner, now: Instant) {
         assert!(inner.link.is_some(), "a batch gets a sequence number only when it has a destination");
         let (mut groups, mut bytes, mut requests) = (Vec::new(), 0, 0);
         while let Some(next) = inner.queued.pop_front_if(|next| {
-            // One version more is for what the node itself has to say.
+            // One version is reserved for the delivery acks.
             let has_room = bytes + next.bytes <= self.limits.batch_bytes_max
                 && groups.len() < self.limits.batch_groups_max
                 && requests + next.group.slots.len() < REQUESTS_MAX;
@@ -355,7 +348,7 @@ impl Batcher {
         });
     }
 
-    /// A batch of ours is being applied: its groups, to be answered. The next batch goes out at once.
+    /// Completes a batch that is being applied, and returns its groups. The next batch is sent at once.
     pub(crate) fn applied(&self, sequence: u64) -> Vec<PendingGroup> {
         let mut inner = self.lock();
         let Some(mut open) = inner.in_flight.pop_front_if(|open| open.sequence == sequence) else {
@@ -374,7 +367,8 @@ impl Batcher {
         open.groups
     }
 
-    /// A snapshot brought batches of ours up to `last` to effect: the outcome is known, the replies are not.
+    /// Fails the batches up to `last`, which an installed snapshot contains: they took effect, but their replies are
+    /// lost.
     pub(crate) fn on_snapshot_installed(&self, last: u64) {
         let mut inner = self.lock();
         while let Some(open) = inner.in_flight.pop_front_if(|open| open.sequence <= last) {
@@ -384,7 +378,7 @@ impl Batcher {
         self.flush(&mut inner, Instant::now());
     }
 
-    /// From now on batches go over `carrier`, everything open first.
+    /// Switches to another link, and resends all batches in flight over it.
     pub(crate) fn connect(&self, link: Option<Box<dyn LeaderLink>>) {
         let mut inner = self.lock();
         inner.link = link;
@@ -392,34 +386,34 @@ impl Batcher {
         self.flush(&mut inner, Instant::now());
     }
 
-    /// The leader did not take a batch, the way to it broke, or a batch was skipped for an earlier one that
-    /// is missing: the driver sends everything open again. Takes no lock, since a carrier may call it.
+    /// Has the forwarder resend all batches in flight, after a rejection, a broken link or a gap in the sequence. Takes
+    /// no lock, because a link may call it.
     pub(crate) fn resend(&self) {
         self.resend_needed.notify_one();
     }
 
-    /// When the oldest batch was sealed that this node has not applied yet.
+    /// Returns when the oldest batch in flight was sealed.
     pub(crate) fn oldest_batch(&self) -> Option<Instant> {
         // Health checks run on other tasks, and must still reply after an assertion on the queues has failed.
         self.inner.lock().ok()?.in_flight.front().map(|open| open.sealed)
     }
 
-    /// Whether the driver has to find a carrier.
+    /// Returns whether there is no link to a leader.
     pub(crate) fn disconnected(&self) -> bool {
         self.inner.lock().ok().is_none_or(|inner| inner.link.is_none())
     }
 
-    /// Waits until a carrier breaks or a batch is refused.
+    /// Waits until a link breaks or a batch is rejected.
     pub(crate) async fn resend_needed(&self) {
         self.resend_needed.notified().await;
     }
 
-    /// Waits until a group has come to a pipeline that was idle.
+    /// Waits until a group arrives at an idle batcher.
     pub(crate) async fn activated(&self) {
         self.activated.notified().await;
     }
 
-    /// Refuses new groups with this text, or takes them again.
+    /// Rejects queued and new groups with this text, or with `None` accepts groups again.
     pub(crate) fn set_rejection(&self, rejection: Option<&'static str>) {
         let mut inner = self.lock();
         inner.rejection = rejection;
@@ -437,13 +431,13 @@ impl Batcher {
         self.lock().storable_bytes = bytes.max(self.limits.batch_bytes_max as u64);
     }
 
-    /// The node has spent `time` on a long entry. The outcome of the open batches is only delayed by that, not unknown, so
+    /// Records that the node spent `time` on a long entry. That only delays the outcome of the batches in flight, so
     /// their clients keep waiting.
     pub(crate) fn note_busy(&self, time: Duration) {
         self.lock().in_flight.iter_mut().for_each(|open| open.busy += time);
     }
 
-    /// Ends what has waited too long.
+    /// Fails the groups that have waited for longer than [`Limits::hold`].
     pub(crate) fn expire(&self, now: Instant) {
         let mut inner = self.lock();
         while let Some(waiting) = inner.queued.pop_front_if(|waiting| now - waiting.since >= self.limits.hold)
@@ -455,7 +449,7 @@ impl Batcher {
             if now - open.sealed < self.limits.hold.saturating_add(open.busy) {
                 continue;
             }
-            // The batch itself stays open: numbers have no gaps. Only nobody waits any more.
+            // Only the clients stop waiting. The batch stays in flight, because sequence numbers have no gaps.
             if open.orphaned.is_none() {
                 open.orphaned = Some(open.data(self.origin).freeze());
                 fail(mem::take(&mut open.groups), &Failure::Unknown);
@@ -465,15 +459,15 @@ impl Batcher {
         self.space_freed.notify_waiters();
     }
 
-    /// Whether nothing waits and nothing is open: a drained node may stop.
+    /// Returns whether nothing is queued or in flight, so that a drained node may stop.
     pub(crate) fn idle(&self) -> bool {
         let inner = self.lock();
         inner.queued.is_empty() && inner.in_flight.is_empty() && self.acks.is_empty()
     }
 
-    /// The node stops: what waits is refused, what is open is unknown.
+    /// Shuts down: queued groups are rejected, and those in flight have an unknown outcome.
     pub(crate) fn close(&self) {
-        // Those that wait are told, whatever has gone wrong.
+        // Waiting clients must be answered even after a failed assertion.
         self.inner.clear_poison();
         self.set_rejection(Some(STOPPING));
         let mut inner = self.lock();

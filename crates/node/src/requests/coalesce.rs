@@ -1,13 +1,11 @@
-//! What is ready at the same time goes out together.
+//! Coalescing of requests that are ready at the same time.
 //!
-//! A thread of the runtime serves one ready connection after another. If the request of the first set off a batch or a
-//! read barrier at once, those of the others would wait for the next one. So the first one lets them go before it.
-//!
-//! Called by: connection tasks, in the pipeline and at the read barriers.
+//! A runtime thread serves ready connections one after another. If the first request started a batch or a read index at
+//! once, the others would have to wait for the next one. So the first connection yields to them.
 
-/// Does `then` when all connections that are ready have been served, or when the caller is dropped before.
+/// Runs `then` once all ready connections have been served, or when the caller is dropped.
 pub(crate) async fn after_all_ready(then: impl FnOnce()) {
     let _then = scopeguard::guard((), |()| then());
-    // A task that yields goes on after the thread has looked for new events, and behind all that they woke.
+    // A task that yields resumes after the thread has polled for I/O, and after all tasks that this woke.
     tokio::task::yield_now().await;
 }

@@ -1,14 +1,10 @@
-//! A group: what one connection hands over at a time, and gets its replies for in one piece.
+//! Request groups: the requests that one connection submits together, and whose replies it gets in one buffer.
 //!
-//! A connection decodes what its buffer holds and makes one group of it: writes, reads that follow a
-//! write in the same pipeline, and replies that are known already, in the order of the requests. The
-//! writes join the node's current batch; the replies come back as one buffer, in order, when the node
-//! applies that batch. One group per connection is under way at a time, so order needs no further care.
+//! A connection makes one group of the requests in its input buffer, in order: writes, reads that follow a write in the
+//! same pipeline, and replies that are already known. The writes join the node's next batch, and the replies return
+//! when the node applies it. A connection has one group in flight at a time, which preserves the order.
 //!
-//! A slot is a request from the session that takes it to its reply. What all others have to know of its kind stands here;
-//! what it does stands in `state::execution`, and in `state::reading` if it writes nothing.
-//!
-//! Invariant: a group holds at least one write; a connection answers pure reads itself.
+//! Invariant: a group holds at least one write. A connection serves pure reads itself.
 
 use std::sync::Arc;
 
@@ -26,65 +22,64 @@ pub use crate::clients::style::Style;
 use crate::log::batch::BatchBuilder;
 pub use crate::requests::transaction::{Queued, Transaction, Watched};
 
-/// One request's place in a group.
+/// One request of a group, with its connection's context.
 #[derive(Debug)]
 pub enum Slot {
-    /// Goes through the log.
+    /// A write, which goes through the log.
     Write {
         /// The database that the connection had selected.
         db: DbIndex,
-        /// Its row of the table.
+        /// Its row in the command table.
         command: &'static Command,
         /// The arguments as sent.
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// Who asks, a user who may not do everything, where the command has to
-        /// [know it](Command::asks_user). What goes through the log meets the user as it is there.
+        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user). A logged
+        /// request uses the user's definition at its position in the log.
         caller: Option<Arc<User>>,
     },
-    /// As a write, but where it finds nothing it waits. The last slot of its group: what follows waits with it.
+    /// A write that may block. It is the last slot of its group, because later requests must wait for it.
     Wait {
         /// The database that the connection had selected.
         db: DbIndex,
-        /// Its row of the table.
+        /// Its row in the command table.
         command: &'static Command,
         /// The arguments as sent.
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// Where the client waits.
+        /// The handle that wakes the client.
         seat: BlockedClientHandle,
     },
-    /// The end of somebody's wait, through the log; answered with 1, or with 0 where it was over before.
+    /// Unblocks a waiter, through the log. The reply is 1, or 0 if it was no longer blocked.
     Unblock {
-        /// Whose wait.
+        /// The waiter's ticket.
         ticket: Ticket,
-        /// How it ends.
+        /// The reason.
         how: Unblock,
         /// How to write the reply.
         style: Style,
     },
-    /// Evaluated on this node alone, at this place of the log.
+    /// A read, evaluated only on this node, at this position in the log.
     Read {
         /// The database that the connection had selected.
         db: DbIndex,
-        /// Its row of the table.
+        /// Its row in the command table.
         command: &'static Command,
         /// The arguments as sent.
         request: Request,
         /// How to write the reply.
         style: Style,
-        /// Who asks, a user who may not do everything, where the command has to
-        /// [know it](Command::asks_user). What goes through the log meets the user as it is there.
+        /// The calling user, if it is restricted and the command [checks permissions](Command::asks_user).
         caller: Option<Arc<User>>,
     },
-    /// Executed in one piece; goes through the log if it writes.
+    /// A transaction. It goes through the log if it writes.
     Transaction(Box<Transaction>),
-    /// A request that only nodes make, with no reply; goes through the log.
+    /// An internal request of the node. It goes through the log and has no reply.
     #[doc(hidden)]
     Internal(Request),
-    /// Done at this place of the log, on this node alone; no reply.
+    /// A callback that runs only on this node, at this position in the log. It has no reply.
     #[doc(hidden)]
     Act(Act),
     /// A reply that needed no data, already encoded (empty if the client wanted none).
@@ -92,7 +87,7 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// Writes into a batch what of it goes through the log.
+    /// Appends the slot's replicated part to a batch.
     pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
         match self {
             Slot::Write { db, command, request, caller, .. } => {
@@ -114,7 +109,7 @@ impl Slot {
         }
     }
 
-    /// Whether anything of it goes through the log.
+    /// Returns whether any part of it goes through the log.
     pub(crate) fn is_logged(&self) -> bool {
         match self {
             Slot::Write { .. } | Slot::Wait { .. } | Slot::Unblock { .. } | Slot::Internal(_) => true,
@@ -123,7 +118,7 @@ impl Slot {
         }
     }
 
-    /// The command that its client has sent, and how it is answered; nothing where that needs no command.
+    /// Returns the client's command and reply style, if the slot has a command.
     pub(crate) fn command(&self) -> Option<(&'static Command, Style)> {
         match self {
             Slot::Write { command, style, .. }
@@ -134,7 +129,7 @@ impl Slot {
         }
     }
 
-    /// Whether any command that it runs is such a one.
+    /// Returns whether any of its commands satisfies the predicate.
     pub(crate) fn any_command(&self, predicate: impl Fn(&Command) -> bool) -> bool {
         match self {
             Slot::Transaction(transaction) => {
@@ -144,7 +139,7 @@ impl Slot {
         }
     }
 
-    /// Bytes that it keeps, roughly.
+    /// Returns its approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Slot::Write { request, .. }
@@ -159,21 +154,21 @@ impl Slot {
     }
 }
 
-/// What is done at a place of the log; only this crate can make one.
+/// A callback at a position in the log. Only this crate can create one.
 #[derive(Debug)]
 pub struct Act(pub(crate) Action);
 
 /// Requests of one connection, in order.
 #[derive(Debug)]
 pub struct RequestGroup {
-    /// Whose they are; nothing of it goes through the log. None where the node itself asks.
+    /// The submitting client, which is not replicated. `None` for the node's own requests.
     pub client: Option<Arc<ConnectedClient>>,
     /// The requests.
     pub slots: Vec<Slot>,
 }
 
 impl RequestGroup {
-    /// Requests of a client.
+    /// Creates a group of a client's requests.
     pub fn of(client: Arc<ConnectedClient>, slots: Vec<Slot>) -> RequestGroup {
         RequestGroup { client: Some(client), slots }
     }
@@ -193,8 +188,8 @@ pub enum Failure {
     /// (without `-`) for each of its reads and writes. The connection stays open.
     #[error("{0}")]
     Refused(String),
-    /// Some of the group's writes may have taken effect or may yet: nothing true can be replied, so the
-    /// connection must be closed.
+    /// Some of the group's writes may have taken effect, or still may. No reply would be truthful, so the connection
+    /// must be closed.
     #[error("the outcome is unknown")]
     Unknown,
 }

@@ -1,18 +1,14 @@
-//! What this node tells the log of its own accord, so that the replicated state knows how its clients are.
+//! Background tasks that report changes among this node's clients to the replicated state.
 //!
 //! ```text
-//!  clients who are gone while they wait ─┐
-//!  subscriptions that have ended ────────┼─► requests of the node itself ─► pipeline
-//!  keys that reads have used ────────────┘
+//! blocked clients that disconnect ─┐
+//! delivery acks and keepalives ────┤
+//! subscriptions that end ──────────┼─► internal requests ─► batcher
+//! keys accessed by reads ──────────┘
 //! ```
 //!
-//! What it leaves to others: who waits, who listens and what was read ([`crate::clients`]), what the requests do
-//! (`crate::state`).
-//!
-//! Invariants: the end of a wait, and of a subscription, is told until the log has it; at most one report of
-//! subscriptions is under way, so that what the log answers can be compared with what is here.
-//!
-//! Called by: tasks of the node, one each.
+//! Invariants: the end of a block or of a subscription is resent until the log has it. At most one subscription report
+//! is in flight, so that the logged counts can be compared with the local ones.
 
 use std::time::Duration;
 
@@ -26,20 +22,17 @@ use super::group::{Failure, RequestGroup, Slot, Style};
 use crate::clients::blocked::{BlockedClients, delivery_acks};
 use crate::clients::notifications::{Notifications, counts};
 
-/// Changes of counts in one request.
+/// Count deltas per request.
 const CHANGES_MAX: usize = 1024;
-/// Keys of one request.
 const KEYS_PER_REQUEST_MAX: usize = 512;
-/// The pause before waits are ended anew, where there was no leader.
 const UNBLOCK_BACKOFF: Duration = Duration::from_millis(100);
-/// How long to wait before the log is told of subscriptions again.
 const SUBSCRIPTIONS_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Requests of the node have no reply.
+/// Internal requests have no reply.
 const STYLE: Style = Style { protocol: Protocol::Resp2, silent: true };
 
-/// Ends the waits of clients who are gone, until dropped. First of all it says that the node has started anew, which
-/// ends the waits from before.
+/// Unblocks abandoned waiters and sends delivery acks and keepalives, until dropped. Its first batch announces the new
+/// incarnation, which removes the waiters of earlier ones.
 pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batcher) {
     let nobody = Ticket(0);
     while pipeline.write(unblock_group(&[nobody])).await.is_err() {
@@ -52,7 +45,7 @@ pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batch
             let is_awaited = blocked.has_blocked();
             tokio::select! {
                 () = blocked.changed() => continue,
-                // Whatever goes out takes the receipts along.
+                // The acks piggyback on any batch.
                 () = acks.send_due() => {}
                 () = tokio::time::sleep_until(acks.next_keepalive()), if is_awaited => {}
             }
@@ -67,19 +60,18 @@ pub(crate) async fn unblock_abandoned(blocked: &BlockedClients, pipeline: &Batch
     }
 }
 
-/// Has the log stamped with the present time, by an entry that does nothing else. Without a leader it stays as it is.
+/// Writes a no-op entry, so that the log has a current timestamp. Does nothing without a leader.
 pub(crate) async fn refresh_timestamp(pipeline: &Batcher) {
     let _at_worst_as_before = pipeline.write(vec![Slot::Internal(delivery_acks::request(&[]))].into()).await;
 }
 
-/// Ends these waits, whose clients are gone.
+/// Builds the group that unblocks waiters whose clients are gone.
 pub(crate) fn unblock_group(tickets: &[Ticket]) -> RequestGroup {
     let end = |ticket: &Ticket| Slot::Unblock { ticket: *ticket, how: Unblock::Gone, style: STYLE };
     tickets.iter().map(end).collect::<Vec<_>>().into()
 }
 
-/// Tells the log how many subscriptions this node has, where no request of a client does: those that have ended, and
-/// counts that may have gone wrong. Until dropped.
+/// Logs the subscription changes that no client request carries (disconnects and recounts), until dropped.
 pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline: &Batcher) {
     loop {
         notifications.counts_changed().await;
@@ -90,7 +82,7 @@ pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline:
                     tokio::time::sleep(SUBSCRIPTIONS_BACKOFF).await;
                     continue;
                 }
-                // What it answered is among the effects and has to be looked at before anything is told.
+                // The logged counts arrive as a notification, which must be delivered before any delta is sent.
                 notifications.drained().await;
             }
             let deltas = notifications.take_unlogged(CHANGES_MAX);
@@ -112,7 +104,7 @@ pub(crate) async fn count_subscriptions(notifications: &Notifications, pipeline:
     }
 }
 
-/// Tells the log which keys reads have used, given in the order of their databases.
+/// Logs the keys that reads have accessed. `keys` is sorted by database.
 pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], pipeline: &Batcher) {
     if keys.is_empty() {
         return;
@@ -124,6 +116,6 @@ pub(crate) async fn touch(keys: &[(DbIndex, Bytes)], pipeline: &Batcher) {
         let request = Request::from_args(std::iter::once(&b"TOUCH"[..]).chain(names));
         Slot::Write { db: keys[0].0, command, request, style: STYLE, caller: None }
     });
-    // Uses that do not get through are forgotten: the next reads tell of the keys again.
+    // A failed report is dropped: later reads report the keys again.
     let _told = pipeline.write(requests.collect::<Vec<_>>().into()).await;
 }

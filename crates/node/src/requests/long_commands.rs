@@ -1,18 +1,15 @@
-//! Which commands run in no time, and which may take long.
+//! Keeps long commands from blocking the consensus thread.
 //!
-//! Consensus has one thread, because its tasks hand everything on to one another; applying is one of them. A long
-//! command on that thread would keep back heartbeats and cost the leader its leadership, so before the first of a batch
-//! the other tasks are given a thread of their own. That costs a wake-up, so it is not done for commands that are
-//! short both by their row and by the size of their values ([`work_bytes`]), unless they add up. Eviction, expiry and
-//! blocked clients are judged in the same way.
+//! The consensus tasks, including apply, share one thread because they constantly pass work to each other. A long
+//! command there would delay heartbeats and cost the leader its leadership. So before the first long command of a
+//! batch, the other tasks are moved to another thread (`block_in_place`). That costs a wake-up, so it is skipped for
+//! commands that are short by their table row and their values' size ([`work_bytes`]), unless they add up. Eviction,
+//! expiry and serving blocked clients are estimated in the same way.
 //!
-//! The state is locked meanwhile, as it is while a connection reads. So nothing on that thread waits for it either: a
-//! task that wants to look tries again later, and apply gives its thread away before it waits for a long read
-//! ([`crate::state::shared`]).
+//! Nothing on that thread blocks on the state lock either: a task that needs to read retries later, and apply gives up
+//! the thread before it waits for a long read ([`crate::state::shared`]).
 //!
-//! It decides where a batch runs and nothing else: the state does not depend on it.
-//!
-//! Called by: the apply task.
+//! These estimates decide only where a batch runs. The state never depends on them.
 
 use std::iter;
 use std::time::{Duration, Instant};
@@ -24,7 +21,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use crate::log::batch::{BatchItem, BatchRequest, RequestArgs};
 use crate::requests::group::{RequestGroup, Slot};
 
-/// A batch of more bytes than this may take long whatever is in it: one command may have very many arguments.
+/// A larger batch may take long whatever its commands, because one command may have very many arguments.
 pub(crate) const LARGE_BATCH_BYTES: usize = 256 << 10;
 /// How long short steps may together hold the consensus thread.
 const INLINE_TIMEOUT: Duration = Duration::from_millis(5);
@@ -33,19 +30,19 @@ const EVICTED_BYTES_MAX: usize = 256 << 10;
 /// A key or a value that takes more than a few milliseconds to hash or to free.
 const HUGE_ENTRY_BYTES: usize = 32 << 20;
 
-/// Runs something while all other tasks of this thread go on elsewhere, where there are other threads.
+/// Runs a blocking closure, and moves this thread's other tasks to another thread if the runtime has any.
 pub(crate) fn run_blocking<R>(run: impl FnOnce() -> R) -> R {
     let has_threads = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
     if Handle::try_current().is_ok_and(has_threads) { tokio::task::block_in_place(run) } else { run() }
 }
 
-/// Runs something [`apart`] if it may take long.
+/// Runs a closure, through [`run_blocking`] if it may take long.
 pub(crate) fn run_blocking_if<R>(takes_long: bool, run: impl FnOnce() -> R) -> R {
     if takes_long { run_blocking(run) } else { run() }
 }
 
-/// Runs one after the other up to the first error. The rest runs apart from the first that may take long, or once those
-/// before it have together taken [`INLINE_TIMEOUT`].
+/// Runs the steps in order, up to the first error. Switches to [`run_blocking`] at the first step that may take long,
+/// or once the earlier ones have together taken [`INLINE_TIMEOUT`].
 pub(crate) fn run_each<C, T, E>(
     context: &mut C,
     mut all: impl Iterator<Item = T>,
@@ -95,12 +92,12 @@ pub(crate) fn group_takes_long(state: &State, group: &RequestGroup) -> bool {
     }))
 }
 
-/// Whether serving or dismissing blocked clients may take long: one key may wake all of them.
+/// Returns whether serving or removing waiters may take long: one key may wake all of them.
 pub(crate) fn has_many_waiters(state: &State) -> bool {
     state.waiters.len() > WAITERS_MAX
 }
 
-/// Whether eviction may take long. It makes up for all that the entry has added, however many keys that takes.
+/// Returns whether eviction may take long. It frees as much as the entry has added, however many keys that takes.
 pub(crate) fn evicts_much(state: &State, before_bytes: usize) -> bool {
     state.is_over_limit() && (state.used_bytes() > before_bytes + EVICTED_BYTES_MAX || has_huge_entry(state))
 }
@@ -252,8 +249,7 @@ mod tests {
         assert_eq!(run.await.expect("it ends"), Ok(()));
     }
 
-    /// Whether the thread of consensus has time for others, for so long that each of its regular tasks has had its
-    /// turn.
+    /// Returns whether the consensus thread stays responsive for long enough that each periodic task has run.
     fn is_responsive(node: &Node) -> bool {
         let (done, told) = std::sync::mpsc::channel();
         node.inner.spawn(async move {

@@ -1,9 +1,6 @@
-//! The way of requests from a connection into a batch, and of the replies back.
+//! Batching of all connections' requests into log entries, and the return of their replies.
 //!
-//! What it leaves to others: what a client may ask (`session`), who takes a batch to the leader (`replication`), what
-//! it does to the state (`state`).
-//!
-//! May be used by the storeys above it.
+//! `session` checks the requests, and `replication` takes the batches to the leader.
 
 pub(crate) mod batcher;
 pub(crate) mod coalesce;

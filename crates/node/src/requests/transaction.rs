@@ -1,15 +1,10 @@
-//! A transaction between `EXEC` and its reply: commands that are executed together, or not at all.
+//! A transaction between `EXEC` and its reply.
 //!
-//! Writes of a transaction are one request of a batch, with the versions that its watched keys must still have; its
-//! reads are evaluated by the origin alone, in their places. A transaction without writes never enters a log.
+//! Its writes are one item of a batch, together with the versions that its watched keys must still have. Only the
+//! origin evaluates its reads, in their positions. A transaction without writes never enters the log.
 //!
-//! What it leaves to others: what a connection remembers until `EXEC` ([`crate::session`]), the bytes
-//! ([`crate::log::batch`]), when it runs ([`crate::state::execution`], or the session behind a barrier).
-//!
-//! Invariant: whether the watched keys have changed depends on the state at one point of the log alone, so that
-//! every node decides alike.
-//!
-//! Called by: connection tasks, the apply task.
+//! Invariant: whether a watched key has changed depends only on the state at one position in the log, so every node
+//! decides alike.
 
 use std::sync::Arc;
 
@@ -29,13 +24,13 @@ pub struct Transaction {
     pub command: &'static Command,
     /// Keys that must be as they were when they were watched.
     pub watched: Vec<Watched>,
-    /// The commands on data, in order.
+    /// The data commands, in order.
     pub commands: Vec<Queued>,
-    /// Elements of the reply: of `commands`, and of those that the session answers itself.
+    /// The length of the reply array: `commands` plus those that the session answers itself.
     pub elements: usize,
     /// How the reply is written.
     pub style: Style,
-    /// Who asks, where a command has to know.
+    /// The calling user, if a command checks permissions.
     pub caller: Option<Arc<User>>,
 }
 
@@ -44,7 +39,7 @@ pub struct Transaction {
 pub struct Queued {
     /// The database that is selected at this point.
     pub db: DbIndex,
-    /// Its row of the table.
+    /// Its row in the command table.
     pub command: &'static Command,
     /// The arguments as sent.
     pub request: Request,
@@ -58,7 +53,7 @@ impl Transaction {
         self.commands.iter().any(|queued| queued.command.is_write())
     }
 
-    /// The user as a command has to know it.
+    /// Returns the calling user, if this command checks permissions.
     pub(crate) fn user_of(&self, queued: &Queued) -> Option<&User> {
         self.caller.as_deref().filter(|_| queued.command.asks_user)
     }
@@ -68,19 +63,18 @@ impl Transaction {
         self.commands.iter().any(|queued| queued.command.changes_settings())
     }
 
-    /// Bytes that it keeps, roughly.
+    /// Returns its approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         let keys: usize = self.watched.iter().map(|watched| watched.key.len() + 16).sum();
         let requests: usize = self.commands.iter().map(|queued| queued.request.frame_bytes() + 64).sum();
         keys + requests + 32
     }
 
-    /// The watched keys, as a batch has them.
     pub(crate) fn watched(&self) -> impl Iterator<Item = WatchedKey<'_>> {
         self.watched.iter().map(|watched| (watched.db, watched.version, watched.key.as_ref()))
     }
 
-    /// Writes into a batch what of it goes through the log.
+    /// Appends its watched keys and writes to a batch.
     pub(crate) fn encode(&self, batch: &mut BatchBuilder) {
         let writes = self.commands.iter().filter(|queued| queued.command.is_write());
         let writes: Vec<_> =
@@ -92,7 +86,7 @@ impl Transaction {
         batch.push_transaction(&self.watched, writes);
     }
 
-    /// Writes the reply: nothing has run where a watched key has changed; else what `run` writes for each command.
+    /// Writes the reply: a null array if a watched key has changed, or else what `run` writes for each command.
     pub(crate) fn write_reply(
         &self,
         unchanged: bool,
@@ -118,7 +112,7 @@ impl Transaction {
         }
     }
 
-    /// Writes the reply of one that does not run, as a session does that refuses `EXEC`.
+    /// Writes the `EXECABORT` reply of a transaction that does not run.
     pub(crate) fn write_abort(&self, error: &Error, reply: &mut Reply) {
         if !self.style.silent {
             reply.set_protocol(self.style.protocol);
@@ -127,7 +121,7 @@ impl Transaction {
     }
 }
 
-/// Whether watched keys are as they were.
+/// Returns whether all watched keys still have their versions.
 pub(crate) fn is_unchanged<'a>(
     state: &State,
     now: Millis,

@@ -1,8 +1,6 @@
-//! `ACL CAT GENPASS LOG`, and what users may do on this node's connections.
+//! ACL checks of a session, and `ACL CAT|GENPASS|LOG`.
 //!
-//! For: checking requests before they run, noting what is denied, ending connections whose users are gone. Leaves to
-//! others: rules and users (`quorate-commands`), which connection acts for which user (`connection`).
-//! Invariant: a user who may do everything costs one comparison for each request.
+//! Rules and users are in `quorate-commands`. An unrestricted user costs one comparison per request.
 
 use std::sync::Arc;
 
@@ -13,13 +11,12 @@ use super::Session;
 use super::acl_log::Context;
 use super::backend::Backend;
 
-/// Most bits of a password that is made up.
 const PASSWORD_BITS_MAX: i64 = 4096;
-/// Entries that `ACL LOG` shows unless it is told how many.
+/// The default count of `ACL LOG`.
 const DEFAULT_LOG_COUNT: i64 = 10;
 
 impl<B: Backend> Session<B> {
-    /// Whether the connection's user may make a request; the error of one that it may not.
+    /// Checks that the connection's user may run a request.
     pub(super) fn check_permission(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
         let Err(denied) = self.user.check(command, args) else { return Ok(()) };
         let context = if self.multi.is_open() { Context::Multi } else { Context::Toplevel };
@@ -27,7 +24,7 @@ impl<B: Backend> Session<B> {
         Err(Error::text(format!("NOPERM {}", denied.message(&self.user, command, args, false))))
     }
 
-    /// Whether it may still make one that has been queued.
+    /// Checks a queued command again at `EXEC`.
     pub(super) fn check_queued(&self, command: &'static Command, args: Args<'_>) -> Result<(), Error> {
         let Err(denied) = self.user.check(command, args) else { return Ok(()) };
         self.record_denial(Context::Multi, self.user.name(), denied, command, args);
@@ -57,24 +54,23 @@ impl<B: Backend> Session<B> {
         front.record_denial(context, user, denied, command, args, self.client.line(&front.stats).to_string());
     }
 
-    /// Who asks, for a command that has to know.
+    /// Returns the user, if the command needs it and the user is restricted.
     pub(super) fn caller(&self, command: &Command) -> Option<Arc<User>> {
         if command.asks_user { self.caller_of_transaction() } else { None }
     }
 
-    /// Who asks, for a transaction with such a command.
+    /// Returns the user, if it is restricted.
     pub(super) fn caller_of_transaction(&self) -> Option<Arc<User>> {
         self.restricted.then(|| Arc::clone(&self.user))
     }
 
-    /// Makes the connection a user's.
     pub(super) fn set_user(&mut self, user: Arc<User>) {
         self.restricted = !user.is_unrestricted();
         self.client.set_user(Arc::clone(&user));
         self.user = user;
     }
 
-    /// Takes over the user as it is now; the connection of one that is gone ends.
+    /// Reloads the user from the current settings. Closes the connection if the user was deleted.
     pub(super) fn refresh_user(&mut self) {
         if self.trusted {
             return;
@@ -89,7 +85,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// All categories, or the commands of one.
+    /// `ACL CAT [category]`
     pub(super) fn acl_cat(&mut self, args: Args<'_>) -> Result<(), Error> {
         let names: Vec<String> = match args.get(2) {
             None => Category::ALL.iter().map(|category| category.name().to_owned()).collect(),
@@ -112,7 +108,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// A password that nobody can guess.
+    /// `ACL GENPASS [bits]`
     pub(super) fn acl_genpass(&mut self, args: Args<'_>) -> Result<(), Error> {
         let bits = match args.len() {
             2 => 256,
@@ -134,7 +130,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// What was denied lately on this node.
+    /// `ACL LOG [count|RESET]`
     pub(super) fn acl_log(&mut self, args: Args<'_>) -> Result<(), Error> {
         let log = &self.backend.front().denials.log;
         match args.len() {

@@ -1,9 +1,7 @@
-//! Whether a request may run now, and the errors of those that may not.
+//! The checks before a request runs, as in Redis' `processCommand`: name, arity, authentication, permissions,
+//! transaction state and memory limit.
 //!
-//! For: what Redis checks of every request before it runs: its name, arity, authentication, permissions, the
-//! transaction that it is in, the memory limit. Leaves to others: running it (`execute`).
-//!
-//! Invariant: a request that is refused inside a transaction makes `EXEC` refuse the whole of it.
+//! A request that is rejected inside a transaction makes `EXEC` abort.
 
 use quorate_commands::{Args, Command, Error, Flag, InMulti, Route};
 
@@ -15,7 +13,7 @@ const MEMORY_PRESSURE: &str = "OOM command not allowed when the cluster's hosts 
 const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 impl<B: Backend> Session<B> {
-    /// Finds a request's command and checks whether it may run now; no error asks for the connection's end.
+    /// Resolves a request's command and checks that it may run now. `Err(None)` means: close the connection.
     pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static Command, Option<Error>> {
         let unauthenticated = self.must_authenticate();
         let command = match quorate_commands::resolve(args) {
@@ -46,7 +44,7 @@ impl<B: Backend> Session<B> {
         self.check_subscribed_mode(command).map_err(Some)?;
         let admission = self.backend.admission();
         match admission {
-            // Who was let in before, or is trusted, waits for a leader as in any election.
+            // A client that is already admitted or trusted waits for a leader, as during any election.
             Admission::Open | Admission::Draining | Admission::Unled => Ok(command),
             Admission::Loading | Admission::Removed if self.runs_while_loading(command) => Ok(command),
             Admission::Loading | Admission::Removed => {
@@ -62,22 +60,21 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// What a client is told who came before this node knew its users as they are now.
+    /// Returns the error for a client whose session predates the node's catching up, when its users may be stale.
     pub(super) fn startup_rejection(&self) -> Option<&'static str> {
-        // It may have got to know them a moment ago: the connection goes by them from its next requests on.
+        // The node may have just caught up. The session picks that up with its next requests.
         self.awaits_startup
             .then(|| self.backend.admission().refusal().or(Admission::Loading.refusal()))
             .flatten()
     }
 
-    /// Whether a client gets an answer that came before this node knew its users. Many ask by `INFO` whether they have
-    /// to wait, and say first of all who they are; an error makes them give up what they were to send. None of these
-    /// shows anything of the data or of others.
+    /// Returns whether a command is served before the node has caught up. Many clients identify themselves and poll
+    /// `INFO` first, and drop their queued commands on an error. These commands reveal no data and no other client.
     fn runs_during_startup(&self, command: &Command) -> bool {
         command.is_early && self.backend.admission() != Admission::Removed
     }
 
-    /// Answers a request that does not run.
+    /// Replies to a request with an error, without running it.
     pub(super) fn reject(&mut self, args: Args<'_>, error: &Error, silent: bool) {
         let mut text = error.to_string();
         if let Some(container) = quorate_commands::lookup(&args[0]) {
@@ -112,14 +109,13 @@ impl<B: Backend> Session<B> {
         may_write(command) || is_exec(command) && self.multi.has(may_write)
     }
 
-    /// Whether a command is served before the data is there.
+    /// Returns whether a command is allowed while the data is loading.
     fn runs_while_loading(&self, command: &Command) -> bool {
         let is_allowed = |command: &Command| command.flags.has(Flag::Loading);
         is_allowed(command) && !(is_exec(command) && self.multi.has(|queued| !is_allowed(queued)))
     }
 }
 
-/// Whether it ends a transaction by running it.
 pub(super) fn is_exec(command: &Command) -> bool {
     command.in_multi == InMulti::Executes
 }

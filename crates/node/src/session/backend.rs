@@ -1,16 +1,11 @@
-//! What a session needs of the node behind it.
+//! The interface between sessions and the replicated node, implemented by `Node` and by
+//! [`InMemoryBackend`](super::InMemoryBackend).
 //!
-//! For: the one seam between connections and the replicated node, so that sessions run the same on a node
-//! of a cluster, on [`InMemoryBackend`](super::InMemoryBackend) and on a test's fake.
-//! Leaves to others: how a group is replicated, how a barrier is agreed, where figures come from (the node).
-//!
-//! Invariants that an implementation keeps:
-//! - `write` answers after all writes of the group are durable on a majority and applied here; one buffer
-//!   holds the replies of all slots in order, nothing for those that are silent, and the bytes of those
-//!   that were ready as they are.
-//! - After `barrier` returned `now`, `with_state` sees everything that was acknowledged before the call,
-//!   on any node.
-//! - Every future may be dropped at any point: writes that were handed over may still take effect then.
+//! An implementation guarantees:
+//! - `write` returns after the group's writes are durable on a majority and applied here. One buffer holds the replies
+//!   of all slots in order; silent slots add nothing, and ready replies are copied unchanged.
+//! - After `barrier` returns, `with_state` sees every write that any node acknowledged before the call.
+//! - Any future may be dropped at any point. Writes that were already submitted may still take effect.
 
 use std::future::Future;
 use std::time::Duration;
@@ -26,84 +21,84 @@ use crate::membership::admin::Role;
 use crate::replication::health::NotReady;
 use crate::requests::group::{Failure, RequestGroup};
 
-/// A node as its sessions see it.
+/// A node, as its sessions see it.
 pub trait Backend: Send + Sync + 'static {
-    /// Replicates and applies a group that holds at least one write, and gives all its replies.
+    /// Replicates and applies a group with at least one write, and returns all its replies.
     fn write(&self, group: RequestGroup) -> impl Future<Output = Result<Bytes, Failure>> + Send;
 
-    /// Waits until reads on this node are as strong as `mode` says; gives the least time to read at.
+    /// Waits until reads on this node are as consistent as `mode` requires (see ReadIndex). Returns the earliest time
+    /// to read at.
     ///
-    /// What exists is decided by that or by the state's clock, whichever is later. It is the clock, but in a cluster with
-    /// nodes of version 0.1.0.
+    /// Expiry uses the later of that time and the state's clock. They differ only in a cluster with 0.1.0 nodes.
     ///
-    /// A failure is [`Failure::Refused`]: a read has no effect that could be unknown.
+    /// Fails only with [`Failure::Refused`], since a read has no effect that could be unknown.
     fn barrier(&self, mode: ReadMode) -> impl Future<Output = Result<Millis, Failure>> + Send;
 
-    /// What time it may be for the leader, if something may be due by then that the log has not ended yet. For reads behind
-    /// a barrier; one that meets such a key has the log [stamped](Backend::stamp) first.
+    /// Returns an upper bound of the leader's time, if a key may have expired by then without the log saying so yet. A
+    /// read that touches such a key calls [`Backend::stamp`] first.
     fn due_by(&self) -> Option<Millis> {
         None
     }
 
-    /// Has the leader write into the log what time it is; returns when that is applied here. Where it cannot be had, time
-    /// stands still for all, and what has been applied holds.
+    /// Makes the leader log its current time, and returns once that entry is applied here. If that fails, cluster time
+    /// stalls on all nodes, and the applied state stands.
     fn stamp(&self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 
-    /// What this node takes for the time, to tell it: it goes on while the state's clock stands still. One that does not
-    /// know tells the state's clock.
+    /// Returns this node's estimate of cluster time, for display. It advances between entries. If it is unknown,
+    /// callers fall back to the state's clock.
     fn time(&self) -> Millis {
         Millis(i64::MIN)
     }
 
-    /// Ends the wait of a connection that is gone; returns at once.
+    /// Cancels the blocked request of a closed connection. Does not block.
     fn abandon(&self, ticket: Ticket);
 
-    /// A client is about to be told what it was given.
+    /// Confirms that a pending delivery still belongs to its client, just before the reply is written.
     ///
     /// # Errors
-    /// It was taken back, as this node was not heard of: the client waits anew until this deadline.
+    /// A node timeout has returned the element. The client must block again, until this deadline.
     fn claim(&self, _ticket: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send {
         std::future::ready(Ok(()))
     }
 
-    /// What a client was given has been written to it, or never will be; returns at once.
+    /// Acknowledges a pending delivery, or returns its element if it was not received. Does not block.
     fn settle(&self, _ticket: Ticket, _is_received: bool) {}
 
-    /// The node is about to stop: ends the waits of its connections in the log; returns at once. Who was given
-    /// something before that is answered with it, the others are told to close.
+    /// Unblocks this node's clients through the log, before a shutdown. Does not block. Clients that were already
+    /// served get their reply; the others are disconnected.
     fn dismiss(&self);
 
     /// Watches keys for changes that this node applies from now on.
     fn wait_for<'a>(&self, db: DbIndex, keys: impl Iterator<Item = &'a [u8]>) -> Reader;
 
-    /// Whether the node stops, so that nobody may wait any longer. Readers are woken when it does.
+    /// Returns whether the node is stopping, so that no client may block. Blocked readers are woken when it stops.
     fn is_stopping(&self) -> bool;
 
-    /// How strong reads of new connections are, unless they ask for another mode.
+    /// Returns the default read mode of new connections.
     fn read_mode(&self) -> ReadMode {
         ReadMode::default()
     }
 
-    /// Looks at the state under the read lock, which holds up apply: keep it short.
+    /// Runs a function on the state under the read lock. This delays apply, so keep it short.
     fn with_state<R>(&self, f: impl FnOnce(&State) -> R) -> R;
 
-    /// What all sessions of the node share.
+    /// Returns the state that all sessions of the node share.
     fn front(&self) -> &ServerContext;
 
-    /// The clients of the other nodes that can be reached, of one type if one is named, as lines of `CLIENT LIST`.
+    /// Returns the `CLIENT LIST` lines of the other reachable nodes, filtered by type unless `kind` is empty.
     fn clients_elsewhere(&self, _kind: &[u8]) -> impl Future<Output = String> + Send {
         std::future::ready(String::new())
     }
 
-    /// Has other nodes do something with their clients: the one that the client of this id is connected to, or all.
-    /// Gives the sum of their answers; one that does not answer counts as 0.
+    /// Sends a client-related request to the node that has this client, or to all other nodes. Returns the sum of their
+    /// replies; a missing reply counts as 0.
     fn ask_elsewhere(&self, _client: Option<u64>, _question: Bytes) -> impl Future<Output = i64> + Send {
         std::future::ready(0)
     }
 
-    /// Whether requests are taken now. Asked for every request, so it must be as cheap as an atomic load.
+    /// Returns whether requests are accepted now. Called for every request, so it must be as cheap as an atomic load.
     fn admission(&self) -> Admission;
 
     /// Whether the node can serve reads and writes now. For health checks, not for every request.
@@ -114,14 +109,13 @@ pub trait Backend: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Takes a snapshot of the state on this node; returns when it is durable.
-    ///
-    /// An error's text goes to the client, without a code.
+    /// Takes a snapshot on this node, and returns once it is durable. An error's text is sent to the client, and has no
+    /// error code.
     fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send;
 
-    /// Waits until what this node has acknowledged so far is on the disks of so many others, and on its own if `here`,
-    /// or until then; gives whether it is on its own, and on how many others it is known to be. Those are never less
-    /// than a majority without this node, once a write has been acknowledged.
+    /// Waits until this node's acknowledged writes are fsynced on `others` other nodes, and locally if `here`, or until
+    /// the deadline. Returns whether they are durable locally, and on how many other nodes: once a write was
+    /// acknowledged, at least a majority minus this node.
     fn durable(
         &self,
         here: bool,
@@ -129,48 +123,48 @@ pub trait Backend: Send + Sync + 'static {
         until: Option<tokio::time::Instant>,
     ) -> impl Future<Output = (bool, usize)> + Send;
 
-    /// Stops this node in an orderly way; returns at once.
+    /// Starts a graceful shutdown. Does not block.
     fn shutdown(&self);
 
-    /// Ends a task that the node cannot live without, as a fault of its own would; false if there is none of this name.
+    /// Crashes a critical task (`DEBUG PANIC`). Returns false if no task has this name.
     fn end_task(&self, _task: &str) -> bool {
         false
     }
 
-    /// The node's identity and figures, for `INFO`, `ROLE` and the like.
+    /// Returns the node's identity and statistics, for `INFO`, `ROLE` and similar commands.
     fn facts(&self) -> NodeFacts;
 }
 
-/// Whether a node takes requests.
+/// Whether a node accepts requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Admission {
-    /// It does.
+    /// It accepts all requests.
     #[default]
     Open,
     /// It has not caught up to its own commit point since it started: `-LOADING`.
     Loading,
-    /// It has not heard from a leader since it started, and for too long to call that a start: `-CLUSTERDOWN`.
+    /// It has had no leader since it started, for longer than a startup takes: `-CLUSTERDOWN`.
     Unled,
     /// It was removed from its cluster and will not serve again: `-CLUSTERDOWN`.
     Removed,
-    /// It takes no command that adds data: `-OOM`.
+    /// It rejects commands that add data: `-OOM`.
     OutOfMemory,
-    /// The nodes' hosts have hardly any memory left: as above, and in the end no scripts either.
+    /// The cluster's hosts are under memory pressure: it rejects commands that add data, and finally scripts too.
     Cramped {
         /// Whether scripts still run.
         runs_scripts: bool,
     },
-    /// It is being drained for a planned stop: no new connections.
+    /// It is draining for a graceful shutdown, and refuses new connections.
     Draining,
 }
 
 impl Admission {
-    /// Whether the node may know users and settings as they were once, so that nobody logs in by them.
+    /// Returns whether the node's users and settings may be stale, so that it must accept no logins.
     pub fn is_unsettled(self) -> bool {
         self.refusal().is_some()
     }
 
-    /// Whether a client that looks for its Redis is to find this node: one that only refuses more data serves it.
+    /// Returns whether service discovery should offer this node. A node that only rejects new data still qualifies.
     pub fn is_serving(self) -> bool {
         match self {
             Admission::Open | Admission::OutOfMemory | Admission::Cramped { .. } => true,
@@ -178,7 +172,7 @@ impl Admission {
         }
     }
 
-    /// What clients of such a node are told.
+    /// Returns the error reply of a node that serves no requests.
     pub fn refusal(self) -> Option<&'static str> {
         match self {
             Admission::Loading => Some(super::LOADING),
@@ -194,7 +188,7 @@ impl Admission {
     }
 }
 
-/// What a node tells of itself and of its cluster.
+/// A node's view of itself and its cluster.
 #[derive(Debug, Clone, Default)]
 pub struct NodeFacts {
     /// The cluster's id in hexadecimal.
@@ -203,7 +197,7 @@ pub struct NodeFacts {
     pub node: u64,
     /// Forty hexadecimal digits, new with every start.
     pub run_id: String,
-    /// The node's part in consensus.
+    /// The node's Raft role.
     pub role: Option<Role>,
     /// Whether `INFO`, `ROLE` and `HELLO` show followers as replicas of the leader (mode `leader`).
     pub show_roles: bool,
@@ -211,7 +205,7 @@ pub struct NodeFacts {
     pub leader: Option<u64>,
     /// The leader, or while there is none the last one that this node knew.
     pub last_leader: Option<u64>,
-    /// Whether a leader with a quorum was heard of lately.
+    /// Whether the node has had recent contact with a leader that has a quorum.
     pub in_touch: bool,
     /// The current term.
     pub term: u64,
@@ -243,7 +237,7 @@ pub struct NodeFacts {
     pub uptime: Duration,
     /// The configuration file, or nothing.
     pub config_file: String,
-    /// Bytes that the allocator has handed out, where it can tell.
+    /// Bytes allocated according to the allocator, if it reports them.
     pub allocated_bytes: Option<u64>,
     /// Expired keys removed since the start.
     pub expired_keys: u64,
@@ -264,14 +258,14 @@ pub struct MemberFacts {
     pub voter: bool,
     /// Whether it runs and keeps up with the log, as far as this node knows.
     pub alive: bool,
-    /// Whether it has said that it takes no clients: it starts, or is about to stop. Never so of this node itself.
+    /// Whether it has announced that it accepts no clients, because it is starting or stopping. False for this node.
     pub closed: bool,
-    /// The last entry that it is known to have on disk; `None` where this node cannot tell.
+    /// The last entry that it is known to have fsynced, if this node knows.
     pub durable: Option<u64>,
 }
 
 impl NodeFacts {
-    /// The members but for this node.
+    /// Returns the other members.
     pub fn others(&self) -> impl Iterator<Item = &MemberFacts> {
         self.members.iter().filter(|member| member.id != self.node)
     }
@@ -281,8 +275,8 @@ impl NodeFacts {
         self.others().filter(|member| member.alive)
     }
 
-    /// Whose replica clients are to see in this node; `None` if it is a master. Without a leader it stays a replica, as
-    /// in a failover of Redis: of several nodes that are asked, not two may be the master.
+    /// Returns the master that this node reports to clients, or `None` if it reports itself as a master. Without a
+    /// leader it stays a replica, as in a Redis failover, so that no two nodes claim to be the master.
     pub fn shown_master(&self) -> Option<&MemberFacts> {
         if !self.show_roles || self.leader == Some(self.node) {
             return None;
@@ -293,7 +287,7 @@ impl NodeFacts {
     }
 }
 
-/// The master of a replica that knows of none.
+/// The placeholder for an unknown master.
 static UNKNOWN: MemberFacts = MemberFacts {
     id: 0,
     resp: String::new(),

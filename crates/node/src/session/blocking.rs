@@ -1,13 +1,13 @@
-//! Requests that wait, and what ends their wait on this node.
+//! The session's side of blocking commands, and `CLIENT UNBLOCK`.
 //!
-//! For: `BLPOP` and its kin, which wait in the log; `XREAD BLOCK`, which waits here; `CLIENT UNBLOCK`.
-//! Leaves to others: the waiters and their order (`quorate_commands`), the table of those who sit here
-//! ([`crate::clients::waiting`]).
+//! `BLPOP` and similar commands block in the replicated state, in one cluster-wide order. `XREAD BLOCK` blocks only on
+//! this node. The registry that wakes blocked clients is in [`crate::clients::waiting`].
 //!
-//! Invariants: a request that may wait is executed alone, once the replies to all before it have been taken. A session
-//! that goes away while it waits ends its wait in the log as well. What it was given goes back, until the reply has
-//! been written. What a client is told while it waits reaches it at once; what it is told of earlier in the log than
-//! its wait ends comes before the reply.
+//! Invariants:
+//! - A blocking request runs alone, after the replies to all earlier requests have been taken.
+//! - A session that is dropped while blocked cancels its request in the log. An element popped for it is put back,
+//!   unless the reply was written.
+//! - A blocked client receives pushes at once. Pushes from log positions before its wake-up precede its reply.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -28,10 +28,10 @@ use super::{Flow, Session, remote_clients};
 use crate::requests::group::{BlockedClientHandle, Failure, RequestGroup, Slot, Style, Wake};
 use crate::state::reading::ReadContext;
 
-/// Longer waits than this are as good as endless.
+/// Longer timeouts are treated as infinite.
 pub(super) const BLOCK_TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Whether a request is one that may wait: most can do nothing else, those on streams have to be asked for it.
+/// Returns whether a request may block. Stream reads do so only with the `BLOCK` option.
 pub(super) fn may_block(command: &Command, request: &Request) -> bool {
     command.waits.is_possible() && {
         let args: Vec<&[u8]> = request.args().collect();
@@ -39,7 +39,7 @@ pub(super) fn may_block(command: &Command, request: &Request) -> bool {
     }
 }
 
-/// A wait in the log, from before the request is in it until it is over.
+/// Covers a replicated blocking request from before its submission to its end. Dropping it cancels the request.
 struct ReplicatedBlockGuard<B: Backend> {
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
@@ -48,7 +48,7 @@ struct ReplicatedBlockGuard<B: Backend> {
 
 impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
     fn drop(&mut self) {
-        // First the end of the channel, then the ticket: the apply task does it the other way round.
+        // Close the channel before reading the ticket. The apply task uses the opposite order.
         self.wake = None;
         let ticket = self.client.ticket.swap(0, SeqCst);
         if ticket != 0 {
@@ -61,13 +61,12 @@ impl<B: Backend> Drop for ReplicatedBlockGuard<B> {
     }
 }
 
-/// What a connection was given, from when its session has the reply until that is written. Dropped before, it goes
-/// back.
+/// The pending deliveries whose replies the session has but has not yet written. Dropping it puts their elements back.
 #[derive(Debug)]
 pub(super) struct UnflushedDeliveries<B: Backend> {
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
-    /// Those whose replies the session still has.
+    /// The deliveries whose replies are still in the session's buffer.
     buffered: Vec<Ticket>,
 }
 
@@ -76,7 +75,7 @@ impl<B: Backend> UnflushedDeliveries<B> {
         UnflushedDeliveries { backend: Arc::clone(backend), client, buffered: Vec::new() }
     }
 
-    /// The session's replies are on their way to the socket.
+    /// Moves the deliveries to the connection, when the session's output is taken for writing.
     pub(super) fn mark_writing(&mut self) {
         if !self.buffered.is_empty() {
             self.client.unwritten.lock().append(&mut self.buffered);
@@ -95,17 +94,18 @@ impl<B: Backend> Drop for UnflushedDeliveries<B> {
 }
 
 impl ConnectedClient {
-    /// Whether what is being written to it was taken from somewhere, and goes back if it is gone.
+    /// Returns whether the output being written has pending deliveries, which are put back if the client is gone.
     pub fn has_unwritten(&self) -> bool {
         self.has_unwritten.load(Relaxed)
     }
 
-    /// The same, and it had to wait for that: a client that sends no more is gone then, as long as it waits.
+    /// Like `has_unwritten`, but only if the client had to block. Such a client counts as gone once its input has
+    /// ended.
     pub fn has_waited_for_unwritten(&self) -> bool {
         self.has_unwritten() && self.has_waited.load(Relaxed)
     }
 
-    /// All replies that have left its session are written.
+    /// Acknowledges the pending deliveries, after all output taken from the session has been written.
     pub fn note_written(&self, backend: &impl Backend) {
         if self.has_unwritten() {
             self.settle_all(backend, true);
@@ -119,7 +119,7 @@ impl ConnectedClient {
     }
 }
 
-/// A wait that this node alone knows of.
+/// Covers a request that is blocked only on this node.
 pub(super) struct LocalBlockGuard<'a> {
     client: &'a ConnectedClient,
     unblocked: oneshot::Receiver<Unblock>,
@@ -134,16 +134,16 @@ impl<'a> LocalBlockGuard<'a> {
         LocalBlockGuard { client, unblocked }
     }
 
-    /// Resolves when another client ends the wait.
+    /// Resolves on `CLIENT UNBLOCK`.
     pub(super) async fn unblocked(&mut self) -> Unblock {
         match (&mut self.unblocked).await {
             Ok(how) => how,
-            // It is in the registry for as long as this is.
+            // Unreachable: the registry holds the sender as long as this guard lives.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// Ends the wait for another reason; gives how another client has ended it just before, who was told so.
+    /// Stops accepting `CLIENT UNBLOCK`. Returns one that has just won the race, since its caller was told so.
     pub(super) async fn finish(&mut self) -> Option<Unblock> {
         if self.client.unblock.lock().take().is_some() {
             return None;
@@ -161,7 +161,7 @@ impl Drop for LocalBlockGuard<'_> {
 }
 
 impl<B: Backend> Session<B> {
-    /// Executes a request that may wait, in one order with all others in the cluster.
+    /// Executes a request that may block in the replicated state.
     pub(super) async fn execute_blocking_write(
         &mut self,
         command: &'static Command,
@@ -197,7 +197,7 @@ impl<B: Backend> Session<B> {
                             self.count_blocked_call(command, &request, &reply);
                             reply
                         }
-                        // Nobody will see it, so nobody has to know what it was.
+                        // The client wants no reply, so the outcome does not matter.
                         None if style.silent => Bytes::new(),
                         Some(Wake::Lost { deadline: until }) => {
                             deadline = Some(until);
@@ -211,7 +211,7 @@ impl<B: Backend> Session<B> {
             };
             match self.claim_delivery().await {
                 Ok(()) => break answered,
-                // It has waited for seconds, and may have hung up meanwhile.
+                // The client has been blocked for seconds, and may have disconnected meanwhile.
                 Err(until) => (deadline, has_waited) = (Some(until), true),
             }
         };
@@ -220,8 +220,7 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// Counts a request that has waited: it has run in no time, or else it would not have. One that is answered at once
-    /// is counted where it runs.
+    /// Counts a request that was blocked, with zero execution time. One that did not block is counted at apply.
     fn count_blocked_call(&self, command: &'static Command, request: &Request, reply: &[u8]) {
         let call = CallContext::new(self.backend.front(), Some(self.client.handle()));
         call.count(command, Duration::ZERO, reply);
@@ -229,15 +228,15 @@ impl<B: Backend> Session<B> {
         call.context.record_if_slow(&self.client, command, Duration::ZERO, &args);
     }
 
-    /// Takes over what the client was given with its reply. An error: that may be somebody else's by now, and the
-    /// client waits anew until this deadline.
+    /// Claims the pending delivery of the reply, if any. An error means that the element may have gone to another
+    /// client, and that this one must block again until the given deadline.
     async fn claim_delivery(&mut self) -> Result<(), Option<Millis>> {
         let ticket = Ticket(self.client.served_ticket.swap(0, SeqCst));
         if ticket == Ticket(0) {
             return Ok(());
         }
         let Session { deliveries: parcels, backend, client, .. } = self;
-        // From here on it goes back if the session ends.
+        // From here on, the element is put back if the session ends.
         let parcels =
             parcels.get_or_insert_with(|| Box::new(UnflushedDeliveries::new(backend, client.handle())));
         parcels.buffered.push(ticket);
@@ -248,7 +247,7 @@ impl<B: Backend> Session<B> {
         claimed
     }
 
-    /// Answers that nothing was done, and counts it.
+    /// Replies with an error to a request that had no effect, and counts it.
     fn reply_rejected(&mut self, command: &'static Command, style: Style, text: &str) -> Step {
         let stats = &self.backend.front().stats;
         stats.rejected(command);
@@ -257,7 +256,7 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// Waits for the end of a wait; nothing if there is none, or nobody to tell of it.
+    /// Waits until the blocked client is woken. Returns `None` if no wake-up will come.
     async fn wait_for_wake(
         &mut self,
         guard: &mut ReplicatedBlockGuard<B>,
@@ -288,7 +287,7 @@ impl<B: Backend> Session<B> {
             let ticket = client.ticket.load(SeqCst);
             if denied.is_some() && ticket != 0 {
                 let (how, style) = (Unblock::Error, self.style(false));
-                // If it does not get through, it waits on, and what it is given is lost with the cluster's answer.
+                // If this write fails, the client stays blocked.
                 let slot = Slot::Unblock { ticket: Ticket(ticket), how, style };
                 let _best_effort = self.backend.write(vec![slot].into()).await;
             }
@@ -297,7 +296,7 @@ impl<B: Backend> Session<B> {
         client.set_blocked(false);
         client.is_blocked_in_log.store(false, Relaxed);
         match (wake, denied) {
-            // What it was given before the log has heard of it, it has got by its older rights.
+            // Only an error is replaced: an element popped before the unblock was applied was popped with permission.
             (Some(Wake::Reply { reply, is_marked }), Some(denied)) if error_text(&reply).is_some() => {
                 Some(Wake::Reply { reply: format!("-{denied}\r\n").into(), is_marked })
             }
@@ -305,14 +304,14 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Why the connection's user may not make this request, as the user is now.
+    /// Checks the request against the user's current permissions.
     fn recheck_permission(&mut self, command: &'static Command, request: &Request) -> Option<Error> {
         self.refresh();
         let args: Vec<&[u8]> = request.args().collect();
         self.check_permission(command, Args::new(&args)).err()
     }
 
-    /// Executes a read that waits until there is something to read.
+    /// Executes a read that blocks until there is data (`XREAD BLOCK`).
     pub(super) async fn execute_blocking_read(
         &mut self,
         command: &'static Command,
@@ -332,7 +331,7 @@ impl<B: Backend> Session<B> {
         let args: Vec<&[u8]> = request.args().collect();
         let wait = quorate_commands::xread_block(Args::new(&args));
         let keys = wait.as_ref().map_or(&[][..], |wait| &args[wait.keys.clone()]);
-        // Known before the first look: see `clients::waiting::readers`.
+        // Register before the first read, so that no change is missed: see `clients::waiting::readers`.
         let reader = self.backend.wait_for(self.db, keys.iter().copied());
         let resolved = self.backend.with_state(|state| {
             let (db, now, seed) = (self.db, now.max(state.clock), self.seed);
@@ -369,8 +368,8 @@ impl<B: Backend> Session<B> {
                     return Step::Close;
                 }
                 self.reply.set_protocol(style.protocol);
-                // What is applied by now comes before the reply, what is applied from now on behind it: of a key that
-                // changes after the look the client hears after it has read the key.
+                // Pushes applied so far precede the reply, and later ones follow it. So the invalidation of a key that
+                // changes after this read arrives after the value.
                 earlier_pushes = self.queued_push_count();
                 let before = self.reply.len();
                 let ended = match ended {
@@ -397,7 +396,7 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// Runs a read once; its reply stays only if it is one. Its client keeps these keys.
+    /// Runs a read once, and tracks the keys in `tracked`. Discards the reply if it has no data.
     fn try_read(
         &mut self,
         command: &'static Command,
@@ -421,7 +420,7 @@ impl<B: Backend> Session<B> {
             reading.read_uncounted(*db, None, command, Args::new(&args), reply);
         });
         let written = &reply.as_bytes()[start..];
-        // A key of another type is an error at first; to one who waits it is no more than a key without entries.
+        // A key of the wrong type is an error at first. Once the client is blocked, it counts as an empty stream.
         let is_error = error_text(written).is_some();
         let is_empty = matches!(written, b"*-1\r\n" | b"_\r\n") || is_error && now == Millis(0);
         if is_empty {
@@ -449,7 +448,6 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// What `CLIENT UNBLOCK` asks for.
 fn parse_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
     if args.len() > 4 {
         return Err(Error::Syntax);
@@ -464,7 +462,7 @@ fn parse_unblock(args: Args<'_>) -> Result<(u64, Unblock), Error> {
     Ok((u64::try_from(args.integer(2)?).unwrap_or(0), how))
 }
 
-/// Ends the wait of a client of this node; 0 if it did not wait.
+/// Unblocks a client of this node. Returns 1, or 0 if it was not blocked.
 async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, Failure> {
     let Some(client) = backend.front().clients.get(id) else { return Ok(0) };
     let ticket = client.ticket.load(SeqCst);
@@ -478,13 +476,12 @@ async fn unblock<B: Backend>(backend: &B, id: u64, how: Unblock) -> Result<i64, 
     Ok(i64::from(&reply[..] == b":1\r\n"))
 }
 
-/// As [`unblock`], for a client of another node.
+/// Runs [`unblock`] on behalf of another node.
 pub(super) async fn unblock_for_peer<B: Backend>(backend: &B, args: Args<'_>) -> i64 {
     let Ok((id, how)) = parse_unblock(args) else { return 0 };
     unblock(backend, id, how).await.unwrap_or(0)
 }
 
-/// What a look at streams has found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ReadOutcome {
     Replied,

@@ -1,8 +1,6 @@
-//! `CLIENT` and its subcommands.
+//! `CLIENT` and its subcommands, as in Redis 7.4. `CLIENT REPLY` is in `connection`.
 //!
-//! For: what a client says of itself, and what it asks about others, as Redis 7.4 answers it.
-//! Leaves to others: `CLIENT REPLY` (`connection`), the entries (`registry`), waiting for a pause (`execute`).
-//! Invariant: nothing that a client says of itself can break the format of `CLIENT LIST`.
+//! Names are validated, so that a client cannot break the format of `CLIENT LIST`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,10 +16,10 @@ use super::{Flow, Session, remote_clients};
 
 const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or special characters.";
 
-/// Longest name that a client may give itself or its library, in bytes; Redis takes any.
+/// The longest client or library name. Redis has no limit.
 const NAME_BYTES_MAX: usize = 4096;
 
-/// Which clients `CLIENT KILL` ends.
+/// The filter of `CLIENT KILL`.
 #[derive(Default)]
 struct KillFilter<'a> {
     id: Option<u64>,
@@ -34,7 +32,7 @@ struct KillFilter<'a> {
     keep_self: bool,
 }
 
-/// Redis' classes of clients. None of ours is a master.
+/// Redis' client types. No client of Quorate has the type `master`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ClientType {
     Normal,
@@ -102,7 +100,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// `CLIENT LIST [TYPE type|ID id [id ...]]`: those of the whole cluster, this node's first.
+    /// `CLIENT LIST [TYPE type|ID id [id ...]]`: lists the clients of the whole cluster, this node's first.
     pub(super) async fn client_list(&mut self, args: Args<'_>) -> Result<(), Error> {
         let front = self.backend.front();
         let (mut lines, remote_lines) = if args.len() == 4 && args.is(2, "TYPE") {
@@ -143,7 +141,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// `CLIENT KILL`: those of the whole cluster.
+    /// `CLIENT KILL`: applies to the whole cluster.
     pub(super) async fn client_kill(&mut self, args: Args<'_>) -> Result<Flow, Error> {
         let old_form = args.len() == 3;
         let filter = kill_filter(args)?;
@@ -197,7 +195,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// Ends clients of this node that one of another node wants ended; gives how many.
+/// Runs `CLIENT KILL` on behalf of another node. Returns the number of killed clients.
 pub(super) fn kill_for_peer(front: &ServerContext, args: Args<'_>) -> i64 {
     let Ok(filter) = kill_filter(args) else { return 0 };
     let killed = filter.matching(front);
@@ -208,13 +206,12 @@ pub(super) fn kill_for_peer(front: &ServerContext, args: Args<'_>) -> i64 {
 impl ServerContext {
     fn list_clients(&self, filter: impl Fn(&ConnectedClient) -> bool) -> String {
         let clients = self.clients.all();
-        // Who has been ended is gone, whether or not its task has noticed.
+        // A killed client counts as gone, even if its task has not noticed yet.
         let open = clients.iter().filter(|client| !client.is_killed() && filter(client));
         open.map(|client| format!("{}\n", client.line(&self.stats))).collect()
     }
 
-    /// The lines of this node's clients, or of those of one type, as another node shows them. Their ids say which node
-    /// that is, by its number.
+    /// Returns this node's `CLIENT LIST` lines for another node, with cluster-wide ids, optionally filtered by type.
     pub(crate) fn list_clients_for_peer(&self, number: u32, kind: &[u8]) -> String {
         let kind = client_kind(kind).ok();
         let lines = self.list_clients(|client| kind.is_none_or(|kind| kind.matches(client)));
@@ -258,7 +255,7 @@ impl KillFilter<'_> {
 
 fn kill_filter(args: Args<'_>) -> Result<KillFilter<'_>, Error> {
     if args.len() == 3 {
-        // The old form, with an address alone, may end its own connection.
+        // The old form, with only an address, may kill its own connection.
         return Ok(KillFilter { addr: Some(args.at(2)), ..KillFilter::default() });
     }
     let mut filter = KillFilter { keep_self: true, ..KillFilter::default() };
@@ -302,7 +299,7 @@ fn client_kind(name: &[u8]) -> Result<ClientType, Error> {
     }
 }
 
-/// What `CLIENT READMODE` chooses.
+/// Parses the argument of `CLIENT READMODE`.
 fn read_mode(args: Args<'_>, node: ReadMode) -> Result<ReadMode, Error> {
     match &args[2] {
         mode if mode.eq_ignore_ascii_case(b"default") => Ok(node),
@@ -321,7 +318,7 @@ fn on_or_off(args: Args<'_>) -> Result<bool, Error> {
     }
 }
 
-/// A name that leaves the format of `CLIENT LIST` whole.
+/// Validates a client name, which must not break the format of `CLIENT LIST`.
 pub(super) fn valid_name(name: &[u8]) -> Result<&str, Error> {
     printable(name).ok_or_else(|| Error::text(BAD_NAME))
 }
@@ -331,7 +328,7 @@ fn printable(text: &[u8]) -> Option<&str> {
     std::str::from_utf8(text).ok().filter(|_| fits)
 }
 
-/// A timeout as Redis reads it.
+/// Parses a timeout in milliseconds, with Redis' errors.
 pub(super) fn timeout_millis(text: &[u8]) -> Result<Duration, Error> {
     let millis = quorate_resp::parse_i64(text)
         .ok_or_else(|| Error::text("ERR timeout is not an integer or out of range"))?;

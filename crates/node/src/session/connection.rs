@@ -1,11 +1,7 @@
-//! What answers each command of the session, and those that change the connection itself: greeting, authentication,
-//! database, end.
+//! Dispatch of session commands, and `PING`, `ECHO`, `AUTH`, `HELLO`, `SELECT`, `RESET` and `CLIENT REPLY`.
 //!
-//! For: `PING ECHO AUTH HELLO SELECT RESET` and `CLIENT REPLY`, with the replies and error texts of Redis 7.2.
-//! Leaves to others: what else there is, by its subject (`client`, `server`, `diagnosis` …).
-//!
-//! Invariant: a password that was set anywhere before is never refused: before a wrong password is refused,
-//! the node asks the cluster for its newest settings.
+//! A password that was set through any node is never rejected: before it rejects one, the node fetches the cluster's
+//! latest settings.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -23,7 +19,7 @@ use super::backend::{Admission, Backend};
 use super::diagnosis::MEMORY_DOCTOR;
 use super::{Flow, ReplyMode, Session};
 
-/// How long a login waits for a node that starts, and how often it looks.
+/// How long a login waits for a starting node, and how often it polls.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -34,7 +30,7 @@ const HELLO_NOT_AUTHENTICATED: &str = "NOAUTH HELLO must be called with the clie
      option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 impl<B: Backend> Session<B> {
-    /// Answers a command that depends on nothing but the connection.
+    /// Runs a command that depends only on the connection, and so need not wait for pending requests.
     pub(super) fn run_in_place(&mut self, kind: ImmediateCommand, args: Args<'_>) -> Result<(), Error> {
         use ImmediateCommand as Kind;
         match kind {
@@ -74,7 +70,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Answers a command that follows everything before it.
+    /// Runs a command after all earlier requests have completed.
     pub(super) async fn run_in_order(&mut self, kind: SessionCommand, args: Args<'_>) -> Result<Flow, Error> {
         use SessionCommand as Kind;
         match kind {
@@ -97,7 +93,7 @@ impl<B: Backend> Session<B> {
             Kind::Auth => self.auth(args).await?,
             Kind::Hello => self.hello(args).await?,
             Kind::Watch => self.watch(args).await?,
-            // A transaction is no command among others: it is run before one comes here.
+            // `EXEC` is handled before this dispatch.
             Kind::Exec => return Err(Error::Unsupported("exec".into())),
             Kind::ClientInfo => self.client_info(),
             Kind::ClientList => self.client_list(args).await?,
@@ -158,7 +154,7 @@ impl<B: Backend> Session<B> {
 
     fn select(&mut self, args: Args<'_>) -> Result<(), Error> {
         let number = args.integer(1)?;
-        // What is no `int` of C is refused before it is looked at as a database.
+        // Like Redis, reject a number outside C's `int` before checking it as a database.
         if i32::try_from(number).is_err() {
             let (min, max) = (i32::MIN, i32::MAX);
             return Err(Error::text(format!(
@@ -222,7 +218,7 @@ impl<B: Backend> Session<B> {
         if let Some(refusal) = self.startup_rejection() {
             return Err(Error::text(refusal));
         }
-        // What the log has applied here may be newer than what the session goes by.
+        // This node may have applied newer users than the session's copy.
         self.reload_settings(|_| ());
         let mut user = self.tunables.users.authenticate(name, password).cloned();
         if user.is_none() {
@@ -241,8 +237,8 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// A client that logs in while the node starts waits for it: in Redis this never fails for a start, and some
-    /// clients give up all that they were to send when it does.
+    /// Delays a login until the node has started. In Redis a login never fails during startup, and some clients drop
+    /// their queued commands if it does.
     async fn wait_for_start(&mut self) {
         if !self.awaits_startup {
             return;
@@ -252,12 +248,12 @@ impl<B: Backend> Session<B> {
                 tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
             }
         };
-        // After that it is told to wait.
+        // After the timeout, the client gets `-LOADING`.
         let _late = tokio::time::timeout(STARTUP_TIMEOUT, started).await;
         self.refresh();
     }
 
-    /// Waits for what was changed on other nodes before. If there is no quorum, what is known has to do.
+    /// Catches up with settings changed through other nodes. Without a quorum, keeps the current ones.
     async fn sync_settings(&mut self) {
         if self.backend.barrier(self.read_mode).await.is_ok() {
             self.reload_settings(|_| ());
@@ -318,8 +314,8 @@ impl<B: Backend> Session<B> {
         reply.array(0);
     }
 
-    /// Gives up what others can notice: watched keys, subscriptions, tracking, `MONITOR`. To be called before the last
-    /// reply of a connection is written: a client that has read that may count those that are left.
+    /// Releases watched keys, subscriptions, tracking and `MONITOR`. Call it before writing a connection's last reply,
+    /// because a client that has read that reply may count the remaining ones.
     pub fn leave(&mut self) {
         self.discard();
         self.subscriber = None;
@@ -347,7 +343,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// User and password, and the name, as `HELLO` was given them.
+/// The user and password, and the client name, given to `HELLO`.
 type HelloOptions<'a> = (Option<(&'a [u8], &'a [u8])>, Option<&'a str>);
 
 fn hello_options(args: Args<'_>) -> Result<HelloOptions<'_>, Error> {

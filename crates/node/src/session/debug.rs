@@ -1,9 +1,6 @@
-//! `DEBUG`: the few subcommands that help in testing a client.
+//! The `DEBUG` subcommands that Redis' test suite uses against an external server, if `enable-debug-command` allows.
 //!
-//! For: `DEBUG` as Redis' own test suite uses it against a server that it did not start.
-//! Leaves to others: who may use it (the node's setting `enable-debug-command`).
-//! Invariant: nothing here changes data, stops the node or holds up anybody but the client that asks; but for `PANIC`,
-//! which shows whether a node that fails is started again.
+//! None changes data or delays other clients. Only `PANIC` stops the node, to test that it is restarted.
 
 use std::time::Duration;
 
@@ -38,8 +35,7 @@ impl<B: Backend> Session<B> {
             (b"object", 3) => self.debug_object(args).await?,
             (b"digest-value", _) => self.debug_digest_value(args).await?,
             (b"protocol", 3) => self.debug_protocol(args)?,
-            // Expired keys are removed in the order of the log, with or without this switch; they do not exist
-            // for any command from the moment they are due.
+            // Keys expire through the log regardless of this switch, and are invisible from the moment they are due.
             (b"set-active-expire", 3) => {
                 args.integer(2)?;
                 self.reply.ok();
@@ -71,7 +67,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Looks at the state as a read does, with the agreed time.
+    /// Runs a function on the state and the cluster time, with the consistency of a read.
     async fn read_state<R>(&self, f: impl FnOnce(&State, Millis) -> R) -> Result<R, Error> {
         match self.backend.barrier(self.read_mode).await {
             Ok(now) => Ok(self.backend.with_state(|state| f(state, now.max(state.clock)))),
@@ -186,7 +182,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// A digest is as long as Redis', 20 bytes, in words of which the last is half.
+/// A digest has 20 bytes, as in Redis: two and a half words.
 const DIGEST_WORDS: usize = 3;
 const DIGEST_DIGITS: usize = 40;
 
@@ -211,7 +207,7 @@ fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
         }),
         Value::Set(set) => set.iter().for_each(|member| add(&[&member.to_blob()])),
         Value::SortedSet(set) => set.iter().for_each(|(member, score)| {
-            // The two zeros are one score.
+            // Adding 0.0 turns -0.0 into 0.0.
             add(&[member, &(score + 0.0).to_bits().to_le_bytes()]);
         }),
         // Groups are left out, as in Redis.
@@ -233,7 +229,7 @@ fn digest(entry: &Entry, now: Millis) -> Result<String, Error> {
     Ok(hex(sum))
 }
 
-/// Hashes parts, none of which runs into the next.
+/// Hashes length-prefixed parts.
 fn hash_parts(parts: &[&[u8]]) -> [u64; DIGEST_WORDS] {
     let mut bytes = Vec::new();
     for part in parts {

@@ -1,7 +1,6 @@
-//! `SLOWLOG`, `LATENCY` and `MEMORY`: what this node knows of its own running.
+//! The replies of `SLOWLOG`, `LATENCY` and `MEMORY`, except `MEMORY USAGE`, which is a data command.
 //!
-//! For: their replies. Leaves to others: collecting (`slowlog`, `stats`), `MEMORY USAGE` (a command on data).
-//! Invariant: what is not collected is answered as Redis answers when it has collected nothing.
+//! For data that Quorate does not collect, the reply is that of a Redis that has collected none.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -157,7 +156,7 @@ pub(super) fn client_bytes(front: &super::ServerContext) -> u64 {
     front.clients.all().iter().map(|client| bytes(client)).sum()
 }
 
-/// Calls that took at most so many microseconds, for each power of two that adds some.
+/// Writes the cumulative number of calls for each non-empty bucket.
 fn write_histogram(stats: &CommandStats, reply: &mut Reply) {
     let histogram = stats.histogram();
     let steps: Vec<_> = histogram.iter().enumerate().filter(|(_, count)| **count > 0).collect();

@@ -1,17 +1,17 @@
-//! From requests to replies: what is executed together, and in which order.
+//! Request execution: groups a connection's pipelined requests, and keeps their replies in order.
 //!
-//! Requests are taken in order and kept as *pending* for as long as they can go together:
+//! Requests stay *pending* for as long as they can run together:
 //!
 //! ```text
-//!   GET GET GET │ SET GET PING INCR │ INFO
-//!   one barrier │ one group         │ executed once everything before it is
+//!   GET GET GET    │ SET GET PING INCR │ INFO
+//!   one read index │ one group         │ runs after everything before it
 //! ```
 //!
-//! Leading reads share one barrier and are evaluated here; from the first write on, writes and reads are one group. A
-//! transaction goes along as one write or one read. Commands of the session that do not look at data take their place
-//! among the pending as a ready reply; the others wait for what precedes them.
+//! Leading reads share one read index and are evaluated here. From the first write on, writes and reads form one group.
+//! A transaction counts as one write or one read. A session command that needs no data joins the pending requests as a
+//! ready reply; any other waits for them.
 //!
-//! Invariant: `pending` holds reads and ready replies only, or at least one write (`pending_writes`).
+//! Invariant: `pending` holds only reads and ready replies, or at least one write (`pending_writes`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -36,40 +36,40 @@ use super::{Flow, ReplyMode, Session};
 use crate::requests::group::{Failure, RequestGroup, Slot};
 use crate::state::reading::ReadContext;
 
-/// Most requests that are executed together.
+/// The most requests in one group.
 pub const GROUP_REQUESTS_MAX: usize = 1024;
 
-/// Bytes of requests beyond which no more are executed together with them.
+/// A group is closed once its requests reach this size.
 pub const GROUP_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of replies beyond which they are written before more requests are executed.
+/// Execution pauses until the output is written once it reaches this size.
 pub const OUTPUT_BYTES_PAUSE: usize = 1024 * 1024;
 
-/// Most reads that follow a write into its group. Their replies are made at apply and wait together.
+/// The most reads that join a write's group. Their replies are produced at apply and buffered together.
 pub const GROUP_READS_MAX: usize = 128;
 
-/// How long reads of one connection may hold up apply before they give way.
+/// How long one connection's reads may hold the state lock before they yield to apply.
 const READ_SLICE_DURATION: Duration = Duration::from_micros(200);
 
-/// From this size on, a group's replies are passed on rather than copied behind the others.
+/// A group's replies of at least this size become their own output chunk instead of being copied.
 const CHUNK_BYTES_MIN: usize = 16 * 1024;
 
-/// Requests with at most so many arguments need no allocation to be looked at.
+/// The arguments of a request, without allocation in the common case.
 pub(super) type ArgList<'a> = SmallVec<[&'a [u8]; 16]>;
 
-/// How a request is answered whose group is refused.
+/// The reply to a request if its group is rejected.
 enum FallbackReply {
-    /// As it was.
+    /// Its ready reply.
     Ready(Bytes),
-    /// With an error, unless the client wants no reply.
+    /// An error, unless the flag says that the client wants no reply.
     Error(&'static Command, bool),
 }
 
-/// What became of a request.
+/// The outcome of processing one request.
 pub(super) enum Step {
     /// It is answered or pending.
     Taken,
-    /// There was no room to execute what precedes it; it is to be taken again.
+    /// The output must be written first. Retry the request afterwards.
     Retry(Request),
     /// The connection is to be closed.
     Close,
@@ -97,8 +97,8 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// A client that is told of changes hears of all that this node has applied before it asks again: a write that any
-    /// client has been answered comes before the replies that follow.
+    /// Delivers the pushes of all applied entries before the client's next requests run. So the push for any
+    /// acknowledged write precedes the replies that follow.
     fn drain_pushes(&mut self) {
         let notifications = &self.backend.front().notifications;
         let listens = self.tracking.is_some() || self.subscriber.is_some();
@@ -128,7 +128,7 @@ impl<B: Backend> Session<B> {
                 || self.pending_bytes >= GROUP_BYTES_MAX
                 || self.pending_writes && self.pending_reads >= GROUP_READS_MAX
                 || self.subscription_backlog_full();
-            // What changes settings or users may change what the next request may do.
+            // A change of settings or users may affect what the next request may do.
             if full || self.pending_settings {
                 let flow = self.flush().await;
                 if flow != Flow::Continue {
@@ -146,9 +146,9 @@ impl<B: Backend> Session<B> {
         self.flush().await
     }
 
-    /// Takes one request: keeps it as pending, or answers it.
+    /// Processes one request: adds it to the pending ones, or answers it.
     ///
-    /// What few connections wait for is boxed, or every connection would have room for it all the time.
+    /// Rare futures are boxed, so that they do not enlarge every connection's task.
     async fn step(&mut self, request: Request) -> Step {
         if self.has_unlogged_subscriptions() && !self.can_join_unlogged(&request) {
             let flow = Box::pin(self.log_subscriptions(false)).await;
@@ -181,7 +181,7 @@ impl<B: Backend> Session<B> {
             }
         }
         if (blocks || is_paused) && self.output_bytes() > 0 {
-            // Replies to what precedes it must not wait as well.
+            // Write the earlier replies first, so that they are not delayed too.
             return Step::Retry(request);
         }
         if is_paused {
@@ -196,7 +196,7 @@ impl<B: Backend> Session<B> {
             self.queue(command, &request, silent);
             return Step::Taken;
         }
-        // A copy: who waits for long must not hold the buffer that the request came in.
+        // Copy the request, so that a blocked client does not pin the input buffer.
         let request = if blocks {
             let copy = Request::from_args(request.args());
             drop(request);
@@ -205,7 +205,8 @@ impl<B: Backend> Session<B> {
             request
         };
         let style = self.style(silent);
-        // A change of database is shown with the new one, once it is made; and who watches no more does not see why.
+        // Feed `SELECT` and `RESET` to `MONITOR` after they run: `SELECT` must show the new database, and a monitor
+        // must not see its own `RESET`.
         let is_shown_after = matches!(
             command.route,
             Route::Session(SessionCommand::Immediate(ImmediateCommand::Select) | SessionCommand::Reset)
@@ -253,7 +254,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Whether a request may write, as a pause asks: a script may have said that it does not.
+    /// Returns whether `CLIENT PAUSE WRITE` applies to a request. A script may declare that it does not write.
     fn changes_data(&self, command: &Command, request: &Request) -> bool {
         let declares_none = || {
             let args: ArgList<'_> = request.args().collect();
@@ -262,7 +263,7 @@ impl<B: Backend> Session<B> {
         command.may_write() && !(command.runs_script && declares_none())
     }
 
-    /// The command that a request may run; else what became of it.
+    /// Returns the request's command, or rejects the request.
     fn resolve_command(&mut self, request: &Request) -> Result<&'static Command, Step> {
         let args: ArgList<'_> = request.args().collect();
         self.admit(Args::new(&args)).map_err(|rejection| {
@@ -273,14 +274,14 @@ impl<B: Backend> Session<B> {
         })
     }
 
-    /// Whether a command cannot go together with what is pending.
+    /// Returns whether the pending requests must complete before this command.
     fn must_wait_for_pending(&self, route: Route) -> bool {
         match route {
             Route::Session(SessionCommand::Exec) => {
                 (self.multi.needs_session() || self.restricted) && !self.pending.is_empty()
                     || self.multi.has(Command::is_write) && !self.pending_writes && self.pending_reads > 0
             }
-            // Reads before the first write need no place in the log.
+            // Reads before the first write need not go through the log.
             Route::Write(_) => !self.pending_writes && self.pending_reads > 0,
             Route::Session(SessionCommand::Immediate(_)) => false,
             Route::Session(_) => !self.pending.is_empty(),
@@ -288,7 +289,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Whether the request that is taken gets no reply.
+    /// Returns whether `CLIENT REPLY` suppresses the current request's reply, and consumes a `SKIP`.
     fn take_silent(&mut self) -> bool {
         match self.reply_mode {
             ReplyMode::On => false,
@@ -300,7 +301,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Writes a reply in its place: at once, or behind what is pending.
+    /// Writes a reply in order: directly, or after the pending requests.
     pub(super) fn write_reply(&mut self, silent: bool, write: impl FnOnce(&mut Reply)) {
         if silent {
             return;
@@ -310,7 +311,7 @@ impl<B: Backend> Session<B> {
         self.queue_reply(start);
     }
 
-    /// Moves what was written from `start` on behind what is pending.
+    /// Moves the reply bytes from `start` on behind the pending requests.
     fn queue_reply(&mut self, start: usize) {
         if !self.pending.is_empty() {
             let bytes = Bytes::copy_from_slice(&self.reply.as_bytes()[start..]);
@@ -350,7 +351,7 @@ impl<B: Backend> Session<B> {
                 (Flow::Continue, true)
             }
         };
-        // What switches replies on or off holds for its own reply as well.
+        // A command that changes the reply mode is itself subject to the new mode.
         let switches =
             matches!(kind, SessionCommand::Immediate(ImmediateCommand::ClientReply) | SessionCommand::Reset)
                 && !failed;
@@ -359,7 +360,7 @@ impl<B: Backend> Session<B> {
         }
         self.queue_reply(start);
         if is_answered_by_push(kind) {
-            // Silence is for replies, errors among them, and not for what comes as mail.
+            // `CLIENT REPLY` suppresses replies, including errors, but not pushes.
             if silent && Box::pin(self.log_subscriptions(true)).await == Flow::Close {
                 return Flow::Close;
             }
@@ -369,16 +370,16 @@ impl<B: Backend> Session<B> {
         self.backend.front().stats.called(stats, took, failed);
         let args: ArgList<'_> = request.args().collect();
         let command = self.backend.front().stats.command(stats);
-        // Who waits does not run.
+        // Time spent blocked does not count towards the slow log.
         let ran = if may_block(command, request) { Duration::ZERO } else { took };
         self.backend.front().record_if_slow(&self.client, command, ran, &args);
         flow
     }
 
-    /// Executes everything that is pending, or as much as there is room for replies.
+    /// Executes the pending requests, or as many as the output buffer allows.
     pub(super) async fn flush(&mut self) -> Flow {
         if self.has_unlogged_subscriptions() {
-            // Nothing else is pending beside them.
+            // No other request is pending together with subscription changes.
             return Box::pin(self.log_subscriptions(false)).await;
         }
         if self.pending.is_empty() {
@@ -430,7 +431,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Evaluates pending reads for a bounded time and as long as there is room; gives how many are done.
+    /// Evaluates pending reads until the time slice or the output limit is reached. Returns how many it completed.
     fn read_slice(&mut self, now: Millis) -> usize {
         let mut done = 0;
         let Session { backend, pending, reply, seed, client, .. } = self;
@@ -482,7 +483,7 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// How each of the pending is answered if they are refused.
+    /// Returns the reply of each pending request in case the group is rejected.
     fn fallback_replies(&self) -> Vec<FallbackReply> {
         let fallback = |slot: &Slot| match slot {
             Slot::Ready(bytes) => Some(FallbackReply::Ready(bytes.clone())),
@@ -491,7 +492,7 @@ impl<B: Backend> Session<B> {
         self.pending.iter().filter_map(fallback).collect()
     }
 
-    /// Answers an error to all that was asked; what needed no data keeps its reply.
+    /// Replies with the error to all pending requests, except those with a ready reply.
     fn reject_pending(&mut self, fallbacks: Vec<FallbackReply>, text: &str) {
         let stats = &self.backend.front().stats;
         for fallback in fallbacks {
@@ -508,7 +509,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Looks at the state as it is, and takes over its settings.
+    /// Runs a function on the applied state, and refreshes the session's settings from that state.
     pub(super) fn reload_settings<R>(&mut self, f: impl FnOnce(&State) -> R) -> R {
         let front = self.backend.front();
         let result = self.backend.with_state(|state| {
@@ -519,7 +520,7 @@ impl<B: Backend> Session<B> {
         result
     }
 
-    /// Most requests of a connection are of the same kind as the one before.
+    /// Caches the lookup, since consecutive requests usually have the same command.
     pub(super) fn stats_index(&mut self, command: &'static Command) -> StatsIndex {
         match self.last_command {
             Some((last, index)) if std::ptr::eq(last, command) => index,
@@ -532,7 +533,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// Commands that tell of the program and not of data need no barrier.
+/// Returns whether a slot needs a read index. Stateless commands do not.
 pub(super) fn needs_read_index(slot: &Slot) -> bool {
     let watches = matches!(slot, Slot::Transaction(transaction) if !transaction.watched.is_empty());
     watches || slot.any_command(|command| !command.stateless)

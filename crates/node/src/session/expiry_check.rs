@@ -1,13 +1,8 @@
-//! Reads that meet a key whose time has come, while the log has yet to say so.
+//! The expiry check of reads: detects keys whose TTL has passed although no entry timestamp says so yet.
 //!
-//! Stamps in the log decide what exists, and the next one may be some milliseconds away. A client that has counted the time
-//! of its key looks for it at that very moment. So such a read has the log stamped first, and finds the key gone. All other
-//! reads go on at once: at most they look up when their keys expire.
-//!
-//! What it leaves to others: what time it is ([`crate::replication::cluster_clock`]), and what exists (the state's clock). A
-//! local read takes what has been applied.
-//!
-//! Called by: connection tasks, behind the barrier of a read.
+//! Entry timestamps decide which keys exist, and the next one may be milliseconds away. A client that has timed a TTL
+//! expects the key to be gone at that moment. So such a read first has the leader log a timestamp. Other reads proceed
+//! at once, at the cost of looking up their keys' expiry times at most. Local reads skip the check.
 
 use quorate_commands::{Args, Command, State};
 use quorate_keyspace::{DbIndex, Millis};
@@ -20,8 +15,8 @@ use super::execute::ArgList;
 use crate::requests::group::Slot;
 
 impl<B: Backend> Session<B> {
-    /// Behind a barrier: whether a read is to have the log [stamped](Backend::stamp) first. `is_met` tells whether it meets
-    /// anything that exists and is due by then.
+    /// Returns whether a read must call [`Backend::stamp`] after its read index. `touches_due` reports whether it
+    /// touches a key that exists and expires by the given time.
     pub(super) fn needs_timestamp(&self, touches_due: impl FnOnce(&State, Millis) -> bool) -> bool {
         let is_local = self.read_mode == ReadMode::Local || Mutation::TimeBackwards.is_on();
         let by = if is_local { None } else { self.backend.due_by() };
@@ -29,7 +24,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// Whether any of these reads meets something that exists and is due by then.
+/// Returns whether any of these reads touches a key that exists and expires by `by`.
 pub(super) fn any_reads_due_key(slots: &[Slot], state: &State, by: Millis) -> bool {
     slots.iter().any(|slot| match slot {
         Slot::Read { db, command, request, .. } => reads_due_key(*db, command, request, state, by),
@@ -43,7 +38,6 @@ pub(super) fn any_reads_due_key(slots: &[Slot], state: &State, by: Millis) -> bo
     })
 }
 
-/// Whether a command reads something that is due.
 pub(super) fn reads_due_key(
     db: DbIndex,
     command: &Command,
@@ -58,13 +52,13 @@ pub(super) fn reads_due_key(
     let args = Args::new(&args);
     let keys = quorate_commands::keys(command, args).unwrap_or_default();
     if keys.is_empty() || command.runs_script {
-        // It may look at any key.
+        // It may read any key.
         return state.keyspace.next_expiry().is_some_and(|next| next <= by) && state.clock < by;
     }
     keys.iter().any(|key| is_due(state, db, &args[key.index], by))
 }
 
-/// Whether the key exists, and it or a field of it is due by then.
+/// Returns whether the key exists, and it or one of its fields expires by `by`.
 pub(super) fn is_due(state: &State, db: DbIndex, key: &[u8], by: Millis) -> bool {
     state.keyspace.db(db).stored(key).is_some_and(|entry| entry.expires_between(state.clock, by))
 }

@@ -1,12 +1,10 @@
-//! A node without log, disk or peers, in memory: its pipeline and its machine, and nothing between the two.
+//! An in-memory [`Backend`] without log, disk or peers, for testing and benchmarking sessions and listeners.
 //!
 //! ```text
-//!  write ─► pipeline ─► sent ─► stamped as by a leader ─► machine ─► replies
+//!  write ─► batcher ─► timestamp, as by a leader ─► state machine ─► replies
 //! ```
 //!
-//! For: tests of sessions and listeners, and measuring what a connection costs without replication.
-//! Leaves to others: everything that makes data safe. Nothing of it outlives the process.
-//! Invariant: what the pipeline sends is applied by the request that made it send, in order, unless it is held up.
+//! Nothing is durable. Unless they are held, batches are applied in order by the request that caused them.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -36,10 +34,9 @@ use crate::requests::internal_requests::unblock_group;
 use crate::state::machine::{Machine, SharedState};
 use crate::state::reclaim::Reclaimer;
 
-/// Who sends its batches.
 const ORIGIN: Origin = Origin { node: NodeId(1), incarnation: 1 };
 
-/// One node, in memory.
+/// A single node in memory.
 pub struct InMemoryBackend {
     context: Arc<ServerContext>,
     blocked_clients: Arc<BlockedClients>,
@@ -55,7 +52,7 @@ pub struct InMemoryBackend {
     facts: Mutex<NodeFacts>,
 }
 
-/// What stands in for consensus: all that is sent is committed.
+/// Stands in for Raft: every batch is committed at once.
 struct Log {
     sent: mpsc::Receiver<BytesMut>,
     machine: Machine,
@@ -93,12 +90,12 @@ impl Default for InMemoryBackend {
 }
 
 impl InMemoryBackend {
-    /// A node with these settings of its own.
+    /// Creates a node with these node settings.
     pub fn new(node_settings: Settings) -> InMemoryBackend {
         InMemoryBackend::with_context(ServerContext::new(node_settings))
     }
 
-    /// A node whose clients may have this file written.
+    /// Creates a node whose `BGSAVE` writes this file.
     pub fn with_rdb_file(file: PathBuf) -> InMemoryBackend {
         InMemoryBackend::with_context(ServerContext::new(Settings::default()).with_rdb_file(Some(file)))
     }
@@ -139,38 +136,38 @@ impl InMemoryBackend {
         }
     }
 
-    /// Barriers and groups so far.
+    /// Returns the numbers of read index requests and of write groups so far.
     pub fn rounds(&self) -> (u64, u64) {
         (self.barriers.load(Relaxed), self.groups.load(Relaxed))
     }
 
-    /// Lets the next barrier or group fail; several calls queue up.
+    /// Makes the next read index request or write group fail. Calls queue up.
     pub fn fail_next(&self, failure: Failure) {
         self.failures.lock().push_back(failure);
     }
 
-    /// Holds up what is sent until [`InMemoryBackend::release`].
+    /// Holds batches back until [`InMemoryBackend::release`].
     pub fn hold(&self) {
         self.held.store(true, Relaxed);
     }
 
-    /// Lets what was held up go on.
+    /// Applies the held batches.
     pub fn release(&self) {
         self.held.store(false, Relaxed);
         self.apply_sent();
     }
 
-    /// Changes whether requests are taken.
+    /// Sets whether requests are accepted.
     pub fn set_admission(&self, admission: Admission) {
         *self.admission.lock() = admission;
     }
 
-    /// Changes what the node tells of itself.
+    /// Sets what the node reports about itself.
     pub fn set_facts(&self, facts: NodeFacts) {
         *self.facts.lock() = facts;
     }
 
-    /// Lets time pass for those who wait, as a cluster's leader does by itself.
+    /// Applies a tick, as a leader would, so that blocked clients can time out.
     pub fn tick(&self) {
         {
             let mut log = self.log.lock();
@@ -188,7 +185,7 @@ impl InMemoryBackend {
     /// Changes cluster settings.
     ///
     /// # Panics
-    /// They are refused.
+    /// If they are invalid.
     pub fn configure(&self, pairs: &[(&str, &str)]) {
         let pairs: Vec<_> = pairs.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())).collect();
         let state = &mut self.shared.write().state;
@@ -200,7 +197,7 @@ impl InMemoryBackend {
         self.failures.lock().pop_front()
     }
 
-    /// Applies what was sent and what follows from it; whether there was anything.
+    /// Applies the sent batches and their follow-up requests. Returns whether there were any.
     fn apply_sent(&self) -> bool {
         let mut has_applied = false;
         loop {
@@ -219,7 +216,7 @@ impl InMemoryBackend {
         }
     }
 
-    /// Tells clients what they are to hear, and the log what a node's own tasks tell it; whether that was anything.
+    /// Delivers pushes, and submits the requests of a real node's background tasks. Returns whether it sent any.
     fn run_background_work(&self) -> bool {
         let ServerContext { notifications, .. } = &*self.context;
         notifications.catch_up(&self.context.tunables().output_limits);
@@ -232,7 +229,7 @@ impl InMemoryBackend {
         if slots.is_empty() {
             return false;
         }
-        // It goes out as the future is dropped, whose replies nobody waits for.
+        // The batch is sent when the future is dropped. Its replies are not needed.
         let mut writing = pin!(self.batcher.write(slots.into()));
         writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
@@ -258,7 +255,7 @@ impl Backend for InMemoryBackend {
     }
 
     async fn barrier(&self, mode: ReadMode) -> Result<Millis, Failure> {
-        // A local read asks nobody.
+        // A local read needs no read index.
         self.barriers.fetch_add(u64::from(mode != ReadMode::Local), Relaxed);
         match self.failure() {
             Some(failure) => Err(failure),

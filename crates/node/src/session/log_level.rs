@@ -1,8 +1,4 @@
-//! `CONFIG SET loglevel`: a setting that every node has for itself.
-//!
-//! For: changing it. Leaves to others: telling it from the settings of the cluster, which go through the log (the row of
-//! `CONFIG SET`), the log of the process (`clients::outside`), and showing the level (`CONFIG GET` asks the node that
-//! answers).
+//! `CONFIG SET loglevel`, which changes only this node and does not go through the log.
 
 use quorate_commands::{Args, Error, Settings};
 

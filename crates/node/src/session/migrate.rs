@@ -1,20 +1,17 @@
-//! `MIGRATE`: keys move to another server.
+//! `MIGRATE`: moves keys to another server.
 //!
 //! ```text
-//!   the state ── value, version ──► RESTORE ──► confirmed ──► in the log: is the version the same? DEL
-//!       ▲                                                              │ it is not
+//!   the state ── value, version ──► RESTORE ──► confirmed ──► in the log: DEL if the version is unchanged
+//!       ▲                                                              │ it has changed
 //!       └────────────────────── again, with REPLACE ◄──────────────────┘
 //! ```
 //!
-//! For: which keys are sent, and when one is deleted here. Leaves to others: connections (`clients::outside`), payloads
-//! (`quorate_commands::rdb`), and the deletion, which is a transaction with a watched key.
-//!
 //! Invariants:
-//! - A key is deleted only after the target has confirmed it, and only as what was sent; every node decides that alike.
-//!   Whatever breaks off in between leaves it here, and perhaps there as well.
-//! - One client of a node at a time moves a key: who asks again, because it has waited too long, does not overwrite what the
-//!   target's clients have written since.
-//! - What is in memory for it is bounded by [`ROUND_BYTES_MAX`] and one value more.
+//! - A key is deleted only after the target has confirmed it, by a transaction that watches the version that was sent.
+//!   After any failure in between, the key is still here, and may also be on the target.
+//! - On each node, one client at a time migrates a key. So a client that retries after a timeout does not overwrite
+//!   what the target's clients have written since.
+//! - Memory use is bounded by [`ROUND_BYTES_MAX`] plus one value.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,13 +28,13 @@ use super::call_stats::error_text;
 use super::{Flow, Lost, Session, Target, replies};
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 
-/// Most keys that are sent, and then deleted, together.
+/// The most keys that are sent, and then deleted, in one round.
 const ROUND_KEYS_MAX: usize = 256;
-/// Bytes of payloads beyond which no more keys are sent together with them.
+/// A round is closed once its payloads reach this size.
 const ROUND_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How often a key is sent that changes each time before it is deleted.
+/// How often a key is sent if it keeps changing before its deletion.
 const TRIES_MAX: u32 = 16;
-/// What Redis takes where the timeout is none.
+/// Redis' timeout if the argument is not positive.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NO_CONNECTIONS: &str =
@@ -48,39 +45,37 @@ const KEY_KEPT_CHANGING: &str = "ERR A key was modified during every transfer at
      an older value; retry MIGRATE with REPLACE";
 const KEY_DELETED: &str =
     "ERR A key was deleted during the transfer. The target instance holds its previous value";
-/// Payloads of a stream, from that with most to that for the oldest servers.
+/// Encodings of a stream, from the most complete to the one that the oldest servers read.
 const STREAM_FORMS: [fn(&Value) -> Vec<u8>; 3] =
     [rdb::dump, |value| rdb::dump_with(value, FieldExpiries::Kept), rdb::dump_legacy];
-/// How a server begins to refuse a payload for its version.
+/// The start of a server's error for an unknown payload version.
 const TOO_NEW: &str = "ERR DUMP payload version";
 
-/// What a client wants to be moved.
+/// The arguments and progress of one `MIGRATE`.
 struct Migration {
     target: Target,
     copy: bool,
     replace: bool,
-    /// Which of [`STREAM_FORMS`] the target is sent.
+    /// The index into [`STREAM_FORMS`] for this target.
     stream_form: usize,
     keys: VecDeque<QueuedKey>,
     found: bool,
-    /// What went wrong first.
+    /// The first error.
     error: Option<Error>,
 }
 
-/// A key that is to be sent.
 struct QueuedKey {
     key: Bytes,
-    /// How often it was sent and is still here.
+    /// How often it was sent without being deleted.
     tries: u32,
-    /// When it expires, as it was sent last.
+    /// Its expiry time when it was last sent.
     expires: Option<Millis>,
 }
 
-/// A key that has been sent.
 struct SentKey {
     wanted: QueuedKey,
     version: Version,
-    /// For a stream, the next form that has less than what was sent.
+    /// For a stream, the next older encoding to fall back to.
     next_form: Option<usize>,
 }
 
@@ -116,7 +111,7 @@ impl Migration {
         let millis = u64::try_from(args.integer(5)?).ok().filter(|millis| *millis > 0);
         let target = Target {
             host: String::from_utf8_lossy(args.at(1)).into_owned(),
-            // Nobody listens at 0, which is what Redis makes of a word.
+            // Like Redis, treat an invalid port as 0, where the connection fails.
             port: parse_u64(args.at(2)).and_then(|port| u16::try_from(port).ok()).unwrap_or(0),
             credentials: credentials.into_iter().map(Bytes::copy_from_slice).collect(),
             db: args.integer(4)?,
@@ -133,9 +128,9 @@ impl Migration {
         self.error.get_or_insert(error);
     }
 
-    /// The request that brings a key to the target.
+    /// Encodes the `RESTORE` request for a key.
     fn encode_restore(&self, wanted: &QueuedKey, value: &Value, ttl: i64, out: &mut BytesMut) {
-        // A server that reads a newer payload reads an older one, too. Of streams that has less.
+        // Every server reads the older encoding. Only streams lose information in it.
         let payload = match value {
             Value::Stream(_) => STREAM_FORMS[self.stream_form](value),
             _ => rdb::dump_legacy(value),
@@ -147,7 +142,7 @@ impl Migration {
         encode_request(&args[..if replaces { 5 } else { 4 }], out);
     }
 
-    /// Takes the target's replies; gives the keys that it has now.
+    /// Processes the target's replies, and returns the confirmed keys.
     fn handle_replies(&mut self, sent: Vec<SentKey>, replies: Vec<Result<(), String>>) -> Vec<SentKey> {
         let mut confirmed = Vec::with_capacity(sent.len());
         for (sent, reply) in sent.into_iter().zip(replies) {
@@ -179,7 +174,7 @@ impl<B: Backend> Session<B> {
         let mut guard = None;
         if !migration.copy {
             let keys = migration.keys.iter().map(|wanted| (self.db, wanted.key.clone())).collect();
-            // Who goes away while it waits for others wants nothing any more.
+            // Mark the client as blocked, so that a disconnect cancels the wait.
             self.client.set_blocked(true);
             guard = Some(front.hooks.migrate_locks.lock(keys).await);
             self.client.set_blocked(false);
@@ -223,12 +218,12 @@ impl<B: Backend> Session<B> {
         Ok(Flow::Continue)
     }
 
-    /// Takes keys that are there, as many as may go together, and the requests that bring them to the target.
+    /// Takes the next round of existing keys, and encodes their requests.
     fn next_round(&self, migration: &mut Migration, now: Millis) -> (Vec<SentKey>, Bytes) {
         let (mut sent, mut requests) = (Vec::new(), BytesMut::new());
         while sent.len() < ROUND_KEYS_MAX && requests.len() < ROUND_BYTES_MAX {
             let Some(mut wanted) = migration.keys.pop_front() else { break };
-            // Large values are shared: it is outside that they are written out, where nobody waits for it.
+            // Large values are shared, so cloning is cheap. Serialise them outside the state lock.
             let found = self.backend.with_state(|state| {
                 let (now, db) = (now.max(state.clock), state.keyspace.db(self.db));
                 let entry = db.get(&wanted.key, now);
@@ -260,7 +255,7 @@ impl<B: Backend> Session<B> {
         (sent, requests.freeze())
     }
 
-    /// Deletes what the target has confirmed. What has changed since it was sent is to be sent again.
+    /// Deletes the confirmed keys. Queues those again that have changed since they were sent.
     async fn delete_confirmed(&self, migration: &mut Migration, sent: Vec<SentKey>) -> Result<(), Failure> {
         let row = |name: &[u8]| quorate_commands::lookup(name).expect("the command is in the command table");
         let (exec, del, db) = (row(b"EXEC"), row(b"DEL"), self.db);
@@ -276,7 +271,7 @@ impl<B: Backend> Session<B> {
                 caller: None,
             }))
         });
-        // Of the node itself: what is counted is that its client has asked for a move.
+        // The group has no client, so the statistics count only the `MIGRATE`.
         let group = RequestGroup::from(slots.collect::<Vec<_>>());
         let answers = self.backend.write(group).await?;
         let mut rest = &answers[..];
@@ -287,7 +282,7 @@ impl<B: Backend> Session<B> {
             if let Some(text) = error_text(reply) {
                 migration.record_error(Error::text(String::from_utf8_lossy(text).into_owned()));
             } else if replies::elements(reply).is_some() {
-                // It is gone.
+                // The key was deleted.
             } else if wanted.tries < TRIES_MAX {
                 migration.keys.push_back(wanted);
             } else {

@@ -1,25 +1,20 @@
-//! Sessions: the state of one connection, and what its requests do with it.
+//! Sessions: the state of one client connection, and the execution of its requests.
 //!
 //! ```text
-//!  requests ──► Session::execute ──► resolve ──┬─ reads ──────► barrier, then the state    ─┐
+//!  requests ──► Session::execute ──► resolve ──┬─ reads ──────► read index, then the state  ─┐
 //!                   (in order)                 ├─ writes ─────► one group ──► Backend::write ├──► replies
-//!                                              └─ session's own: HELLO, CLIENT, INFO, …    ─┘   (in order)
+//!                                              └─ session commands: HELLO, CLIENT, INFO, …  ─┘   (in order)
 //! ```
 //!
-//! For: turning a connection's requests into groups and reads and its replies back into one stream, with or
-//! without a socket. Leaves to others: sockets and decoding (`quorate-server`), commands on data
-//! (`quorate-commands`), replication (the [`Backend`]).
+//! A session does no I/O. Its caller is a connection task of `quorate-server`, or the in-process client.
 //!
 //! Invariants:
-//! - Replies stand in the order of the requests, one for each unless the client asked for none.
-//! - A request never sees a state older than what an earlier request of its connection saw or wrote.
-//! - Between two calls of [`Session::execute`] nothing of the connection is under way, but for reads that the
-//!   first call has no room for ([`Flow::More`]).
-//! - What a session holds is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and
-//!   [`GROUP_BYTES_MAX`], what it queues and watches by [`TRANSACTION_BYTES_MAX`], the replies of reads by
-//!   [`OUTPUT_BYTES_PAUSE`] and one reply more, its mail by [`PUSH_BYTES_MAX`].
-//!
-//! Called by: each connection's task, and the typed client inside the process.
+//! - Replies are in request order, one per request unless the client has turned them off.
+//! - A request never sees an older state than an earlier request of its connection saw or wrote.
+//! - Between calls of [`Session::execute`] no request is in progress, except for reads deferred by [`Flow::More`].
+//! - Memory is bounded: a group by [`GROUP_REQUESTS_MAX`], [`GROUP_READS_MAX`] and [`GROUP_BYTES_MAX`], a transaction
+//!   by [`TRANSACTION_BYTES_MAX`], read replies by [`OUTPUT_BYTES_PAUSE`] plus one reply, and pushes by
+//!   [`PUSH_BYTES_MAX`].
 
 mod acl;
 mod admit;
@@ -82,7 +77,7 @@ pub use crate::clients::host_hooks::{Answers, Log, Lost, Target, Targets};
 pub use crate::clients::latency::LatencyMonitor;
 pub use crate::clients::pause::{Pause, PauseScope};
 pub use crate::clients::push_queue::{OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX};
-/// What released versions call it.
+/// The name in 0.1.0.
 pub use crate::clients::registry::ConnectedClient as Client;
 pub use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient, Names, Registration};
 pub use crate::clients::slowlog::{SlowEntry, Slowlog};
@@ -98,22 +93,22 @@ pub const REDIS_VERSION: &str = quorate_commands::REDIS_VERSION;
 
 /// The reply while the node does not serve yet. Clients know it from Redis.
 pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
-/// The reply of a node that was removed from its cluster, to all but questions about itself.
+/// The reply of a removed node, except to commands about the node itself.
 pub(crate) const REMOVED: &str =
     "CLUSTERDOWN This node has been removed from its cluster; connect to another one";
 
-/// Bytes of room that a session's reply buffer keeps between requests.
+/// The largest reply buffer that a session keeps between requests.
 const REPLY_CAPACITY_MAX: usize = 64 * 1024;
 
 /// What the owner of a connection does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "a connection that must be closed cannot be served further"]
 pub enum Flow {
-    /// Everything is executed: write the replies and go on.
+    /// All requests were executed: write the replies and continue.
     Continue,
-    /// Much output has gathered: write the replies, then call [`Session::execute`] again.
+    /// The output is large: write it, then call [`Session::execute`] again.
     More,
-    /// Write the replies and close the connection; what was not executed is dropped.
+    /// Write the replies and close the connection. The remaining requests are dropped.
     Close,
 }
 
@@ -124,39 +119,38 @@ pub struct Session<B: Backend> {
     client: Registration,
     db: DbIndex,
     authenticated: bool,
-    /// It came while the node did not know its users as they are now, and nothing has been decided about it.
+    /// It connected before the node had caught up, so its authentication is still undecided.
     awaits_startup: bool,
-    /// The user that the connection acts for.
     user: Arc<User>,
-    /// Whether there is anything that this user may not do.
+    /// Whether the user lacks any permission.
     restricted: bool,
-    /// A caller inside the process, which users do not concern.
+    /// An in-process caller, which is exempt from ACLs.
     trusted: bool,
     reply_mode: ReplyMode,
     multi: Multi,
-    /// Behind `client`, which has to be dropped first: what is gone is entered nowhere again.
+    /// Declared after `client`, which must be dropped first so that a closed client is not registered again.
     subscriber: Option<Subscriber>,
     tracking: Option<Box<TrackingMode>>,
     monitor: Option<MonitorGuard>,
     handshake: psync::Handshake,
-    /// Nothing before the first command that has waited, or might have.
+    /// `None` until the first pending delivery.
     deliveries: Option<Box<UnflushedDeliveries<B>>>,
     read_mode: ReadMode,
     tunables: Arc<Tunables>,
     tunables_version: u64,
-    /// Requests that wait to be executed together, and replies between them.
+    /// Requests that will run together, and the ready replies between them.
     pending: Vec<Slot>,
     pending_bytes: usize,
     pending_reads: usize,
     pending_writes: bool,
-    /// The agreed time of pending reads that could not be finished at once, as they gave much output.
+    /// The cluster time of pending reads that were deferred because the output is full.
     reading_at: Option<Millis>,
-    /// Whether a pending write may change a setting that this session goes by.
+    /// Whether a pending write may change settings or users.
     pending_settings: bool,
     reply: Reply,
-    /// Replies before those in `reply`.
+    /// Output that precedes `reply`.
     output: Vec<Bytes>,
-    /// Seeds the reads that answer at random.
+    /// Seeds reads with random results.
     seed: u64,
     last_command: Option<(&'static Command, StatsIndex)>,
     now: Instant,
@@ -174,9 +168,9 @@ enum ReplyMode {
 }
 
 impl<B: Backend> Session<B> {
-    /// A new connection to a node.
+    /// Opens a session.
     pub fn new(backend: Arc<B>, origin: ClientOrigin) -> Session<B> {
-        // Before the users are looked at: those of a settled node are as they are.
+        // Check this before loading the users, which are current once the node has caught up.
         let awaits_startup = backend.admission().is_unsettled();
         backend.with_state(|state| backend.front().refresh(state));
         let front = backend.front();
@@ -219,7 +213,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Gives this connection all rights: for callers inside the process, who hold the node itself.
+    /// Grants all permissions. For in-process callers, which own the node anyway.
     pub fn trust(&mut self) {
         self.authenticated = true;
         self.awaits_startup = false;
@@ -227,7 +221,7 @@ impl<B: Backend> Session<B> {
         self.set_user(Arc::clone(Users::default().default_user()));
     }
 
-    /// Chooses how strong reads of this connection are.
+    /// Sets the consistency of this connection's reads.
     pub fn set_read_mode(&mut self, mode: ReadMode) {
         self.read_mode = mode;
     }
@@ -237,27 +231,27 @@ impl<B: Backend> Session<B> {
         &self.client
     }
 
-    /// The same, to be held beside the session.
+    /// Returns a shared handle to that entry.
     pub fn client_handle(&self) -> Arc<ConnectedClient> {
         self.client.handle()
     }
 
-    /// The node behind.
+    /// Returns the node.
     pub fn backend(&self) -> &Arc<B> {
         &self.backend
     }
 
-    /// The settings that the connection goes by.
+    /// Returns the session's copy of the settings.
     pub fn tunables(&self) -> &Tunables {
         &self.tunables
     }
 
-    /// The version of the protocol that the client has asked for.
+    /// Returns the negotiated protocol version.
     pub fn protocol(&self) -> Protocol {
         self.reply.protocol()
     }
 
-    /// What requests may be now. While the client has to authenticate, decode one request at a time.
+    /// Returns the current limits for decoding. While the client is unauthenticated, decode one request at a time.
     pub fn limits(&self) -> Limits {
         Limits {
             bulk_bytes_max: self.tunables.bulk_bytes_max,
@@ -275,7 +269,7 @@ impl<B: Backend> Session<B> {
         !self.authenticated && !self.tunables.default_is_open
     }
 
-    /// Answers bytes that are no request; the connection is to be closed then.
+    /// Replies to malformed input. The caller must then close the connection.
     pub fn protocol_error(&mut self, error: &quorate_resp::ProtocolError) {
         if *error == quorate_resp::ProtocolError::RequestTooBig {
             self.client.note_input_limit_exceeded();
@@ -285,7 +279,7 @@ impl<B: Backend> Session<B> {
         self.backend.front().stats.error(b"ERR");
     }
 
-    /// Takes over changed settings; cheap if there are none.
+    /// Picks up changed settings. Cheap if there are none.
     pub fn refresh(&mut self) {
         let has_caught_up = self.awaits_startup && !self.backend.admission().is_unsettled();
         let front = self.backend.front();
@@ -306,9 +300,8 @@ impl<B: Backend> Session<B> {
         self.output.iter().map(Bytes::len).sum::<usize>() + self.reply.len()
     }
 
-    /// Takes the replies so far, in order, as few pieces as possible without copying large ones. When all of them have
-    /// reached the client, [`ConnectedClient::note_written`] is to be told: what it was given by commands that may wait
-    /// goes to somebody else without that.
+    /// Takes the output in order, in as few chunks as possible without copying large ones. Call
+    /// [`ConnectedClient::note_written`] once all of it is written; otherwise, popped elements are put back.
     pub fn take_output(&mut self) -> Vec<Bytes> {
         self.finish_chunk();
         if let Some(deliveries) = &mut self.deliveries {
@@ -317,7 +310,7 @@ impl<B: Backend> Session<B> {
         std::mem::take(&mut self.output)
     }
 
-    /// Gives back the room that requests and replies have needed. For connections that have been idle for a while.
+    /// Frees spare buffer capacity. For idle connections.
     pub fn release(&mut self) {
         if self.reply.is_empty() {
             self.reply = Reply::new(self.reply.protocol());
@@ -326,7 +319,7 @@ impl<B: Backend> Session<B> {
         self.pending.shrink_to_fit();
     }
 
-    /// Bytes of room for requests and replies.
+    /// Returns the capacity of the request and reply buffers, in bytes.
     pub fn room_bytes(&self) -> usize {
         self.reply.capacity() + self.pending.capacity() * size_of::<Slot>()
     }

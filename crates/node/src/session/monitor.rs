@@ -1,9 +1,6 @@
-//! `MONITOR`: every command that clients of the cluster have run, as Redis writes it.
+//! `MONITOR`: streams the commands of all clients in the cluster, in Redis' format and without passwords.
 //!
-//! For: the lines, and what is left out of them. Leaves to others: who gets them (`crate::clients::notifications`), and
-//! where a password is (`quorate_commands::Redaction`). What a script calls is shown on the node whose client has asked
-//! for it.
-//! Invariant: no password is ever shown.
+//! Commands that a script calls are reported by the node that received the script.
 
 use std::sync::Arc;
 
@@ -16,7 +13,7 @@ use super::{Session, remote_clients};
 use crate::clients::notifications::Notifications;
 use crate::clients::notifications::monitors::{Issuer, line, may_show};
 
-/// A connection that watches. Its end is the end of that.
+/// A connection's registration as a monitor. Dropping it unregisters.
 #[derive(Debug)]
 pub(super) struct MonitorGuard {
     client: u64,
@@ -32,7 +29,7 @@ impl Drop for MonitorGuard {
 impl<B: Backend> Session<B> {
     pub(super) async fn monitor(&mut self) {
         if self.monitor.is_none() {
-            // From the reply on it sees what other nodes run; `crate::node::relay` says it again and again.
+            // Announce the monitor before replying, so that it misses nothing. `crate::node::relay` repeats this.
             let number = self.backend.front().clients.number();
             self.backend.ask_elsewhere(None, remote_clients::encode_monitor_announcement(number)).await;
             let notifications = Arc::clone(&self.backend.front().notifications);
@@ -43,7 +40,7 @@ impl<B: Backend> Session<B> {
         self.reply.ok();
     }
 
-    /// Tells of a request that is about to run.
+    /// Feeds a request to the monitors before it runs.
     pub(super) fn feed_monitors(&self, command: &Command, request: &Request) {
         let front = self.backend.front();
         if front.notifications.monitors.is_empty() {

@@ -1,7 +1,6 @@
-//! `REPLCONF`, `PSYNC` and `SYNC`: a stock Redis becomes a replica of this node, or a program takes a copy.
+//! The replication handshake (`REPLCONF`, `PSYNC`, `SYNC`), for Redis replicas and for tools that fetch an RDB file.
 //!
-//! For: the handshake. Leaves to others: what a replica is sent (`crate::clients::replicas`).
-//! Invariant: the copy holds everything that was acknowledged on any node before it was asked for.
+//! The RDB file includes every write that any node acknowledged before the request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,17 +14,17 @@ use crate::clients::audit;
 use crate::clients::replicas::{RdbParts, Replica};
 use crate::requests::group::Failure;
 
-/// Longest address that a replica may say to be reached at, in bytes.
+/// The longest address that a replica may announce.
 const HOST_BYTES_MAX: usize = 255;
 
-/// How far a connection is on its way to be a replica's, and what that has said of itself.
+/// The options that a connection has set with `REPLCONF`.
 #[derive(Debug, Default)]
 pub(super) struct Handshake {
-    /// It knows how to take a copy whose length is not known before.
+    /// `capa eof`: it accepts an RDB file that ends with a mark instead of having a length.
     supports_eof_mark: bool,
-    /// It wants a copy, and not what follows.
+    /// `rdb-only`: it wants no replication stream.
     rdb_only: bool,
-    /// The only parts of the copy that it wants.
+    /// `rdb-filter-only`.
     parts: Option<RdbParts>,
     host: Option<String>,
     port: u16,
@@ -38,7 +37,7 @@ impl<B: Backend> Session<B> {
         }
         for i in (1..args.len()).step_by(2) {
             if args.is(i, "ack") {
-                // It is not answered.
+                // `REPLCONF ACK` has no reply.
                 if let (Some(replica), Ok(offset)) = (self.client.replica.get(), args.integer(i + 1)) {
                     replica.acknowledge(u64::try_from(offset).unwrap_or(0));
                 }
@@ -84,7 +83,7 @@ impl<B: Backend> Session<B> {
         self.start_replication(Some((args.at(1), next))).await
     }
 
-    /// `SYNC`: as `PSYNC ? -1`, for replicas that know no histories.
+    /// `SYNC`: like `PSYNC ? -1`, for replicas without partial resync.
     pub(super) async fn sync(&mut self) -> Result<(), Error> {
         self.start_replication(None).await
     }
@@ -130,13 +129,13 @@ impl<B: Backend> Session<B> {
             }
         };
         self.client.replica.get_or_init(|| Arc::clone(&replica));
-        // All that is sent from now on comes as mail; there is no reply.
+        // There is no reply: all further output goes through the push queue.
         tokio::spawn(feed(Arc::clone(&self.backend), self.client.handle(), replica, request, resumed));
         Ok(())
     }
 }
 
-/// The parts of a copy that are named, which may be none.
+/// Parses the value of `rdb-filter-only`, which may be empty.
 fn parse_filter(names: &[u8]) -> Result<RdbParts, Error> {
     let mut parts = RdbParts { keys: false, functions: false };
     for name in names.split(u8::is_ascii_whitespace).filter(|name| !name.is_empty()) {

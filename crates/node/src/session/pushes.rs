@@ -1,20 +1,17 @@
-//! Where mail stands among the replies of a connection.
+//! Orders push messages among the replies of a connection.
 //!
-//! For: taking it from the mailbox at the right place. Leaves to others: who sends it, and its bounds
-//! ([`crate::clients::mailbox`]).
-//! Invariant: mail leaves behind every reply that was made before the mail was taken.
+//! A push is written after every reply that was produced before it was taken from [`crate::clients::push_queue`].
 
 use bytes::Bytes;
 
 use super::backend::Backend;
 use super::{REPLY_CAPACITY_MAX, Session};
 
-/// Beyond this size a piece is passed on rather than copied behind others.
+/// A push of at least this size becomes its own output chunk instead of being copied.
 const CHUNK_BYTES_MIN: usize = 4096;
 
 impl<B: Backend> Session<B> {
-    /// Puts the mail that comes before the reply to the request that has waited where it belongs. All that this node
-    /// has applied is in the mailbox after that.
+    /// Delivers all applied effects, and outputs the pushes that precede the reply of an unblocked request.
     pub(super) fn take_pushes_before_reply(&mut self) {
         self.backend.front().notifications.catch_up(&self.tunables.output_limits);
         let early = self.client.push_queue.take_before_mark(usize::MAX);
@@ -22,13 +19,13 @@ impl<B: Backend> Session<B> {
         self.client.push_queue.take_mark();
     }
 
-    /// How much mail there is, all that this node has applied included.
+    /// Delivers all applied effects, and returns the number of queued pushes.
     pub(super) fn queued_push_count(&mut self) -> usize {
         self.backend.front().notifications.catch_up(&self.tunables.output_limits);
         self.client.push_queue.chunk_count()
     }
 
-    /// Puts so many pieces of mail before what has been written since `start`, a reply.
+    /// Inserts `count` queued pushes before the reply that begins at `start`.
     pub(super) fn insert_pushes(&mut self, start: usize, count: usize) {
         if count == 0 {
             return;
@@ -40,7 +37,7 @@ impl<B: Backend> Session<B> {
         self.reply.raw(&reply);
     }
 
-    /// Puts the mail that waits behind the replies made so far. Not to be called with requests under way.
+    /// Appends the queued pushes to the output. No request may be in progress.
     pub fn take_pushes(&mut self) {
         if !self.client.has_pushes() {
             return;

@@ -1,20 +1,19 @@
-//! What clients ask of clients that other nodes have.
+//! The peer protocol for commands that affect clients of other nodes.
 //!
 //! ```text
-//! request, as in RESP        answer, i64 (LE)
-//! CLIENT KILL …              how many were ended
-//! CLIENT UNBLOCK id [how]    1 if it waited
-//! KNOWS id                   1 if there is such a client
-//! CHANGED id [key …]         1 if it was told of these keys, or that all may have changed
-//! WATCHES number             1; what clients run here is shown to that node for a while
-//! RAN line                   1; those who watch here are shown a command of the asker's
-//! MISSED                     1; those who watch here have missed some, and are disconnected
+//! request, in RESP           reply, i64 (LE)
+//! CLIENT KILL …              the number of killed clients
+//! CLIENT UNBLOCK id [how]    1 if it was blocked
+//! KNOWS id                   1 if the client exists
+//! CHANGED id [key …]         1 if it was sent an invalidation of these keys, or of all keys
+//! WATCHES number             1; that node has monitors, and is sent this node's commands for a while
+//! RAN line                   1; this node's monitors are shown a command of the sender
+//! MISSED                     1; this node's monitors have missed commands, and are disconnected
 //! TLSPORT                    the TLS port that this node advertises to Redis Cluster clients, or 0
 //! ```
 //!
-//! For: both ends of these. Leaves to others: the way (`Backend::ask_elsewhere`, `crate::node::relay`), and what a
-//! client sees of it (`client`, `blocking`, `tracking`, `monitor`).
-//! Invariant: who is not known here is answered with 0; only a message that cannot be read is an error.
+//! An unknown client or request yields 0; only a malformed message is an error. Requests are sent by
+//! `Backend::ask_elsewhere` and `crate::node::relay`.
 
 use bytes::{Bytes, BytesMut};
 use quorate_commands::Args;
@@ -25,7 +24,7 @@ use super::{blocking, client};
 use crate::clients::notifications::outbox::Outgoing;
 use crate::clients::notifications::tracking;
 
-/// Carries out what another node asks of this one's clients, in order.
+/// Handles another node's requests in order.
 pub(crate) async fn handle_requests<B: Backend>(backend: &B, body: &[u8]) -> Result<Bytes, String> {
     let (mut body, mut decoder) = (BytesMut::from(body), Decoder::new(Limits::default()));
     let mut answers = BytesMut::new();
@@ -42,7 +41,7 @@ async fn handle_request<B: Backend>(backend: &B, request: &Request) -> i64 {
     let number = |at: usize| args.get(at).and_then(quorate_resp::parse_u64).unwrap_or(0);
     let limits = || front.tunables().output_limits;
     match args.at(0) {
-        // As the client has written it.
+        // Forwarded as the client wrote it, so in any case.
         name if name.eq_ignore_ascii_case(b"CLIENT") && args.is(1, "KILL") => {
             client::kill_for_peer(front, args)
         }
@@ -69,24 +68,22 @@ async fn handle_request<B: Backend>(backend: &B, request: &Request) -> i64 {
             1
         }
         b"TLSPORT" => front.cluster_emulation().map_or(0, |emulation| emulation.tls_port().into()),
-        // Of a later version.
+        // A request of a later version.
         _ => 0,
     }
 }
 
-/// A question as it is sent.
 pub(crate) fn encode(args: &[&[u8]]) -> Bytes {
     let mut body = BytesMut::new();
     encode_request(args, &mut body);
     body.freeze()
 }
 
-/// Says that clients of this node watch.
+/// Encodes the announcement that this node has monitors.
 pub(crate) fn encode_monitor_announcement(number: u32) -> Bytes {
     encode(&[b"WATCHES", number.to_string().as_bytes()])
 }
 
-/// What is to be told, as it is sent.
 pub(crate) fn encode_outgoing(messages: &[Outgoing]) -> Bytes {
     let mut body = BytesMut::new();
     for message in messages {

@@ -1,21 +1,19 @@
-//! What one replica is sent: a copy, or what it has missed of its stream, then rounds of changes.
+//! The task that feeds one Redis replica: a full or partial resync, then rounds of changes.
 //!
 //! ```text
 //! ( [ +FULLRESYNC id 0 CRLF ] ( "$EOF:" mark CRLF rdb mark | "$" len CRLF rdb ) fields | +CONTINUE id CRLF missed ) round*
 //! round := MULTI? ( SELECT db | RESTORE key ttl value REPLACE ABSTTL | DEL key | FLUSHDB | FUNCTION RESTORE … )* EXEC?
 //!          fields ( PUBLISH … | SPUBLISH … )*
-//! fields := ( SELECT db | HPEXPIREAT key time FIELDS … )*       of hashes of which fields expire
+//! fields := ( SELECT db | HPEXPIREAT key time FIELDS … )*       for hashes with expiring fields
 //! ```
 //!
-//! Hashes have no expiries in what a replica is sent, as a Redis before 7.4 could not read them, and Valkey reads
-//! others than Redis. They follow as commands, outside of a transaction, which one that is not known would break. A
-//! replica that does not know them says so in its log and keeps such fields until they have expired here: that changes
-//! the hash, and it is told. A program that takes only a copy, and says of no port that it serves clients there, has
-//! the expiries in the copy.
+//! Payloads omit the expiry times of hash fields, because Redis before 7.4 cannot read them and Valkey encodes them
+//! differently. They follow as commands, outside the transaction, which an unknown command would abort. A replica that
+//! lacks `HPEXPIREAT` logs an error and keeps the fields until they expire here and the hash is sent again. A tool that
+//! wants only the RDB file, or announces no port, gets the expiry times in the file.
 //!
-//! Called by: a task of its own for each replica. Invariants: no more than [`WINDOW_BYTES`] and one value wait for the
-//! replica; a capture of the state is held while it is sent, and costs memory only for what changes meanwhile; a stream
-//! that breaks off ends with a whole command, and what its last round was about is noted again.
+//! At most [`WINDOW_BYTES`] plus one value are queued for the replica. The state is captured copy-on-write while it is
+//! sent. An interrupted stream ends with a whole command, and the keys of its last round are marked dirty again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -33,33 +31,28 @@ use crate::clients::replicas::replica::{Replica, ReplicaState};
 use crate::clients::replicas::stream::{Stream, random_id};
 use crate::session::{Backend, ConnectedClient};
 
-/// Bytes that may wait for a replica before more is made.
+/// The feed pauses while this many bytes are queued for the replica.
 const WINDOW_BYTES: usize = 1 << 20;
-/// How long to look away while that many wait.
 const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Between signs of life to a replica that has nothing to be told.
+/// How often the replica is sent a `PING`.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// Fields of one command that says when they expire.
+/// The most fields in one `HPEXPIREAT`.
 const FIELDS_MAX: usize = 1024;
-/// Changes of one round that a replica shows at once.
+/// A round with at most this many keys is sent as a transaction.
 const TRANSACTION_KEYS_MAX: usize = 1024;
 
-/// The replica is gone.
 struct Disconnected;
 
-/// What a replica has asked for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncRequest {
-    /// It has said `PSYNC`, and is told which place in which history the copy has.
+    /// It sent `PSYNC`, and expects a replication id and an offset.
     pub(crate) is_psync: bool,
-    /// It knows how to take a copy whose length is not known before.
     pub(crate) supports_eof_mark: bool,
-    /// It wants the copy, and not what follows.
     pub(crate) rdb_only: bool,
     pub(crate) parts: RdbParts,
 }
 
-/// Sends a replica everything, or what it has missed of a stream that it knows, and then what changes, until it goes.
+/// Feeds a replica until it disconnects. `resumed` holds the stream and the missed bytes of a partial resync.
 pub(crate) async fn feed<B: Backend>(
     backend: Arc<B>,
     client: Arc<ConnectedClient>,
@@ -95,7 +88,7 @@ pub(crate) async fn feed<B: Backend>(
     }
     let Feed { client, stream, is_streaming: follows, .. } = feed;
     tracing::info!(replica = %client.origin.addr, "replica disconnected");
-    // A replica that is sent nothing any more has to notice.
+    // Close the connection, so that the replica notices that its stream has ended.
     client.kill();
     if !follows || backend.is_stopping() {
         front.replicas.streams.remove(&stream.id);
@@ -119,14 +112,14 @@ struct Feed<B> {
     replica: Arc<Replica>,
     stream: Stream,
     out: Vec<u8>,
-    /// A transaction has begun that has not ended.
+    /// A `MULTI` has been sent without its `EXEC`.
     in_transaction: bool,
-    /// What is made is of the stream, and no longer of the copy.
+    /// The resync is complete, so output belongs to the replication stream.
     is_streaming: bool,
 }
 
 impl<B: Backend> Feed<B> {
-    /// Sends everything, and waits until the replica has it.
+    /// Sends the RDB file, and waits until the replica has loaded it.
     async fn full_resync(&mut self, source: RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
         let keys = source.keyspace.len();
         tracing::info!(replica = %self.client.origin.addr, keys, "starting full resync of a replica");
@@ -135,8 +128,8 @@ impl<B: Backend> Feed<B> {
             self.stream.databases = self.stream.databases.max(highest.index() + 1);
         }
         self.send_rdb(&source, request).await?;
-        // A Redis finds the mark only where nothing stands behind it, so nothing does until it says that it has.
-        // Who wants no more than the copy leaves with it.
+        // Redis finds the EOF mark only if nothing follows it, so send nothing until the replica acknowledges. An
+        // `rdb-only` client disconnects instead.
         if request.supports_eof_mark || request.rdb_only {
             while timeout(PING_INTERVAL, self.replica.acknowledgement()).await.is_err() || request.rdb_only {
                 if self.is_gone() {
@@ -157,12 +150,11 @@ impl<B: Backend> Feed<B> {
         Ok(())
     }
 
-    /// Whether a copy says when fields expire.
+    /// Returns whether the RDB file includes the expiry times of hash fields.
     fn expiries(&self) -> FieldExpiries {
         if self.replica.port == 0 { FieldExpiries::Kept } else { FieldExpiries::Dropped }
     }
 
-    /// Sends what the replica has missed of its stream.
     async fn partial_resync(&mut self, missed: Vec<u8>) -> Result<(), Disconnected> {
         let bytes = missed.len();
         tracing::info!(replica = %self.client.origin.addr, bytes, "partial resync accepted");
@@ -175,14 +167,14 @@ impl<B: Backend> Feed<B> {
         self.send(Bytes::from(bytes_out)).await
     }
 
-    /// Tells the replica what changes, until it is gone.
+    /// Sends rounds of changes until the replica disconnects.
     async fn stream_changes(&mut self) -> Disconnected {
         let mut last_ping = Instant::now();
         loop {
-            // Entries that change nothing are no sign of life.
+            // An entry that changes nothing sends nothing, so pings are timed separately.
             tokio::select! {
                 _arrived = timeout(PING_INTERVAL, self.stream.changes.arrived()) => {}
-                // A replica that comes for the stream does not wait for the next change.
+                // Exit at once, because a new connection of the replica may be waiting for the stream.
                 () = self.client.killed() => return Disconnected,
             }
             if last_ping.elapsed() >= PING_INTERVAL {
@@ -192,10 +184,10 @@ impl<B: Backend> Feed<B> {
                     return gone;
                 }
             }
-            // With the state locked, so that the notes and the capture are of one position.
+            // Under the state lock, so that the dirty keys and the capture belong to the same log position.
             let stream = &self.stream;
             let (messages, mut changes, source) = self.backend.with_state(|state| {
-                // A message is noted after what was changed before it was sent.
+                // Take the messages first: each is recorded after the changes that preceded it.
                 let messages = stream.changes.take_messages();
                 let changes = stream.changes.take();
                 let is_same = changes.is_empty() && state.scripts.has_same_libraries(&stream.scripts);
@@ -231,19 +223,19 @@ impl<B: Backend> Feed<B> {
         }
     }
 
-    /// Ends what a round has begun, so that the next one tells all of it.
+    /// Discards an interrupted round and marks its keys dirty again, so that the next round repeats it.
     fn abort_round(&mut self, changes: BTreeMap<DbIndex, Changed>) {
         if self.in_transaction {
             self.in_transaction = false;
             self.command(&[b"DISCARD"]);
             self.take_output();
-            // The transaction may have been to select a database, and the replica has not.
+            // The discarded transaction may have included a `SELECT`.
             self.stream.db = None;
         }
         self.stream.changes.put_back(changes);
     }
 
-    /// Sends everything as an RDB file.
+    /// Sends the state as an RDB file.
     async fn send_rdb(&mut self, source: &RdbSource, request: SyncRequest) -> Result<(), Disconnected> {
         if request.is_psync {
             self.out.extend(format!("+FULLRESYNC {} 0\r\n", self.stream.id).as_bytes());
@@ -253,7 +245,7 @@ impl<B: Backend> Feed<B> {
         if request.supports_eof_mark {
             self.out.extend(format!("$EOF:{mark}\r\n").as_bytes());
         } else {
-            // Made twice: once to know how long it is.
+            // Encode the file twice, the first time only to learn its length.
             let (mut copier, mut bytes) = (RdbEncoder::new(source, request.parts, expiries), 0);
             while let Some(piece) = copier.next_chunk() {
                 bytes += piece.len();
@@ -274,7 +266,7 @@ impl<B: Backend> Feed<B> {
         self.flush().await
     }
 
-    /// Sends what has changed, as it is at a moment.
+    /// Sends the current values of the dirty keys.
     async fn send_round(
         &mut self,
         changes: &BTreeMap<DbIndex, Changed>,
@@ -314,7 +306,7 @@ impl<B: Backend> Feed<B> {
         self.flush().await
     }
 
-    /// Sends messages, which the replica's own subscribers are to hear.
+    /// Sends Pub/Sub messages for the replica's own subscribers.
     async fn send_messages(&mut self, messages: VecDeque<Message>) -> Result<(), Disconnected> {
         for Message { shard, channel, payload } in messages {
             let name: &[u8] = if shard { b"SPUBLISH" } else { b"PUBLISH" };
@@ -345,7 +337,7 @@ impl<B: Backend> Feed<B> {
         if self.out.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    /// Says when the fields of a hash expire, if any do.
+    /// Sends the expiry times of a hash's fields, if any.
     async fn send_field_expiries(
         &mut self,
         db: DbIndex,
@@ -387,13 +379,13 @@ impl<B: Backend> Feed<B> {
         }
     }
 
-    /// Hands over what was made, once there is room for it.
+    /// Queues the buffered output for the replica, once the window allows.
     async fn flush(&mut self) -> Result<(), Disconnected> {
         let bytes = self.take_output();
         self.send(bytes).await
     }
 
-    /// Takes what was made; of the stream, it is kept as well.
+    /// Takes the buffered output, and appends it to the backlog if it is part of the stream.
     fn take_output(&mut self) -> Bytes {
         let bytes = Bytes::from(std::mem::take(&mut self.out));
         if self.is_streaming && !bytes.is_empty() {
@@ -414,7 +406,7 @@ impl<B: Backend> Feed<B> {
                 return Err(Disconnected);
             }
         }
-        // A large copy is not to keep others waiting.
+        // Yield, so that a large resync does not starve other tasks.
         tokio::task::yield_now().await;
         Ok(())
     }
@@ -433,7 +425,7 @@ mod tests {
     use super::*;
     use crate::session::{ClientOrigin, InMemoryBackend, Session};
 
-    /// Which keys a replica restores, and into which databases.
+    /// Returns the databases and keys that a replica would restore from a stream.
     fn restored(stream: &[u8]) -> Vec<(String, String)> {
         let (mut decoder, mut stream) = (Decoder::new(Limits::default()), BytesMut::from(stream));
         let (mut db, mut done, mut transaction) = ("0".to_owned(), Vec::new(), None);

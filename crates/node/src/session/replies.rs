@@ -1,10 +1,8 @@
-//! Finding the boundaries of replies in a buffer that holds several.
+//! Splits a buffer into RESP replies by their headers. Malformed input ends the walk and never panics.
 //!
-//! For: transactions that run commands of the session beside others, and what another server answers to `MIGRATE`.
-//! Leaves to others: the meaning of replies.
-//! Invariant: reads only headers; bytes that are no replies end the walk and never panic.
+//! Used for transactions that include session commands, and for the deletions of `MIGRATE`.
 
-/// The first reply of `buf` and what follows it; nothing if there is no whole one.
+/// Returns the first reply and the rest of `buf`, or `None` if that reply is incomplete.
 pub(super) fn split_first(buf: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut rest = buf;
     let mut open: usize = 1;
@@ -21,7 +19,7 @@ pub(super) fn split_first(buf: &[u8]) -> Option<(&[u8], &[u8])> {
             }
             b'*' | b'~' | b'>' => open = open.checked_add(usize::try_from(count()?).unwrap_or(0))?,
             b'%' => open = open.checked_add(usize::try_from(count()?).ok()?.checked_mul(2)?)?,
-            // Attributes precede a reply and are none.
+            // An attribute precedes a reply and does not count as one.
             b'|' => {
                 open = open.checked_add(usize::try_from(count()?).ok()?.checked_mul(2)?)?.checked_add(1)?
             }
@@ -31,7 +29,7 @@ pub(super) fn split_first(buf: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(buf.split_at(buf.len() - rest.len()))
 }
 
-/// What follows the header of an aggregate; nothing if it is none, or a null.
+/// Returns the bytes after an array's header, or `None` for a null or another type.
 pub(super) fn elements(reply: &[u8]) -> Option<&[u8]> {
     let end = reply.iter().position(|&byte| byte == b'\n')?;
     (reply.starts_with(b"*") && !reply.starts_with(b"*-")).then(|| &reply[end + 1..])

@@ -1,9 +1,8 @@
-//! `SAVE`, `BGSAVE`, `LASTSAVE`, `BGREWRITEAOF`: a snapshot of the node's own, and an RDB file for those who copy one.
+//! `SAVE`, `BGSAVE`, `LASTSAVE` and `BGREWRITEAOF`: a snapshot of this node, and optionally an RDB file.
 //!
-//! For: scripts that ask for a `dump.rdb`, wait until `LASTSAVE` has changed, and copy the file. Leaves to others: the
-//! snapshot (`Backend::snapshot`), the bytes of the file (`crate::clients::replicas`).
-//! Invariants: a file of that name is whole, and holds everything that was acknowledged on any node before it was asked
-//! for; `LASTSAVE` changes only once it is there.
+//! Backup scripts request a `dump.rdb`, wait for `LASTSAVE` to change, and copy the file. So the file is replaced
+//! atomically, includes every write that any node acknowledged before the request, and exists before `LASTSAVE`
+//! changes.
 
 use std::ffi::OsStr;
 use std::io::{self, IoSlice};
@@ -22,10 +21,10 @@ use crate::clients::replicas::{RdbEncoder, RdbParts, RdbSource};
 use crate::clients::saves::SaveStatus;
 use crate::host::clock::unix_time;
 
-/// What stands behind the file's name until it is whole.
+/// The suffix of the file while it is being written.
 const PARTIAL: &str = ".partial";
 
-/// A save that is under way, until it is dropped.
+/// Marks a save as running until it is dropped.
 struct SaveGuard<B: Backend>(Arc<B>);
 
 impl<B: Backend> Drop for SaveGuard<B> {
@@ -35,7 +34,7 @@ impl<B: Backend> Drop for SaveGuard<B> {
 }
 
 impl SaveStatus {
-    /// Whether one is under way; without a file of its own, the node's own snapshots count as well.
+    /// Returns whether a save is running. Without an RDB file, the node's own snapshots count too.
     pub(super) fn is_running(&self, facts: &NodeFacts) -> bool {
         self.is_running.load(Acquire) || self.file.is_none() && facts.snapshot_running
     }
@@ -80,11 +79,11 @@ impl<B: Backend> Session<B> {
                 tracing::warn!(%error, "BGSAVE: cannot write the RDB file");
             }
             let backend = Arc::clone(&running.0);
-            // Who copies the file need not wait for the node's own snapshot.
+            // Clients that copy the file need not wait for the snapshot.
             let _running = (!has_file).then_some(running);
             snapshot(&*backend).await;
         });
-        // Scripts look for the first words.
+        // Scripts match the first words.
         self.reply.simple(match has_file {
             true => "Background saving started",
             false => "Background saving started (snapshot only; set rdb-file to also write a dump.rdb)",
@@ -115,7 +114,7 @@ async fn snapshot(backend: &impl Backend) {
     }
 }
 
-/// Writes the RDB file, if the node is told where.
+/// Writes the RDB file, if one is configured.
 async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
     let saves = &backend.front().saves;
     let Some(file) = saves.file.clone() else { return Ok(()) };
@@ -129,14 +128,14 @@ async fn write_file(backend: &Arc<impl Backend>) -> Result<(), Error> {
     .await;
     saves.has_failed.store(written.is_err(), Relaxed);
     written.map_err(|error| Error::text(format!("ERR cannot write the RDB file: {error}")))?;
-    // A client that waits for a change sees one, however quick it was.
+    // Make `LASTSAVE` change even if the save took less than a second.
     let facts = backend.facts();
     let ended = unix_time().as_secs().max(saves.last_unix_seconds(&facts) + 1);
     saves.ended_unix_seconds.store(ended, Relaxed);
     Ok(())
 }
 
-/// Writes a file beside the one of this name, which it replaces once it is whole and on disk.
+/// Writes and fsyncs a temporary file, then renames it to `path`.
 fn write(source: &RdbSource, path: &Path) -> io::Result<()> {
     let name = path.file_name().and_then(OsStr::to_str);
     let name = name.ok_or_else(|| io::Error::other("rdb-file must be the path of a file"))?;
@@ -155,7 +154,6 @@ fn write(source: &RdbSource, path: &Path) -> io::Result<()> {
         disk.sync_dir("")
     })();
     if written.is_err() {
-        // What is left of it is of no use to anybody.
         let _removed = disk.remove(&partial);
     }
     written

@@ -1,9 +1,4 @@
-//! Commands about the node as a whole: time, role, stopping, waiting for replicas.
-//!
-//! For: `TIME ROLE SHUTDOWN WAIT CONFIG REWRITE|RESETSTAT`, answered truthfully for a node of a cluster.
-//! Leaves to others: snapshots and files (`save`), `INFO` (`info`), `SLOWLOG LATENCY MEMORY` (`diagnosis`), `DEBUG`
-//! (`debug`), `CONFIG GET|SET` (commands on the replicated settings).
-//! Invariant: nothing here claims more than the node knows.
+//! Commands about the node as a whole: `TIME`, `ROLE`, `SHUTDOWN`, `WAIT`, `WAITAOF` and `CONFIG RESETSTAT`.
 
 use std::time::Duration;
 
@@ -34,7 +29,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// The agreed time, so that it is the same, but for some milliseconds, for a client that changes its node.
+    /// Replies with cluster time, so that all nodes agree to within milliseconds.
     pub(super) async fn time(&mut self) -> Result<(), Error> {
         let now = match self.backend.barrier(self.read_mode).await {
             Ok(now) => now.max(self.backend.time()).max(self.backend.with_state(|state| state.clock)).0,
@@ -64,7 +59,7 @@ impl<B: Backend> Session<B> {
         reply.array(3);
         reply.bulk(b"master");
         reply.integer(offset);
-        // Stock replicas stand behind the nodes of the cluster, as in INFO.
+        // Redis replicas are listed after the cluster's nodes, as in INFO.
         let replicas = self.backend.front().replicas.streams.replicas();
         reply.array(facts.connected().count() + replicas.len());
         for member in facts.connected() {
@@ -99,13 +94,13 @@ impl<B: Backend> Session<B> {
         if abort {
             return Err(Error::text("ERR No shutdown in progress."));
         }
-        // Everything acknowledged is on disk already, so all forms are the same.
+        // Acknowledged writes are already on disk, so all forms are equivalent.
         tracing::info!(client = %self.client.origin.addr, "shutdown requested by a client");
         self.backend.shutdown();
         Ok(Flow::Close)
     }
 
-    /// As `WAIT`, and whether it is on disk here.
+    /// `WAITAOF`: like `WAIT`, and also reports whether the writes are fsynced locally.
     pub(super) async fn wait_aof(&mut self, args: Args<'_>) -> Result<(), Error> {
         let local = args.integer(1)?;
         if !(0..=1).contains(&local) {
@@ -123,8 +118,8 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Whether this node has on disk what was written, and how many others have. Every write was on a majority before
-    /// it was answered; only a wish for more has to wait, and another client may end that.
+    /// Returns whether the writes are fsynced here, and on how many other nodes. A write is on a majority before its
+    /// reply, so only a higher count blocks. `CLIENT UNBLOCK` can end the wait.
     async fn wait_for_replicas(
         &mut self,
         here: bool,
@@ -134,7 +129,7 @@ impl<B: Backend> Session<B> {
         let shown = |(here, others): (bool, usize)| (here, i64::try_from(others).unwrap_or(i64::MAX));
         let now = tokio::time::Instant::now();
         if self.multi.is_running() {
-            // Inside a transaction nothing waits.
+            // Commands in a transaction never block.
             return Ok(shown(self.backend.durable(false, 0, Some(now)).await));
         }
         let others = usize::try_from(others.max(0)).unwrap_or(usize::MAX);
@@ -165,7 +160,7 @@ impl NodeFacts {
     }
 }
 
-/// An address in the two parts in which Redis gives it.
+/// Splits an address into host and port.
 pub(super) fn host_and_port(address: &str) -> (&str, i64) {
     match address.rsplit_once(':') {
         Some((host, port)) => (host.trim_matches(['[', ']']), port.parse().unwrap_or(0)),

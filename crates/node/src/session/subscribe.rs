@@ -1,12 +1,11 @@
-//! `SUBSCRIBE PSUBSCRIBE SSUBSCRIBE` and their counterparts.
+//! `SUBSCRIBE`, `PSUBSCRIBE`, `SSUBSCRIBE` and their `UNSUBSCRIBE` counterparts.
 //!
 //! ```text
-//!  SUBSCRIBE a, SUBSCRIBE b, … ─► counted in the log ─► at that place: entered among the subscribers, and said so in the mailbox
+//!  SUBSCRIBE a, SUBSCRIBE b, … ─► counted in the log ─► at that position: registered, and confirmed by a push
 //! ```
 //!
-//! For: what a connection is subscribed to, and the answers. Leaves to others: counting and sending
-//! (`crate::clients::notifications`). Invariants: an answer stands in the mailbox among the messages, at the place
-//! where the subscription begins or ends; a connection that ends takes its subscriptions with it.
+//! A confirmation is queued among the messages at the position where the subscription begins or ends. Closing a
+//! connection removes its subscriptions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,22 +21,22 @@ use super::{Flow, OutputLimits, ReplyMode, Session};
 use crate::clients::notifications::{Action, Notification, Notifications, Subscribers, counts};
 use crate::requests::group::{Act, Failure, Slot};
 
-/// Subscriptions of one connection at most, of all kinds together.
+/// The most subscriptions per connection, of all kinds together.
 const SUBSCRIPTIONS_MAX: usize = 1024 * 1024;
 
-/// Commands that the log is told of together.
+/// The most commands that are written to the log together.
 const UNLOGGED_CHANGES_MAX: usize = 1024;
 
 const TOO_LONG: &str = "ERR The channel name or pattern is too long";
 const TOO_MANY: &str =
     "ERR Too many subscriptions on this connection; unsubscribe, or use another connection";
 
-/// What a connection is subscribed to. Its end is the end of that.
+/// A connection's subscriptions. Dropping it removes them.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     names: [BTreeSet<Bytes>; 3],
-    /// What the log is to be told of next: a client that comes back subscribes to thousands of channels, with a command
-    /// for each.
+    /// Changes not yet written to the log. They are batched, because a reconnecting client may send thousands of
+    /// single-channel commands.
     unlogged: Vec<Change>,
     client: u64,
     notifications: Arc<Notifications>,
@@ -48,7 +47,7 @@ pub(super) struct Subscriber {
 struct Change {
     kind: SubscriptionKind,
     adds: bool,
-    /// Those that it is news for.
+    /// The names that were actually added or removed.
     names: Vec<Bytes>,
     confirmation: Bytes,
 }
@@ -68,7 +67,7 @@ impl Subscriber {
         self.names.iter().map(BTreeSet::len).sum()
     }
 
-    /// Takes back the last change, which the log does not know of.
+    /// Reverts the last change, which is not in the log.
     fn undo(&mut self, change: Change) {
         let set = &mut self.names[change.kind.index()];
         for name in change.names {
@@ -87,7 +86,7 @@ impl Drop for Subscriber {
     }
 }
 
-/// Sees to it that the log's counts are looked at if nobody comes to enter what it has counted.
+/// Forces a check of the replicated subscription counts if it is dropped before the change was registered.
 struct RecountGuard(Option<Arc<Notifications>>);
 
 impl RecountGuard {
@@ -104,12 +103,12 @@ impl Drop for RecountGuard {
     }
 }
 
-/// Whether a command's answers are mail.
+/// Returns whether a command is answered by pushes.
 pub(super) fn is_answered_by_push(command: SessionCommand) -> bool {
     matches!(command, SessionCommand::Subscribe(_) | SessionCommand::Unsubscribe(_))
 }
 
-/// The word in the answers to a command.
+/// Returns the first element of a confirmation.
 fn confirmation_kind(kind: SubscriptionKind, adds: bool) -> &'static str {
     match (kind, adds) {
         (SubscriptionKind::Channel, true) => "subscribe",
@@ -122,12 +121,12 @@ fn confirmation_kind(kind: SubscriptionKind, adds: bool) -> &'static str {
 }
 
 impl<B: Backend> Session<B> {
-    /// Whether only commands about subscriptions may run.
+    /// Returns whether the connection is in RESP2's subscribed mode.
     pub(super) fn is_in_subscribed_mode(&self) -> bool {
         self.protocol() == Protocol::Resp2 && self.subscriber.is_some()
     }
 
-    /// Refuses a command that does not go with subscriptions in RESP2.
+    /// Rejects a command that is not allowed in RESP2's subscribed mode.
     pub(super) fn check_subscribed_mode(&self, command: &Command) -> Result<(), Error> {
         if command.while_subscribed || !self.is_in_subscribed_mode() {
             return Ok(());
@@ -138,18 +137,17 @@ impl<B: Backend> Session<B> {
         )))
     }
 
-    /// Whether the log is still to be told of subscriptions, which other commands wait for.
+    /// Returns whether subscription changes wait to be logged. Other commands must wait for them.
     pub(super) fn has_unlogged_subscriptions(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| !subscriber.unlogged.is_empty())
     }
 
-    /// Whether that is as much as it is told of at a time.
     pub(super) fn subscription_backlog_full(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| subscriber.unlogged.len() >= UNLOGGED_CHANGES_MAX)
     }
 
-    /// Whether a request can go together with those that the log is still to be told of. One that may be refused
-    /// cannot: its error has its place behind their answers.
+    /// Returns whether a request can join the unlogged changes. One that may be rejected cannot, because its error must
+    /// follow their confirmations.
     pub(super) fn can_join_unlogged(&self, request: &Request) -> bool {
         let args: Vec<&[u8]> = request.args().collect();
         let is_subscription =
@@ -162,7 +160,7 @@ impl<B: Backend> Session<B> {
             && quorate_commands::resolve(Args::new(&args)).is_ok_and(is_subscription)
     }
 
-    /// Subscribes or unsubscribes; the answers come as mail, once the log has been told of it and of those that follow.
+    /// Subscribes or unsubscribes. The confirmations are pushed once the change, and any that join it, are logged.
     pub(super) fn change_subscriptions(
         &mut self,
         kind: SubscriptionKind,
@@ -190,7 +188,7 @@ impl<B: Backend> Session<B> {
         self.subscriber = (own.len() > 0 || !own.unlogged.is_empty()).then_some(own);
     }
 
-    /// Has the changes counted and entered, all in one request; the answers are in the output after that.
+    /// Logs and registers the changes in one request, and adds their confirmations to the output.
     pub(super) async fn log_subscriptions(&mut self, silent: bool) -> Flow {
         let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
         let changes = std::mem::take(&mut own.unlogged);
@@ -228,7 +226,7 @@ impl<B: Backend> Session<B> {
         };
         let flow = match result {
             Ok(_) => {
-                // What apply has left is done by the task that comes first; the answers are in the mailbox after that.
+                // Any task may deliver the applied effects. Afterwards, the confirmations are in the push queue.
                 while notifications.deliver_batch(&front.tunables().output_limits) {}
                 Flow::Continue
             }
@@ -249,7 +247,7 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// Ends all subscriptions, so that nobody counts them once that is answered; no word of it to the connection.
+    /// Removes all subscriptions without confirmations. Once this returns, no node counts them.
     pub(super) async fn unsubscribe_silently(&mut self) -> Flow {
         let Some(mut own) = self.subscriber.take() else { return Flow::Continue };
         let front = self.backend.front();
@@ -283,14 +281,14 @@ impl<B: Backend> Session<B> {
                 while notifications.deliver_batch(&front.tunables().output_limits) {}
                 Flow::Continue
             }
-            // What is still entered leaves with the subscriber, and the log is told later.
+            // Dropping the subscriber removes its registrations, and the log is updated later.
             Err(Failure::Refused(_)) => Flow::Continue,
             Err(Failure::Unknown) => Flow::Close,
         }
     }
 }
 
-/// Changes what a connection is subscribed to; the names that this is news for, and the answers.
+/// Updates a connection's subscriptions. Returns the names that changed, and the confirmations.
 fn apply_change(
     own: &mut Subscriber,
     kind: SubscriptionKind,

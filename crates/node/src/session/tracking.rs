@@ -1,8 +1,7 @@
-//! `CLIENT TRACKING`, `CLIENT CACHING`, `CLIENT TRACKINGINFO` and `CLIENT GETREDIR`.
+//! The session's side of client-side caching: `CLIENT TRACKING|CACHING|TRACKINGINFO|GETREDIR`.
 //!
-//! For: how a connection wants to be told of changed keys, and which of its requests count as reading them. Leaves to
-//! others: who keeps what, and telling (`crate::clients::notifications::tracking`).
-//! Invariant: a slot that remembers keys stands right before the one that reads them.
+//! The slot that registers keys for tracking directly precedes the slot that reads them. Invalidations are sent by
+//! `crate::clients::notifications::tracking`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,21 +20,21 @@ use crate::requests::group::{Act, Slot};
 const SYNTAX: Error = Error::Syntax;
 const NOT_TRACKING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
 
-/// Prefixes that one client may be told of; each change is held against all of them.
+/// The most prefixes per client. Every change is compared with all of them.
 const PREFIXES_MAX: usize = 1024;
 
-/// How a connection tracks. Its end is the end of that.
+/// A connection's tracking state. Dropping it turns tracking off.
 #[derive(Debug)]
 pub(super) struct TrackingMode {
     options: Options,
-    /// `CLIENT CACHING` was said for the next command.
+    /// `CLIENT CACHING` applies to the next command.
     caching: bool,
     prefixes: BTreeSet<Bytes>,
     client: u64,
     notifications: Arc<Notifications>,
 }
 
-/// What `CLIENT TRACKING ON` was told.
+/// The options of `CLIENT TRACKING ON`.
 #[derive(Debug, Default, Clone, Copy)]
 struct Options {
     redirect: u64,
@@ -46,7 +45,7 @@ struct Options {
 }
 
 impl TrackingMode {
-    /// Whether the client keeps what its next request reads; that is chosen for one request alone.
+    /// Returns whether the next request's keys are tracked, and consumes `CLIENT CACHING`.
     fn take_caching_choice(&mut self) -> bool {
         let Options { bcast, optin, optout, .. } = self.options;
         let caching = std::mem::take(&mut self.caching);
@@ -78,7 +77,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Whether a client can be told of keys, here or on another node.
+    /// Returns whether a client of any node can receive invalidations.
     async fn can_redirect_to(&self, id: u64) -> bool {
         let clients = &self.backend.front().clients;
         if clients.remote_node_of(id).is_some() {
@@ -181,7 +180,7 @@ impl<B: Backend> Session<B> {
         self.reply.integer(redirect);
     }
 
-    /// The keys that the client of a request keeps, of one that is not executed with others.
+    /// Returns the keys to track for a request that runs alone.
     pub(super) fn keys_to_track(&mut self, command: &Command, request: &Request) -> Vec<Bytes> {
         let Some(mode) = self.tracking.as_deref_mut() else { return Vec::new() };
         if !mode.take_caching_choice() {
@@ -191,8 +190,7 @@ impl<B: Backend> Session<B> {
         read_keys(command, Args::new(&args))
     }
 
-    /// Puts what a request needs for tracking before it: its keys are remembered, and what it changes is known as the
-    /// client's own.
+    /// Adds the slots that must precede a request: they register its keys, and mark its changes for `NOLOOP`.
     pub(super) fn push_tracking_slots<'r>(
         &mut self,
         requests: impl Iterator<Item = (&'static Command, &'r Request)>,

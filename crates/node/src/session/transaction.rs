@@ -1,21 +1,19 @@
-//! `MULTI EXEC DISCARD WATCH UNWATCH`: what a connection remembers until it runs a transaction.
+//! The session's side of transactions: `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
 //!
 //! ```text
-//! WATCH ─► versions of keys ─┐
-//! MULTI ─► queue ────────────┴─ EXEC ─┬─ data alone ─────► a slot among the pending
-//!                                     └─ others as well ─► alone: data first, then the session's own commands
+//! WATCH ─► key versions ─┐
+//! MULTI ─► queue ────────┴─ EXEC ─┬─ only data commands ────► one pending slot
+//!                                 └─ session commands too ──► runs alone: data commands, then session commands
 //! ```
 //!
-//! For: the queue, the watched keys, and the reply of `EXEC` where the session itself answers a part of it.
-//! Leaves to others: whether the watched keys have changed, and running what is about data
-//! ([`crate::requests::transaction`]).
+//! [`crate::requests::transaction`] checks the watched keys and runs the data commands.
 //!
 //! Invariants:
-//! - Nothing of a queue takes effect before `EXEC`; a refused or discarded queue never does. `EXEC`, `DISCARD`,
-//!   `RESET` and the end of the connection forget queue and watched keys.
-//! - Commands of the session (`PING`, `CLIENT SETNAME`, `INFO` …) run after those about data, if these ran; `SELECT`
-//!   and `HELLO` hold for what is queued behind them all the same.
-//! - What is remembered is bounded by `client-query-buffer-limit`, as in Redis, and by [`TRANSACTION_BYTES_MAX`].
+//! - No queued command takes effect before `EXEC`, or at all if the transaction is aborted or discarded. `EXEC`,
+//!   `DISCARD`, `RESET` and a disconnect clear the queue and the watched keys.
+//! - Session commands (`PING`, `CLIENT SETNAME`, `INFO` …) run after the data commands, and only if those ran. `SELECT`
+//!   and `HELLO` still apply to the commands queued after them.
+//! - The queue is bounded by `client-query-buffer-limit`, as in Redis, and by [`TRANSACTION_BYTES_MAX`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -36,13 +34,13 @@ use crate::requests::batcher::MESSAGE_BYTES_MAX;
 use crate::requests::group::{Failure, Queued, RequestGroup, Slot, Style, Transaction, Watched};
 use crate::state::reading::ReadContext;
 
-/// Bytes of commands and watched keys that one transaction may hold, whatever `client-query-buffer-limit` says. It is
-/// one entry of the log: one that is much larger keeps nodes, their links and their disks busy for so long that it
-/// costs the leader its leadership.
+/// The most bytes of commands and watched keys in one transaction, regardless of `client-query-buffer-limit`. A
+/// transaction is one log entry, and a much larger one would occupy nodes, links and disks long enough to cause an
+/// election.
 pub const TRANSACTION_BYTES_MAX: usize = 256 * 1024 * 1024;
 const _: () = assert!(TRANSACTION_BYTES_MAX + 2 * GROUP_BYTES_MAX <= MESSAGE_BYTES_MAX);
 
-/// What a queued command or a watched key takes beyond its own bytes.
+/// The overhead per queued command or watched key.
 const ENTRY_BYTES: usize = 64;
 
 const NESTED: &str = "ERR MULTI calls can not be nested";
@@ -51,20 +49,20 @@ const EXEC_WITHOUT: &str = "ERR EXEC without MULTI";
 const DISCARD_WITHOUT: &str = "ERR DISCARD without MULTI";
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 
-/// What a connection remembers for its next `EXEC`.
+/// A connection's transaction state.
 #[derive(Debug, Default)]
 pub(super) struct Multi {
     open: bool,
-    /// A command could not be queued: `EXEC` runs nothing.
+    /// A command could not be queued, so `EXEC` aborts.
     is_aborted: bool,
     queue: Vec<(&'static Command, Request)>,
     watched: BTreeMap<(DbIndex, Bytes), Version>,
     bytes: usize,
-    /// The session answers its own part of a transaction.
+    /// The session is running the transaction's session commands.
     running: bool,
 }
 
-/// A command of a transaction that the session answers itself, or a gap for the next reply about data.
+/// The source of one element of `EXEC`'s reply: a session command, or the next reply of a data command.
 enum Part {
     Session {
         kind: SessionCommand,
@@ -72,7 +70,7 @@ enum Part {
         request: Request,
     },
     Data,
-    /// Its user may not run it any more, or it selects a database that does not exist.
+    /// The user has lost the permission, or the command selects a database that does not exist.
     Denied(&'static Command, Error),
 }
 
@@ -82,27 +80,26 @@ impl Multi {
         self.open
     }
 
-    /// Whether a transaction is being answered: its commands must not wait.
+    /// Returns whether `EXEC` is running, so that commands must not block.
     pub(super) fn is_running(&self) -> bool {
         self.running
     }
 
-    /// The commands that are queued.
     pub(super) fn queued(&self) -> impl Iterator<Item = (&'static Command, &Request)> {
         self.queue.iter().map(|(command, request)| (*command, request))
     }
 
-    /// Whether any queued command is such a one.
+    /// Returns whether any queued command matches.
     pub(super) fn has(&self, predicate: impl Fn(&Command) -> bool) -> bool {
         self.queue.iter().any(|(command, _)| predicate(command))
     }
 
-    /// Whether the session itself has to answer a part of the queue.
+    /// Returns whether the queue has a session command.
     pub(super) fn needs_session(&self) -> bool {
         self.has(|command| matches!(command.route, Route::Session(_)))
     }
 
-    /// A command could not be queued.
+    /// Makes `EXEC` abort, because a command could not be queued.
     pub(super) fn abort(&mut self) {
         if self.open {
             self.is_aborted = true;
@@ -110,10 +107,7 @@ impl Multi {
         }
     }
 
-    /// Counts a command or a watched key.
-    ///
-    /// # Errors
-    /// It is too much: `limit` is the setting that says so, if it is below what nodes can send each other.
+    /// Accounts for a command or a watched key, unless that exceeds `limit` or [`TRANSACTION_BYTES_MAX`].
     fn grow(&mut self, bytes: usize, limit: usize) -> Result<(), Error> {
         let bytes = self.bytes.saturating_add(bytes + ENTRY_BYTES);
         let bytes_max = limit.min(TRANSACTION_BYTES_MAX);
@@ -150,14 +144,14 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Forgets the queue and the watched keys.
+    /// Clears the queue and the watched keys.
     pub(super) fn discard(&mut self) {
         self.multi = Multi::default();
         self.publish_queue_size();
     }
 
     pub(super) fn unwatch(&mut self) -> Result<(), Error> {
-        // Within a transaction it would come too late to change anything.
+        // Within `EXEC`, the watched keys have already been checked.
         if !self.multi.running {
             self.multi.watched.clear();
             self.multi.bytes = 0;
@@ -176,7 +170,7 @@ impl<B: Backend> Session<B> {
             Err(Failure::Refused(text)) => return Err(Error::text(text)),
             Err(Failure::Unknown) => return Err(Error::text("CLUSTERDOWN The cluster is down")),
         };
-        // What has expired by now is watched as missing, and its removal is no change.
+        // A key that has already expired is watched as missing, so its removal does not count as a change.
         if self.needs_timestamp(|state, by| args.from(1).iter().any(|key| is_due(state, self.db, key, by))) {
             self.backend.stamp().await;
         }
@@ -212,14 +206,14 @@ impl<B: Backend> Session<B> {
                 let args: Vec<&[u8]> = request.args().collect();
                 return self.reject(Args::new(&args), &error, silent);
             }
-            // A copy: what is kept must not hold the buffer that it came in.
+            // Copy the request, so that the queue does not pin the input buffer.
             self.multi.queue.push((command, Request::from_args(request.args())));
             self.publish_queue_size();
         }
         self.write_reply(silent, |reply| reply.simple("QUEUED"));
     }
 
-    /// Runs the queue, or has it run with what is pending.
+    /// Runs the transaction, or adds it to the pending requests.
     pub(super) async fn exec(&mut self, command: &'static Command, request: Request, style: Style) -> Step {
         let error = match (self.multi.open, self.multi.is_aborted) {
             (false, _) => Some(EXEC_WITHOUT),
@@ -258,7 +252,7 @@ impl<B: Backend> Session<B> {
         Step::Taken
     }
 
-    /// The part of a queue that is about data, and the order of all.
+    /// Splits the queue into a transaction of its data commands, and the order of all replies.
     fn split_queue(&self, command: &'static Command, multi: Multi, style: Style) -> (Transaction, Vec<Part>) {
         let stats = &self.backend.front().stats;
         let (mut db, mut protocol) = (self.db, style.protocol);
@@ -268,7 +262,7 @@ impl<B: Backend> Session<B> {
         for (command, request) in multi.queue {
             if self.restricted {
                 let args: Vec<&[u8]> = request.args().collect();
-                // What the user may do can have changed since it was queued.
+                // Permissions may have changed since the command was queued.
                 if let Err(error) = self.check_queued(command, Args::new(&args)) {
                     parts.push(Part::Denied(command, error));
                     continue;
@@ -301,11 +295,11 @@ impl<B: Backend> Session<B> {
         (Transaction { command, watched: watched.collect(), commands, elements, style, caller }, parts)
     }
 
-    /// Runs a transaction that the session answers a part of; nothing is pending.
+    /// Runs a transaction that has session commands. No other request is pending.
     async fn execute_alone(&mut self, transaction: Transaction, parts: Vec<Part>) -> Flow {
         let style = transaction.style;
         let (exec, settings) = (transaction.command, transaction.changes_settings());
-        // The data's replies are wanted even if the client is not: they tell whether the rest is to run.
+        // The data replies are needed even if the client wants none: they show whether the rest must run.
         let with_reply = Style { silent: false, ..style };
         let result = self.run_data_commands(Transaction { style: with_reply, ..transaction }).await;
         if settings {
@@ -339,7 +333,7 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// Writes the elements of a transaction's reply, those of the session's own commands in their places.
+    /// Runs the session commands, and merges their replies with those of the data commands.
     async fn merge_replies(&mut self, parts: Vec<Part>, mut replies: &[u8]) -> Flow {
         let mut flow = Flow::Continue;
         self.multi.running = true;
@@ -359,11 +353,11 @@ impl<B: Backend> Session<B> {
                 Part::Session { kind, stats, request } => {
                     let start = self.reply.len();
                     let done = self.session_command(kind, stats, &request, false).await;
-                    // What it is subscribed to is answered here, and not behind the transaction.
+                    // Subscriptions are confirmed within the transaction's reply, not after it.
                     if done == Flow::Close || self.log_subscriptions(false).await == Flow::Close {
                         flow = Flow::Close;
                     }
-                    // What turns replies off still has its place in the reply that is being written.
+                    // A command that turns replies off still needs an element in this reply.
                     if self.reply.len() == start {
                         self.reply.ok();
                     }
@@ -374,9 +368,9 @@ impl<B: Backend> Session<B> {
         flow
     }
 
-    /// Runs the part of a transaction that is about data; its reply.
+    /// Runs the transaction's data commands and returns their reply.
     async fn run_data_commands(&mut self, transaction: Transaction) -> Result<Bytes, Failure> {
-        // What it has to remember, if anything: nothing else is pending.
+        // Only the transaction's tracking slots can be pending.
         let mut group = std::mem::take(&mut self.pending);
         group.push(Slot::Transaction(Box::new(transaction)));
         if group.iter().any(Slot::is_logged) {
@@ -398,7 +392,7 @@ impl<B: Backend> Session<B> {
         Ok(reply.take())
     }
 
-    /// Shows others how much is queued.
+    /// Publishes the size of the transaction for `CLIENT LIST`.
     fn publish_queue_size(&self) {
         let Multi { open, queue, watched, bytes, .. } = &self.multi;
         let queued = if *open { i64::try_from(queue.len()).unwrap_or(i64::MAX) } else { -1 };

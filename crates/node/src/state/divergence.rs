@@ -1,13 +1,10 @@
-//! Finds a node whose state is not what the log says: by a fault of its memory, or of our own.
+//! Detects a node whose state has diverged from the log, through faulty memory or a bug.
 //!
-//! The leader puts a *check* into the log now and then. Every node captures its state at that very entry,
-//! computes its digest beside the apply task, and tells it in its answers to pings. A node whose digest
-//! differs from one that a majority of the voters agrees on has diverged: it stops serving, and its data
-//! is set aside, so that it comes back under a new id and is given the state anew.
+//! The leader periodically proposes a state check. Every node captures its state at that entry, computes the digest on
+//! another thread, and reports it in its pongs. A node whose digest differs from that of a majority of the voters has
+//! diverged. It stops serving and quarantines its data, then rejoins under a new id and receives the state again.
 //!
-//! Invariant: digests are compared only for the same log index, where equal logs mean equal states.
-//!
-//! Called by: the apply task (`begin`), the ping loop (`heard`, `verdict`).
+//! Invariant: digests are compared only at the same log index, where equal logs mean equal states.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,19 +21,19 @@ const CHECKS_MAX: usize = 4;
 /// A log index and the digest of the state there.
 pub(crate) type Check = (u64, u64);
 
-/// This node's digests and what others told of theirs.
+/// The digests of this node and of its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Divergence {
     mine: Mutex<BTreeMap<u64, u64>>,
     others: Mutex<BTreeMap<NodeId, Vec<Check>>>,
 }
 
-/// What the comparison says.
+/// The result of comparing digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// Nothing speaks against this node.
+    /// No digest differs from this node's.
     Consistent,
-    /// Somebody differs, and no majority says who is right.
+    /// A digest differs, but no majority contradicts this node.
     Disputed {
         /// The log index.
         index: u64,
@@ -49,7 +46,7 @@ pub(crate) enum Comparison {
 }
 
 impl Divergence {
-    /// Computes the digest of a state captured at `index`, on a thread of its own, or at once.
+    /// Computes the digest of a state captured at `index`, on its own thread unless `inline`.
     pub(crate) fn compute(self: &Arc<Self>, index: u64, state: Counted<StateSnapshot>, inline: bool) {
         let divergence = self.clone();
         let compute = move || {
@@ -72,17 +69,15 @@ impl Divergence {
         }
     }
 
-    /// This node's digests, for others.
     pub(crate) fn own_checks(&self) -> Vec<Check> {
         self.mine.lock().iter().map(|(index, digest)| (*index, *digest)).collect()
     }
 
-    /// Notes what another node told.
     pub(crate) fn record_peer(&self, node: NodeId, checks: Vec<Check>) {
         self.others.lock().insert(node, checks);
     }
 
-    /// Compares this node's digests with the others'. `voters` are the voters but for this node.
+    /// Compares this node's digests with those of the other `voters`.
     pub(crate) fn compare(&self, voters: &[NodeId], majority: usize) -> Comparison {
         let others = self.others.lock();
         let mut verdict = Comparison::Consistent;

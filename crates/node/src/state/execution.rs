@@ -1,17 +1,11 @@
-//! Runs a batch's requests on the state: each once, in order, on every node alike.
+//! Executes the requests of a batch: each once, in order, identically on every node.
 //!
-//! What is run is what the log says, on the batch's origin as well. There the slots of its groups are walked along with
-//! the requests: they say how each is answered, and reads that follow writes are evaluated in their places. Other nodes
-//! throw the replies away and never see those reads.
+//! Every node, the origin included, executes the requests as the log has them. On the origin, the slots of the batch's
+//! groups say how to encode each reply, and reads that follow writes are evaluated in their positions. Other nodes
+//! discard the replies and never see those reads.
 //!
-//! What it leaves to others: which batches take effect ([`crate::state::machine`], [`crate::log::origins`]), what a
-//! command does (`quorate_commands`).
-//!
-//! Invariants: the state, the random numbers and the versions follow from the batch alone, never from the slots;
-//! a transaction's requests run all or none, at one version. The clock that is read here times the requests of this
-//! node's clients, and nothing else.
-//!
-//! Called by: the apply task, with the write lock held.
+//! Invariants: the state, the random numbers and the versions depend only on the batch, never on the slots. A
+//! transaction's requests all run or none does, at one version.
 
 use std::slice;
 use std::sync::Arc;
@@ -44,45 +38,44 @@ use crate::requests::transaction::{Transaction, is_unchanged};
 use crate::state::reading::ReadContext;
 use crate::state::{first_password, voter_memory};
 
-/// What a stored argument takes beside its bytes, at most.
+/// The most memory that a stored argument takes beyond its bytes.
 const ARGUMENT_BYTES: usize = 64;
 
-/// Replies that are ready to go, once the lock is released.
+/// Replies to send once the lock is released.
 pub(crate) type Outbox = Vec<(oneshot::Sender<Result<Bytes, Failure>>, Bytes)>;
 
-/// The version of what is done at the end of an entry, after its requests.
+/// Returns the version of the work at the end of an entry, after its requests.
 pub(crate) fn last_version(index: u64) -> Version {
     Version((index << POSITION_BITS) | ((1 << POSITION_BITS) - 1))
 }
 
-/// A batch that passed, and on its origin the groups that wait for its replies.
+/// An admitted batch, and on its origin the groups that wait for its replies.
 pub(crate) struct BatchEntry<'a> {
     pub(crate) index: u64,
     pub(crate) stamp: Timestamp,
-    /// Who sent it.
     pub(crate) origin: Origin,
-    /// Whether that is this node, since it has started.
+    /// Whether the origin is this incarnation of this node.
     pub(crate) is_own: bool,
     pub(crate) requests: Requests<'a>,
     pub(crate) groups: Vec<PendingGroup>,
 }
 
-/// The node that runs a batch: what of it shows in replies and effects, but never in the state.
+/// The local context of a batch. It affects replies and notifications, but never the state.
 pub(crate) struct LocalContext<'a> {
     pub(crate) node: NodeId,
     pub(crate) front: &'a ServerContext,
-    /// Whether any connection is to be told of messages.
+    /// Whether any local connection wants messages.
     pub(crate) has_listeners: bool,
-    /// Whether any connection is to be told of changed keys.
+    /// Whether any local connection tracks keys.
     pub(crate) has_trackers: bool,
 }
 
-/// What the running of a batch has amounted to.
+/// The outcome of a batch.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Executed {
     /// Write commands.
     pub(crate) writes: u64,
-    /// Keys that the memory limit has cost between them.
+    /// Keys evicted between its requests.
     pub(crate) evicted: u64,
     /// The memory limit that the origin has reported: see [`voter_memory::reported`].
     pub(crate) memory_limit: Option<u64>,
@@ -91,7 +84,7 @@ pub(crate) struct Executed {
 /// Runs a batch.
 ///
 /// # Errors
-/// The entry's bytes are no batch, or not the one that was sealed: a fault, as the log's checksums held.
+/// The entry is malformed, or does not match the sealed slots. This is fatal, because the log's checksums matched.
 pub(crate) fn run_batch(
     state: &mut State,
     entry: BatchEntry<'_>,
@@ -118,7 +111,7 @@ pub(crate) fn run_batch(
         is_own,
         serving,
         here,
-        // The seed of reads is this node's alone: a read's choice is nobody else's business.
+        // Reads have their own seed, because they run only on this node.
         read_seed: stamp.seed ^ index,
     };
     let is_long = |run: &Run<'_, '_>, handed: &PendingGroup| group_takes_long(run.state, &handed.group);
@@ -129,7 +122,7 @@ pub(crate) fn run_batch(
         }
         Ok(())
     })?;
-    // Those of other nodes, and of clients that are gone.
+    // The requests of other nodes, and those whose clients have stopped waiting.
     let is_long = |run: &Run<'_, '_>, item: &Result<BatchItem<'_>, _>| {
         item.as_ref().is_ok_and(|item| item_takes_long(run.state, item))
     };
@@ -142,12 +135,12 @@ pub(crate) fn run_batch(
     Ok(run.executed)
 }
 
-/// What the requests of one batch share.
+/// The context shared by the requests of one batch.
 struct Run<'a, 'd> {
     state: &'a mut State,
-    /// What the memory limit was compared with before the batch.
+    /// The memory in use before the batch.
     before_bytes: usize,
-    /// What the data may grow to by the request or transaction under way.
+    /// The size to which the current request or transaction may grow the data.
     bytes_max: usize,
     rng: Rng,
     version: Version,
@@ -162,7 +155,7 @@ struct Run<'a, 'd> {
 }
 
 impl<'d> Run<'_, 'd> {
-    /// Runs a group with its part of the batch, and gives its replies; none if those of its writes are too large.
+    /// Runs a group's part of the batch and returns its replies, or `None` if those of its writes are too large.
     fn group(
         &mut self,
         group: RequestGroup,
@@ -205,7 +198,7 @@ impl<'d> Run<'_, 'd> {
         Ok(is_whole.then(|| replies.take()))
     }
 
-    /// Runs a part of the batch. On its origin it is answered as its slot says; false if that is another one's.
+    /// Runs one item, and on its origin replies as its slot says. Returns false if the slot does not match the item.
     fn item(&mut self, item: BatchItem<'_>, slot: Option<Slot>, reply: &mut Reply) -> bool {
         let is_answered = slot.is_some();
         match (item, slot) {
@@ -263,7 +256,7 @@ impl<'d> Run<'_, 'd> {
         true
     }
 
-    /// Moves what requests have emitted to the effects, where the next one is to stand behind it.
+    /// Moves pending changes and events to the notifications, so that the next notification follows them.
     fn collect(&mut self) {
         if self.here.has_trackers {
             let changes = self.state.keyspace.take_changes();
@@ -328,17 +321,17 @@ impl<'d> Run<'_, 'd> {
         self.serve();
     }
 
-    /// Begins a transaction; an error if there is no room for it. It has one version: nobody can watch a key in the middle.
+    /// Begins a transaction, or fails for lack of memory. It has one version, because no `WATCH` can occur in between.
     fn begins_transaction(&mut self, requests: &[BatchRequest<'_>]) -> Result<(), Error> {
         self.version.0 += 1;
         self.make_room_for(requests)
     }
 
-    /// Makes room before a request, or before a transaction as a whole; an error if there is none and it may add data.
-    /// It was let into the log by what had been applied then, and much may have come before it.
+    /// Evicts before a request or a whole transaction, and fails if it may add data and memory is full. It was admitted
+    /// against an earlier state, and other entries may have been applied since.
     fn make_room_for(&mut self, requests: &[BatchRequest<'_>]) -> Result<(), Error> {
         let tells = self.here.has_trackers && self.state.is_over_limit();
-        // What the request before has told of stands before what this one changes.
+        // The previous request's events must precede this one's changes.
         if tells || self.here.has_trackers && !self.events.is_empty() {
             self.collect();
         }
@@ -371,8 +364,8 @@ impl<'d> Run<'_, 'd> {
         ReadContext { state, now: state.clock, shown: state.clock, seed, asked }
     }
 
-    /// Runs a request, which may wait. `deadline` is that of an earlier wait, `seat` its connection's, where that is on
-    /// this node and still there.
+    /// Runs a request that may block. `deadline` is that of an earlier attempt, and `seat` is set if its client is
+    /// local.
     fn request(
         &mut self,
         request: &BatchRequest<'_>,
@@ -404,26 +397,26 @@ impl<'d> Run<'_, 'd> {
             }
         }
         self.serve();
-        // Who waits is counted when the wait is over.
+        // A blocked request is counted when it is unblocked.
         if let (None, true, Some(command)) = (ticket, is_answered, request.command) {
             self.ran(command, &request.args, &reply.as_bytes()[start..]);
         }
     }
 
-    /// A request of a client of this node has run.
+    /// Records a request of a local client.
     fn ran(&mut self, command: &'static Command, args: &[&[u8]], reply: &[u8]) {
         if command.changes_settings() {
-            // It may be the very request that changed what counts as slow, which holds for itself.
+            // A request that changes the slow log's threshold is measured against the new one.
             self.here.front.refresh(self.state);
             audit::change(self.asked.client.as_deref(), command, args, reply);
         }
         self.asked.record_call(command, args, reply);
     }
 
-    /// Serves those who wait for what the last request has changed.
+    /// Serves the waiters on keys that the last request has changed.
     fn serve(&mut self) {
         if self.state.keyspace.has_ready_keys() {
-            // What those who wait are told of comes before what they are served with.
+            // The request's notifications must precede the waiters' replies.
             self.collect();
             run_blocking_if(has_many_waiters(self.state), || self.service().serve_ready_keys());
         }
@@ -458,7 +451,7 @@ impl<'d> Run<'_, 'd> {
         front.memory.reclaim(self.state, may_copy, || front.release_memory());
     }
 
-    /// Runs one write; its ticket if it waits.
+    /// Runs one write, and returns its ticket if it blocks.
     fn write(
         &mut self,
         request: &BatchRequest<'_>,
@@ -469,7 +462,7 @@ impl<'d> Run<'_, 'd> {
         let args = Args::new(&request.args);
         self.executed.writes += 1;
         let Some(command) = request.command else {
-            // Its origin has checked it against the same table; what fails here fails on every node alike.
+            // The origin checked it against the same table, and a failure here happens on every node alike.
             let error = quorate_commands::resolve(args).err()?;
             reply.error(&error.to_string());
             return None;
@@ -482,7 +475,7 @@ impl<'d> Run<'_, 'd> {
         if may_allocate_much {
             self.make_room_in_process(request.db, command);
         }
-        // The user as of this place in the log, which is the same on every node. One that is gone may do nothing.
+        // Use the user's definition at this position in the log. A deleted user has no permissions.
         let user = request.user.map(|name| match self.state.users.get(name) {
             Some(user) => Arc::clone(user),
             None => Arc::new(User::gone(name)),

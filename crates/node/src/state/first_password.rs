@@ -1,10 +1,7 @@
-//! The password that a new cluster begins with: the one in its nodes' `requirepass-file`.
+//! A new cluster's initial password, from `requirepass-file`, so that the cluster is never open.
 //!
-//! For: a cluster that is never open, not even before its administrator comes. Leaves to others: reading the file (the
-//! server), passwords that are set later (`CONFIG SET`), which this one never overwrites.
-//! Invariants: it is put in place once in a cluster's life, by an entry of the log, and only where the default user
-//! needs no password; a node that has one serves nobody before that entry is applied.
-//! Called by: the node's start (`put`), the apply task (`apply`).
+//! Invariants: a log entry sets it once in a cluster's life, and only if the default user needs no password, so it
+//! never overwrites one from `CONFIG SET`. A node that has one serves no client before that entry is applied.
 
 use std::fmt;
 use std::time::Duration;
@@ -22,7 +19,7 @@ use crate::state::shared::SharedState;
 pub struct FirstPassword(String);
 
 impl FirstPassword {
-    /// That password.
+    /// Wraps a password.
     pub fn new(text: impl Into<String>) -> FirstPassword {
         FirstPassword(text.into())
     }
@@ -34,15 +31,14 @@ impl fmt::Debug for FirstPassword {
     }
 }
 
-/// The first word of the request that only nodes make.
+/// The first argument of the internal request. Part of the log format.
 const NAME: &[u8] = b"first-password";
-/// How long to wait before the log is told again.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// Whether it has been put in place.
+/// Whether the initial password has been applied.
 const PLACED: SettingId = SettingId::of("first-auth-placed");
 
-/// Has the password put in place, if that has never been done. `is_settled` says whether the state is known to be the
-/// cluster's as it is now, and `tell` hears what is waited for.
+/// Proposes the initial password unless the cluster has had one. `is_settled` says whether the local state is known to
+/// be current, and `report` receives the reason for a delay.
 pub(crate) async fn propose(
     password: &FirstPassword,
     pipeline: &Batcher,
@@ -56,13 +52,13 @@ pub(crate) async fn propose(
             report("waiting for a leader to set the initial password from requirepass-file".into());
         }
         let request = Request::from_args([NAME, password.0.as_bytes()]);
-        // Whatever becomes of it, the state shows whether it has been done.
+        // Whatever the outcome, the state shows whether it took effect.
         if pipeline.write(vec![Slot::Internal(request)].into()).await.is_err() {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
     let difference = shared.read_async(|replicated| differs(&replicated.state, password)).await;
-    // Without a leader there may be a newer one.
+    // Without a leader, the local state may be stale.
     if let Some(what) = difference.filter(|_| is_settled()) {
         tracing::warn!(
             "requirepass-file: {what}; the file only sets the initial password of a new cluster. Use \
@@ -71,7 +67,7 @@ pub(crate) async fn propose(
     }
 }
 
-/// What is to be said of a file that does not hold the password in use, as after it was changed.
+/// Describes how the file differs from the password in use, if it does.
 fn differs(state: &State, password: &FirstPassword) -> Option<&'static str> {
     if state.users.default_user().needs_no_password() {
         return Some("the cluster requires no password");
@@ -80,7 +76,7 @@ fn differs(state: &State, password: &FirstPassword) -> Option<&'static str> {
     (!admits).then_some("the cluster's password differs from this file")
 }
 
-/// Carries out such a request; false if it is another one.
+/// Applies the internal request. Returns false for any other request.
 pub(crate) fn apply(state: &mut State, args: &[&[u8]]) -> bool {
     let [NAME, password] = args else { return false };
     if state.settings.switch(PLACED) {
@@ -92,7 +88,7 @@ pub(crate) fn apply(state: &mut State, args: &[&[u8]]) -> bool {
     let done = if is_open && state.configure(&[(b"requirepass", password), placed]).is_ok() {
         Ok(())
     } else {
-        // There is another one already, or this one is none: the same on every node.
+        // A password is set already, or this one is invalid. Every node decides alike.
         state.configure(&[placed])
     };
     assert!(done.is_ok(), "setting a boolean cannot fail");

@@ -1,17 +1,10 @@
 //! The replicated state machine: applies the log's entries to the state, in order.
 //!
-//! What it leaves to others: consensus and files (`quorate_raft`), running a batch's requests
-//! ([`crate::state::execution`]), what a command does (`quorate_commands`), who waits for replies
-//! ([`crate::requests::pipeline`]).
-//!
 //! Invariants:
-//! - The state is a pure function of the log: this file reads no clock, no randomness and no setting
-//!   of this node. Replies are computed on every node alike, and kept only on the batch's origin.
+//! - The state is a pure function of the log. Replies are computed on every node, and kept only on the batch's origin.
 //! - A batch takes effect exactly once ([`crate::log::origins`]).
-//! - The write lock is held for one entry at a time; replies are sent after it is released, and after the entry's index
-//!   is told.
-//!
-//! Called by: the apply task (`apply`, `capture`, `install`); readers take the read lock for moments.
+//! - The write lock is held for one entry at a time. Replies are sent after it is released and the applied index is
+//!   published.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,17 +38,17 @@ use crate::state::reclaim::Reclaimer;
 pub(crate) use crate::state::shared::{Replicated, SharedState};
 use crate::state::voter_memory::VoterMemory;
 
-/// Due keys, and due fields of hashes, that one entry removes at most; the rest follows with the next entries. They do
-/// not exist logically from the moment they are due.
+/// The most due keys, and due hash fields, that one entry removes. The rest follow with later entries, and are
+/// logically gone from the moment that they are due.
 const EXPIRED_PER_ENTRY_MAX: usize = 512;
-/// Sets the chance of evictions apart from that of the batch's commands.
+/// Separates the random numbers of eviction from those of the batch's commands.
 const EVICTION_SEED: u64 = 0x6576_6963_7469_6f6e;
-/// And that of waiters that are served by what happens besides commands.
+/// The same for waiters that are served outside commands.
 const WAITERS_SEED: u64 = 0x7761_6974_6572_7321;
-/// The first block of a snapshot: format of the machine's own part.
+/// The format version of a snapshot's first block.
 pub(crate) const HEAD_FORMAT: u8 = 1;
 
-/// The side of the shared state that the apply task drives.
+/// The writer of the shared state, driven by the apply task.
 pub(crate) struct Machine {
     shared: Arc<SharedState>,
     pipeline: Arc<Batcher>,
@@ -65,7 +58,7 @@ pub(crate) struct Machine {
     divergence: Arc<Divergence>,
     /// The highest feature level that this node can apply.
     own_level: u32,
-    /// Replies of other nodes' batches go here, that is nowhere.
+    /// The sink for the replies of other nodes' batches.
     discard: Reply,
 }
 
@@ -90,7 +83,7 @@ impl Machine {
         self.front.notifications.enqueue(effects, || self.front.tunables().output_limits);
     }
 
-    /// Whether any connection here is told of messages or changed keys.
+    /// Returns whether any local connection subscribes or tracks keys.
     fn has_audience(&self) -> bool {
         self.front.notifications.has_listeners() || self.front.notifications.tracking.is_on()
     }
@@ -121,7 +114,7 @@ impl Machine {
                 serving.finish();
                 *self.shared.members.lock() = members.nodes.into_keys().collect();
             }
-            // It tells the index itself, before anybody is answered.
+            // Publishes the index itself, before any reply.
             Payload::Data(data) => return self.apply_data(entry.id, &data),
         }
         self.shared.note_proposer(entry.id.leader, false);
@@ -157,7 +150,8 @@ impl Machine {
                 let is_lost = |one: &PendingDelivery| {
                     one.node == silent.node.0 && one.incarnation <= silent.incarnation
                 };
-                // All at once, so that they keep their order; and none that its node may be writing to a client.
+                // Put back all at once, to keep their order, and only when the node can no longer be writing any to a
+                // client.
                 let youngest = replicated.state.hand_overs.iter().filter(|one| is_lost(one));
                 let youngest = youngest.map(|one| one.since.0).max().unwrap_or(i64::MAX);
                 let is_over =
@@ -178,9 +172,9 @@ impl Machine {
                             observe(id.index, origin, sequence);
                         }
                         if sequence == 1 {
-                            // Clients that the node had before its start are gone.
+                            // The clients of the node's earlier incarnations are gone.
                             replicated.state.subscriptions.remove_node(origin.node.0);
-                            // So are those that waited there.
+                            // So are their waiters.
                             let is_gone = |waiter: &Waiter| {
                                 waiter.node == origin.node.0 && waiter.incarnation < origin.incarnation
                             };
@@ -239,7 +233,7 @@ impl Machine {
         self.shared.evicted.fetch_add(executed.evicted, Ordering::Relaxed);
         self.deliver(std::mem::take(&mut serving.effects));
         self.shared.note_proposer(id.leader, true);
-        // Before the replies: a client that asks for copies of what it has just written waits for this entry (`WAIT`).
+        // Publish before the replies: a `WAIT` right after a write must wait for this entry.
         let before = self.shared.applied.send_replace(id.index);
         assert!(before < id.index, "entries are applied in the order of the log");
         for (waiting, replies) in outbox {
@@ -250,7 +244,7 @@ impl Machine {
         Ok(())
     }
 
-    /// A program that does not know the cluster's level cannot apply what follows.
+    /// Fails if this binary does not support the cluster's feature level.
     fn check_level(&self, level: u32) -> Result<(), Fault> {
         let own = self.own_level;
         if level <= own {
@@ -262,7 +256,7 @@ impl Machine {
         )))
     }
 
-    /// Begins an entry: time moves, and those whose time is up wait no longer. Returns what the data takes.
+    /// Begins an entry: advances the clock and times out waiters. Returns the memory in use.
     fn begin(
         &self,
         replicated: &mut Replicated,
@@ -271,7 +265,7 @@ impl Machine {
         serving: &mut UnblockContext<'_>,
     ) -> usize {
         if !replicated.seeded {
-            // The first stamp of all seeds the maps, which are still empty.
+            // The first timestamp seeds the hash maps, which are still empty.
             let mut rng = Rng::from_u64(stamp.seed);
             let mut seed = [0; 16];
             seed[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
@@ -282,7 +276,7 @@ impl Machine {
         let before = replicated.state.clock;
         replicated.state.begin(stamp.time, replicated.level);
         assert!(replicated.state.clock >= before, "cluster time never decreases");
-        // With the lock held: a client that has read a key before has been entered before.
+        // Checked under the lock: a tracking client that has read a key is registered by now.
         replicated.state.keyspace.track_changes(self.front.notifications.tracking.is_on());
         replicated.state.keyspace.feed_changes(self.front.replicas.has_subscribers());
         let before_bytes = replicated.state.used_bytes();
@@ -294,8 +288,8 @@ impl Machine {
         before_bytes
     }
 
-    /// Housekeeping of every entry: due keys, keys that the memory limit asks for, those who wait for either, and large
-    /// dropped values, which another thread frees.
+    /// Ends an entry: expires and evicts keys, serves the waiters on them, and passes large dropped values to the
+    /// reclaimer.
     fn finish(
         &self,
         replicated: &mut Replicated,
@@ -336,7 +330,7 @@ impl Machine {
         self.shared.evicted.fetch_add(evicted.keys, Ordering::Relaxed);
         self.shared.out_of_memory.store(evicted.is_full, Ordering::Relaxed);
         self.shared.note_more_to_evict(evicted.has_more);
-        // What is answered from here on, on this node, goes by what this entry has changed.
+        // Later requests on this node must see the settings that this entry has changed.
         self.front.refresh(&replicated.state);
         if replicated.state.keyspace.has_ready_keys() {
             self.service(&mut replicated.state, id, stamp, serving, |service| service.serve_ready_keys());
@@ -355,7 +349,7 @@ impl Machine {
         self.front.memory.publish(&replicated.state);
     }
 
-    /// Does something about waiters before or after an entry's requests.
+    /// Operates on the waiters before or after an entry's requests.
     fn service<R>(
         &self,
         state: &mut State,
@@ -422,7 +416,7 @@ impl StateMachine for Machine {
             shared.memory.set_members(members);
             self.set_ceiling(&mut shared);
             self.shared.publish(&shared);
-            // Sessions go by a copy of settings and users.
+            // Sessions use a copy of the settings and users.
             self.front.refresh(&shared.state);
             let State { waiters, hand_overs, keyspace, .. } = &mut shared.state;
             self.waits.on_snapshot_installed(self.pipeline.origin(), waiters, keyspace);
@@ -438,7 +432,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// The first block of a snapshot: what is replicated beside the state.
+/// Encodes a snapshot's first block: the replicated data outside `State`.
 pub(crate) fn encode_head(replicated: &Replicated) -> Vec<u8> {
     let mut head = vec![HEAD_FORMAT, u8::from(replicated.seeded)];
     head.extend_from_slice(&u16::try_from(replicated.level).unwrap_or(u16::MAX).to_le_bytes());
@@ -453,7 +447,7 @@ pub(crate) fn encode_head(replicated: &Replicated) -> Vec<u8> {
     head
 }
 
-/// What a snapshot's first block holds, with an empty state.
+/// Decodes a snapshot's first block, with an empty `State`.
 pub(crate) fn decode_head(head: &[u8]) -> Option<Replicated> {
     let (fixed, rest) = head.split_first_chunk::<4>()?;
     if fixed[0] != HEAD_FORMAT {
@@ -510,7 +504,7 @@ mod tests {
     use crate::requests::batcher::Limits;
     use crate::requests::group::{Slot, Style};
 
-    /// A connection, which looks how far the node is in the moment that its reply arrives.
+    /// A waker that records the applied index at the moment that its reply arrives.
     struct Connection {
         shared: Arc<SharedState>,
         seen: Mutex<Option<u64>>,

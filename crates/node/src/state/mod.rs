@@ -1,9 +1,6 @@
-//! This node's copy of the replicated state, and the one task that changes it: it applies the log, entry by entry.
+//! This node's copy of the replicated state, and the one task that changes it by applying the log.
 //!
-//! What it leaves to others: what a command does (`quorate_commands`), what stands in the log and who put it there
-//! (`replication`, `quorate_raft`).
-//!
-//! May be used by the storeys above it, which look at the state and never change it.
+//! The layers above only read the state.
 
 pub(crate) mod divergence;
 pub(crate) mod execution;

@@ -1,11 +1,5 @@
-//! Answers requests that write nothing, from the state as it is.
-//!
-//! For: reads and transactions of reads, behind a barrier on the connection's task, or behind a write at its place in the
-//! log. Leaves to others: what a command does (`quorate_commands`), barriers and places (`session`,
-//! [`execution`](super::execution)), what is counted (`clients`).
-//! Invariant: the state is looked at and never changed, and what is read is nobody else's business.
-//!
-//! Called by: connection tasks, the apply task.
+//! Evaluates reads and read-only transactions: after a read index on the connection's task, or after a write at its
+//! position in the log. They run only on this node and never change the state.
 
 use quorate_commands::{
     Args, Command, LocalNode, Read, ReplyTime, SHORT_WORK_BYTES_MAX, State, User, work_bytes,
@@ -19,20 +13,20 @@ use crate::log::batch::RequestArgs;
 use crate::requests::group::Slot;
 use crate::requests::transaction::is_unchanged;
 
-/// A state from which requests are answered that write nothing.
+/// The context in which reads are evaluated.
 pub(crate) struct ReadContext<'a> {
     pub(crate) state: &'a State,
-    /// Decides what exists.
+    /// The time that decides expiry.
     pub(crate) now: Millis,
-    /// What this node takes for the time: it is told, and decides nothing.
+    /// This node's estimate of the time, which replies show. It decides nothing.
     pub(crate) shown: Millis,
-    /// Seeds the reads that answer at random.
+    /// Seeds reads with random results.
     pub(crate) seed: &'a mut u64,
     pub(crate) asked: &'a CallContext<'a>,
 }
 
 impl ReadContext<'_> {
-    /// Answers a slot, and counts what it runs.
+    /// Runs a slot and records its statistics.
     pub(crate) fn run_slot(&mut self, slot: &mut Slot, reply: &mut Reply) {
         let start = reply.len();
         match slot {
@@ -55,13 +49,13 @@ impl ReadContext<'_> {
                 self.asked.count(transaction.command, took, &reply.as_bytes()[start..]);
             }
             Slot::Ready(bytes) => reply.raw(bytes),
-            // Reads have no effect but what they remember.
+            // On the read path, a callback only registers tracked keys and emits no notifications.
             Slot::Act(act) => act.0.run(&mut Vec::new()),
             _ => unreachable!("a replicated request never runs on the read path"),
         }
     }
 
-    /// Answers a read and counts it.
+    /// Runs a read and records its statistics.
     pub(crate) fn read(
         &mut self,
         db: DbIndex,
@@ -75,7 +69,7 @@ impl ReadContext<'_> {
         self.asked.record_call(command, args.from(0), &reply.as_bytes()[start..]);
     }
 
-    /// Answers a read that may yet be of no account.
+    /// Runs a read without recording it, because its reply may be discarded.
     pub(crate) fn read_uncounted(
         &mut self,
         db: DbIndex,

@@ -1,10 +1,7 @@
-//! Frees large dropped values on a thread of its own, so that `UNLINK`, `FLUSHALL` and the expiry of
-//! huge values stall nobody.
+//! Lazy free: drops large values on a separate thread, so that `UNLINK`, `FLUSHALL` and expiry stall no client.
 //!
-//! Invariant: freeing has no effect that anyone can see, so its order and time are free. The queue is
-//! bounded by what apply drops meanwhile, which has been counted as freed already.
-//!
-//! Called by: the apply task. Under simulation ([`Reclaimer::inline`]) values are dropped at once.
+//! Freeing has no visible effect, so its order and timing do not matter. The queue is bounded by the data that apply
+//! has removed meanwhile, which is already accounted as freed.
 
 use std::sync::mpsc;
 
@@ -12,7 +9,6 @@ use quorate_keyspace::Garbage;
 
 use crate::clients::node_memory::{Counted, Counter};
 
-/// Where dropped values go.
 #[derive(Clone)]
 pub(crate) struct Reclaimer {
     queue: Option<mpsc::Sender<Counted<Vec<Garbage>>>>,
@@ -28,17 +24,16 @@ impl Reclaimer {
         Ok(Reclaimer { queue: Some(queue) })
     }
 
-    /// Drops everything on the spot.
+    /// Returns a reclaimer that drops values at once, for simulations.
     pub(crate) fn inline() -> Reclaimer {
         Reclaimer { queue: None }
     }
 
-    /// Whether everything happens on the spot, as in a simulation.
     pub(crate) fn is_inline(&self) -> bool {
         self.queue.is_none()
     }
 
-    /// Has the values freed. They count in `pending` until then.
+    /// Queues values to be freed. They count in `pending` until then.
     pub(crate) fn free(&self, values: Vec<Garbage>, pending: &Counter) {
         if let Some(queue) = self.queue.as_ref().filter(|_| !values.is_empty()) {
             // Without its thread the values come back in the error and are dropped here.

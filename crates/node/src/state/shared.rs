@@ -1,12 +1,9 @@
-//! This node's copy of the replicated state, and what others may know of it without looking.
+//! The lock around this node's replicated state, and the values that can be read without it. Only the apply task
+//! writes.
 //!
-//! What it leaves to others: all changes, which are the apply task's ([`crate::state::machine`]).
-//!
-//! Invariants: the index that is told is never ahead of the state. Nobody keeps the thread of consensus waiting for it,
-//! neither a task there that wants to look while a long command is applied, nor apply behind a long read
+//! Invariants: the published applied index is never ahead of the state. The lock never blocks the consensus thread,
+//! neither for a task that reads during a long command, nor for apply behind a long read
 //! ([`crate::requests::long_commands`]).
-//!
-//! Called by: the apply task, which writes; everybody else reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -25,9 +22,9 @@ use crate::log::origins::Origins;
 use crate::requests::long_commands::run_blocking;
 use crate::state::voter_memory::VoterMemory;
 
-/// Readers hold the state for less, but for those of a command that takes long.
+/// Only a long read holds the lock for longer than this.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_millis(2);
-/// How long a task waits for the next entry before it tries to look again.
+/// How long a task waits for the next entry before it retries the lock.
 const READ_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often a blocked reader checks whether it waits for a whole snapshot.
@@ -35,7 +32,6 @@ const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A node is busy once it has been applying entries for this long without a break.
 const BUSY_TIMEOUT: Duration = Duration::from_millis(200);
-/// The end of time.
 pub(crate) const NEVER_DUE: Millis = Millis(i64::MAX);
 
 /// Everything that is replicated.
@@ -45,9 +41,9 @@ pub(crate) struct Replicated {
     pub(crate) origins: Origins,
     /// The highest id that each node number ever had.
     pub(crate) highest_ids: BTreeMap<u32, NodeId>,
-    /// What the entries from here on may be made of ([`crate::membership::level`]).
+    /// The cluster's feature level ([`crate::membership::level`]).
     pub(crate) level: u32,
-    /// Whether the first stamp has seeded the maps.
+    /// Whether the first timestamp has seeded the hash maps.
     pub(crate) seeded: bool,
     /// The memory limits of the members.
     pub(crate) memory: VoterMemory,
@@ -66,18 +62,18 @@ impl Replicated {
     }
 }
 
-/// Whose entries have been applied.
+/// The leaders whose entries were applied last.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Proposers {
-    /// Who proposed the last one.
+    /// The leader of the last entry.
     pub(crate) last: LeaderId,
-    /// Who proposed the last one that is of another leader than that.
+    /// The leader before that one.
     pub(crate) before: LeaderId,
-    /// Who made the newest stamp.
+    /// The leader of the newest timestamp.
     pub(crate) stamped: LeaderId,
 }
 
-/// Is told the log index, the origin and the number of each batch that runs.
+/// A callback that gets the log index, origin and sequence number of each executed batch.
 pub(crate) type BatchObserver = Box<dyn Fn(u64, Origin, u64) + Send + Sync>;
 
 /// This node's copy of the replicated state, shared by the apply task and all readers.
@@ -92,7 +88,7 @@ pub(crate) struct SharedState {
     level: AtomicU32,
     keys: AtomicU64,
     memory_bytes: AtomicU64,
-    /// Something is due earlier than all that was, or there is more to evict.
+    /// Signals an earlier due time, or more keys to evict.
     due_moved: Notify,
     pub(crate) writes: AtomicU64,
     pub(crate) expired: AtomicU64,
@@ -130,7 +126,7 @@ impl SharedState {
         })
     }
 
-    /// Looks at the state. Keep it short: apply waits. For connections; they wait for as long as a command takes.
+    /// Reads the state, blocking while an entry is applied. For connection tasks. Keep it short, because apply waits.
     pub(crate) fn read<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         let replicated = loop {
             if let Some(replicated) = self.replicated.try_read_for(LOADING_POLL_INTERVAL) {
@@ -185,19 +181,19 @@ impl SharedState {
         self.applying_since.lock().is_some_and(|since| since.elapsed() >= BUSY_TIMEOUT)
     }
 
-    /// The same for tasks on the thread of consensus, which goes on with others meanwhile.
+    /// Reads the state without blocking the thread, for tasks on the consensus thread.
     pub(crate) async fn read_async<R>(&self, reader: impl FnOnce(&Replicated) -> R) -> R {
         let mut applied = self.applied.subscribe();
         loop {
             if let Some(replicated) = self.replicated.try_read().filter(|_| !self.is_loading()) {
                 return reader(&replicated);
             }
-            // Nothing is told of an entry that fails.
+            // A failed entry publishes no index, hence the timeout.
             let _next = tokio::time::timeout(READ_RETRY_INTERVAL, applied.changed()).await;
         }
     }
 
-    /// For the apply task. Behind a long read it leaves its thread to others.
+    /// Takes the write lock, for the apply task. Behind a long read, it gives up its thread to other tasks.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Replicated> {
         if let Some(replicated) = self.replicated.try_write_for(WRITE_LOCK_TIMEOUT) {
             return replicated;
@@ -205,7 +201,7 @@ impl SharedState {
         run_blocking(|| self.replicated.write())
     }
 
-    /// Notes what can be asked without looking at the state. Called before it is let go of.
+    /// Publishes the values that are read without the lock. Called before the write lock is released.
     pub(crate) fn publish(&self, replicated: &Replicated) {
         let State { keyspace, waiters, clock, .. } = &replicated.state;
         self.note_due(keyspace.next_expiry().into_iter().chain(waiters.next_deadline()).min());
@@ -221,16 +217,16 @@ impl SharedState {
         *self.applied.borrow()
     }
 
-    /// Whether a node is a member after some applied entry, and the index of one: with `true` the entry is no
-    /// earlier than the one that made it a member, with `false` no later than what was looked at.
+    /// Returns whether a node is a member, and an applied index. With `true`, the index is no earlier than the entry
+    /// that added the node. With `false`, it is no later than the membership that was checked.
     pub(crate) fn membership_of(&self, node: NodeId) -> (bool, u64) {
         let before = self.applied();
         let is_member = self.members.lock().contains(&node);
-        // The members of an entry are there before its index is.
+        // An entry's members are published before its index.
         (is_member, if is_member { self.applied() } else { before })
     }
 
-    /// Notes who proposed an entry, before its index is told, and after its stamp is.
+    /// Records an entry's leader. Called after its timestamp is published, and before its index is.
     pub(crate) fn note_proposer(&self, leader: LeaderId, is_stamped: bool) {
         let mut proposers = self.proposers.lock();
         if proposers.last != leader {
@@ -241,22 +237,21 @@ impl SharedState {
         }
     }
 
-    /// Whose entries have been applied.
     pub(crate) fn proposers(&self) -> Proposers {
         *self.proposers.lock()
     }
 
-    /// The agreed time of the last applied entry.
+    /// Returns the timestamp of the last applied entry.
     pub(crate) fn clock(&self) -> Millis {
         Millis(self.clock.load(Ordering::Acquire))
     }
 
-    /// When the next key expires, or the next waiter gives up; [`NEVER_DUE`] if none does.
+    /// Returns when the next key expires or the next waiter times out; [`NEVER_DUE`] if none does.
     pub(crate) fn next_due(&self) -> Millis {
         Millis(self.next_due.load(Ordering::Relaxed))
     }
 
-    /// Resolves when something is due before all that was.
+    /// Resolves when the next due time has moved earlier.
     pub(crate) async fn due_moved(&self) {
         self.due_moved.notified().await;
     }
@@ -273,12 +268,12 @@ impl SharedState {
         self.level.load(Ordering::Relaxed)
     }
 
-    /// How many keys there are, those included that are due and not yet removed.
+    /// Returns the number of keys, including expired ones that are not yet removed.
     pub(crate) fn keys(&self) -> u64 {
         self.keys.load(Ordering::Relaxed)
     }
 
-    /// What the data takes.
+    /// Returns the accounted size of the data.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.memory_bytes.load(Ordering::Relaxed)
     }
@@ -298,20 +293,19 @@ impl SharedState {
         self.evicted.load(Ordering::Relaxed)
     }
 
-    /// Notes whether the next entry goes on with evicting. Then one is due.
+    /// Records whether eviction must continue, which makes another entry due.
     pub(crate) fn note_more_to_evict(&self, has_more: bool) {
         if !self.has_more_to_evict.swap(has_more, Ordering::Relaxed) && has_more {
             self.due_moved.notify_one();
         }
     }
 
-    /// Whether the data exceeds the memory limit and the next entry goes on with evicting.
+    /// Returns whether the data exceeds `maxmemory` and the next entry continues to evict.
     pub(crate) fn has_more_to_evict(&self) -> bool {
         self.has_more_to_evict.load(Ordering::Relaxed)
     }
 
-    /// Whether the data exceeds the memory limit and nothing can be evicted: no command that adds data is to be
-    /// proposed.
+    /// Returns whether the data exceeds `maxmemory` and nothing can be evicted, so commands that add data are rejected.
     pub(crate) fn out_of_memory(&self) -> bool {
         self.out_of_memory.load(Ordering::Relaxed)
     }

@@ -22,7 +22,7 @@ const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 /// The state machine, with a record of what it is doing.
 pub(crate) struct Traced {
     machine: Machine,
-    /// None on a disk that was handed in, which no process crash is expected to leave behind.
+    /// `None` on an injected disk, which is not expected to outlive a process crash.
     tracer: Option<Tracer>,
 }
 
@@ -68,7 +68,7 @@ impl StateMachine for Traced {
             tracer.trace.record(Some(Step::Entry(entry.id.index)));
             self.machine.apply(vec![entry])
         });
-        // A fault says itself what is wrong.
+        // An error describes itself, and needs no trace.
         tracer.trace.record(None);
         applied
     }

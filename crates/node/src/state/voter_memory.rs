@@ -1,10 +1,8 @@
-//! The replicated memory limits of the members, from which the cluster's memory ceiling follows.
+//! The members' replicated memory limits, from which the cluster's [`MemoryCeiling`] follows.
 //!
-//! Each node reports its own limit through the log ([`crate::node::memory_limit`]). Only the limits of voters count. What
-//! a command may allocate under them is decided by [`MemoryCeiling`].
+//! Each node reports its own limit through the log ([`crate::node::memory_limit`]), and only those of voters count.
 //!
 //! Invariant: the limits are a function of the log, and are empty below [`MEMORY_CEILING`].
-//! Called by: the apply task.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Clocks that are wrong: no node's own decides what time it is.
+//! Clock skew: no single node's clock determines cluster time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -13,7 +13,7 @@ use crate::site::Site;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// The operating system's clock, and so many milliseconds.
+/// The system clock plus an offset in milliseconds.
 #[derive(Clone, Default)]
 struct SkewedClock(Arc<AtomicI64>);
 
@@ -46,7 +46,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
     }
     let set = nodes[0].client().set_for("key", "value", Duration::from_secs(3600)).await;
     set.expect("it is set");
-    // Who led last is the first to stand for election again.
+    // The last leader is the first to campaign after a restart.
     while nodes[0].status().await.leader != Some(1) {
         let _not_yet = nodes[0].admin(Call::Transfer { to: Some(1) }).await;
     }
@@ -54,7 +54,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
         node.kill().await;
     }
 
-    // It has asked the others for their clocks before they are there, and when it wins it has hardly had the time to ask
+    // It queries the others' clocks before they are up, and wins the election before it has had time to query them
     // again.
     nodes.push(start(&site, 1, soon, DAY_MS).await);
     while nodes[0].status().await.nodes.get(&2).is_none_or(|other| other.trouble.is_empty()) {
@@ -72,7 +72,7 @@ async fn a_leader_whose_clock_is_ahead_after_a_full_restart_expires_nothing() {
     }
 }
 
-/// What the last leader said is in everybody's log, and says nothing of how long ago that is.
+/// The last timestamp is in every log, but does not say how long ago it was written.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_expire_during_a_full_outage() {
     let (site, election) = (Site::new("stood"), Duration::from_millis(500));
@@ -116,7 +116,7 @@ async fn cluster(name: &str, clocks: [SkewedClock; 3]) -> Vec<Node> {
     nodes
 }
 
-/// Waits until a key that was set for so long has expired; says how long that took.
+/// Sets a key with this TTL, and returns how long it takes to expire.
 async fn time_to_expire(nodes: &[Node], time: Duration, meanwhile: impl AsyncFn()) -> Duration {
     let began = Instant::now();
     nodes[0].client().set_for("lock", "mine", time).await.expect("it is set");
@@ -151,7 +151,7 @@ async fn time_goes_on_with_one_node_down_and_the_clock_of_another_a_day_behind()
     let behind = SkewedClock(Arc::new((-DAY_MS).into()));
     let mut nodes = cluster("behind", [SkewedClock::default(), behind, SkewedClock::default()]).await;
     nodes.pop().expect("three nodes").kill().await;
-    // A wait ends as well.
+    // A blocked client times out too.
     let client = nodes[0].client();
     let wait = client.blpop(&["nothing"], Some(Duration::from_secs(1)));
     assert_eq!(tokio::time::timeout(Duration::from_secs(60), wait).await, Ok(Ok(None)));
@@ -175,7 +175,7 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
         clock.0.store(ahead_ms, Ordering::Relaxed);
         let seen = async {
             for node in &nodes {
-                // Each has heard of the clocks of all.
+                // Wait until each node has sampled all clocks.
                 let has_seen = || {
                     let clocks = node.clocks_ahead();
                     let is_near = |ahead: &i64| (ahead - ahead_ms).abs() < DAY_MS / 2;
@@ -188,20 +188,20 @@ async fn keys_expire_in_time_after_all_clocks_were_ahead() {
         };
         tokio::time::timeout(Duration::from_secs(60), seen).await.expect("clocks are looked at");
     }
-    // Were time still a day ahead, it would wait for the clocks.
+    // If cluster time were still a day ahead, it would stall until the clocks caught up.
     time_to_expire(&nodes, Duration::from_secs(1), async || tokio::task::yield_now().await).await;
     for node in nodes {
         node.kill().await;
     }
 }
 
-/// The leader corrects its time by a sixteenth. Whoever leads next has to go on from there.
+/// The leader slews its time by up to a sixteenth. Its successor must continue from there.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_keep_up_with_the_time_of_a_leader_that_writes_nothing() {
     let clock = SkewedClock::default();
     let nodes = cluster("keep-up", [0; 3].map(|_| clock.clone())).await;
     clock.0.store(DAY_MS, Ordering::Relaxed);
-    // By how much the agreed time has come nearer to the clocks, on the node where that is least.
+    // How far cluster time has approached the clocks, on the slowest node.
     let gained = || {
         let own = |node: &Node| node.clocks_ahead().get(&node.id()?.0).copied();
         nodes.iter().map(|node| own(node).map_or(0, |ahead| DAY_MS - ahead)).min().unwrap_or_default()

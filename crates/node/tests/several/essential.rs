@@ -1,4 +1,4 @@
-//! Tasks that a node cannot live without: whichever ends, its node says so, and the others go on without it.
+//! Critical tasks: if any of them exits, its node fails and the others keep serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use quorate::{Components, Node, Phase};
 
 use crate::site::Site;
 
-/// Some of them, so that a name that is lost does not go unnoticed.
+/// A sample of the tasks, so that a lost name is noticed.
 const KNOWN: [&str; 7] = [
     "barriers",
     "batches",
@@ -29,7 +29,7 @@ async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {
     done.unwrap_or_else(|_| panic!("within {STEP_TIMEOUT:?} it did not come to pass that {what}"))
 }
 
-/// Whether ending this task made its node fail. One that was about to return has done so.
+/// Returns whether ending this task made its node fail. It does not if the task was about to return anyway.
 async fn has_failed(node: &Node, task: &str) -> bool {
     while node.essential().runs(task) {
         tokio::time::sleep(Duration::from_millis(1)).await;

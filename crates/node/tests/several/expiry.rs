@@ -1,4 +1,4 @@
-//! A key that has had its time is gone, for a client that counts the time itself.
+//! A client that times a TTL itself finds the key gone as soon as the TTL has passed.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn cluster(name: &str, read_mode: ReadMode) -> Vec<Node> {
     nodes
 }
 
-/// Each line is asked once the key `k` has had its time, on another node than it was set on.
+/// Runs each read on another node than the write, right after the key `k` has expired.
 async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
     let nodes = cluster(name, read_mode).await;
     let reads = [
@@ -38,7 +38,7 @@ async fn every_node_finds_it_gone(name: &str, read_mode: ReadMode) {
         for (i, (line, expected)) in reads.iter().enumerate() {
             let (setting, asking) =
                 (nodes[(i + round) % 3].client(), nodes[(i + round + 1 + round % 2) % 3].client());
-            // Behind many that expire one after the other, too.
+            // Another key expires at almost the same time.
             for key in ["k", "other"] {
                 setting.set_for(key, "value", time).await.expect("it is set");
             }

@@ -1,4 +1,4 @@
-//! A disk without room, and the node that has it.
+//! A node with a full disk.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -8,7 +8,7 @@ use quorate_storage::disk::sim::Operation;
 
 use crate::site::{Site, in_memory};
 
-/// It stands for election last, so it neither leads nor asks for votes before another one does.
+/// This node has the longest election timeout, so it never leads or campaigns first.
 const SLOW_NODE: u32 = 2;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! A cluster in which nothing is written: its log stands still, and each node still knows that it is up to date.
+//! An idle cluster: the log does not grow, and each node still knows that it is up to date.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_qu
     }
     nodes[0].client().set("key", "value").await.expect("it is set");
 
-    // A start, or an election on a busy machine, makes entries: then it begins anew.
+    // Startup, or an election on a busy machine, adds entries. Start over if so.
     let idle = async {
         let mut still = (last_entry(&nodes), Instant::now());
         loop {
@@ -49,7 +49,7 @@ async fn local_reads_are_answered_long_after_the_last_entry_but_not_without_a_qu
     };
     tokio::time::timeout(Duration::from_secs(50), idle).await.expect("all answer while the log stands still");
 
-    // It goes on believing that it leads.
+    // The leader still believes that it leads.
     let leader = nodes.iter().position(|node| node.report().leader == node.id().map(|id| id.0));
     let leader = nodes.remove(leader.expect("one leads"));
     for node in nodes {

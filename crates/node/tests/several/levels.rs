@@ -1,4 +1,4 @@
-//! A cluster of programs of different ages: the oldest one decides what goes into the log.
+//! Mixed versions: the oldest member determines the feature level.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use quorate::{Components, Node, Phase, level};
 
 use crate::site::{Site, in_memory};
 
-/// So many entries go by while nothing is to happen, at a pace at which the leader looks after its members several
-/// times. An idle cluster makes only one a minute.
+/// How many entries are written while the level must not change, slowly enough for the leader to check its members
+/// several times. An idle cluster writes only one per minute.
 const ENTRIES: u64 = 16;
 
 async fn start(site: &Site, number: u32, feature_level: u32) -> Node {
@@ -99,7 +99,7 @@ async fn the_oldest_version_holds_the_level_back_until_it_is_upgraded() {
     assert_eq!(levels(&[&again]).await, [level::LEVEL]);
     again.stop().await;
 
-    // The older program does not touch what it cannot apply.
+    // The older version refuses to start on data that it cannot apply.
     let older = start(&site, 3, level::LEVEL - 1).await;
     let mut phase = older.phase();
     let failed =

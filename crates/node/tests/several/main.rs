@@ -1,4 +1,4 @@
-//! Several nodes in one process: what each of them owes to the others, with clocks, disks and versions of their own.
+//! Tests of several nodes in one process, each with its own clock, disk and version.
 
 mod clocks;
 mod essential;

@@ -1,4 +1,4 @@
-//! Three places for nodes that know each other.
+//! Addresses and data directories for a cluster of three nodes.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
@@ -14,10 +14,10 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// With an empty folder of this name, for nodes that are started more than once.
+    /// Starts with an empty directory, which nodes keep across restarts.
     pub(crate) fn new(name: &str) -> Site {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        // What an earlier run has left, if there was one.
+        // Remove what an earlier run has left.
         let _nothing = std::fs::remove_dir_all(&dir);
         let held: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
         let addresses = held.iter().map(|socket| socket.local_addr().expect("bound").to_string());

@@ -1,4 +1,4 @@
-//! Leaders that are to go: stopped with all others, one after the other, or demoted.
+//! Leadership transfer when the leader is stopped or demoted.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::site::{Site, in_memory};
 
-/// To hand the leadership to a node that is gone takes four times this.
+/// A transfer to a stopped node times out after four times this.
 const ELECTION: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread")]

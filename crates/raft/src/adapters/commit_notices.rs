@@ -1,14 +1,10 @@
-//! When a follower is told how far the leader has committed.
+//! Piggybacks the commit index on AppendEntries messages.
 //!
-//! openraft sends the commit index in a message of its own as soon as it moves, unless entries are there to carry it. Under
-//! load the next entries are there a moment later, and half of all messages between leader and followers would carry
-//! nothing else. So a stream of append messages asks for its next message only when there is an entry to send, when the
-//! follower waits for what is committed (it has forwarded writes or asked for a read barrier of late), or after
-//! [`COMMIT_DELAY`].
-//!
-//! Leaves to others: what a message holds, which openraft decides when it is asked. Heartbeats are not held at all.
-//!
-//! Called by: the streams of append messages, the log store, and the node for followers that wait.
+//! openraft sends the commit index in a message of its own whenever it advances and no entries are pending. Under load
+//! the next entries follow a moment later, so half of all messages would carry nothing else. A replication stream
+//! therefore polls openraft for its next message only when there is an entry to send, when the follower waits for
+//! commits (it recently forwarded writes or requested a read index), or after [`COMMIT_DELAY`]. Heartbeats are never
+//! delayed.
 
 use std::{
     collections::BTreeMap,
@@ -22,44 +18,44 @@ use parking_lot::{Mutex, MutexGuard};
 use quorate_storage::NodeId;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How long a follower for which nobody waits may not know that an entry is committed.
+/// The longest delay of a commit notice to a follower that is not waiting for it.
 pub(crate) const COMMIT_DELAY: Duration = Duration::from_millis(2);
-/// A follower that waited once is taken to go on waiting for this long.
+/// How long a follower is notified eagerly after it last waited for a commit.
 const EAGER_DURATION: Duration = Duration::from_millis(100);
 
-/// What says when each follower's stream is to ask for its next message.
+/// Decides when each replication stream polls openraft for its next message.
 #[derive(Debug)]
 pub(crate) struct CommitNotices(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Index of the last entry given to the log.
+    /// Index of the last entry appended to the log.
     last: u64,
-    /// Until when each follower is told at once.
+    /// Until when each follower is notified without delay.
     eager_until: BTreeMap<NodeId, Instant>,
-    /// Streams that wait for a change of either.
+    /// Streams that wait for a change of either field.
     waiting: Vec<Waker>,
 }
 
 impl CommitNotices {
-    /// With the index of the last entry in the log.
+    /// Takes the index of the last entry in the log.
     pub(crate) fn new(last: u64) -> CommitNotices {
         CommitNotices(Mutex::new(State { last, ..State::default() }))
     }
 
-    /// Entries were given to the log, or cut from it: the last index now.
+    /// Records the log's last index after an append or a truncation.
     pub(crate) fn appended(&self, last: u64) {
         let mut state = self.0.lock();
         state.last = last;
         wake(state);
     }
 
-    /// The last entry given to the log.
+    /// Returns the index of the last entry appended to the log, durable or not.
     pub(crate) fn last_entry(&self) -> u64 {
         self.0.lock().last
     }
 
-    /// Somebody waits for what this follower has applied.
+    /// Notifies this follower of commits without delay, for [`EAGER_DURATION`].
     pub(crate) fn notify_eagerly(&self, follower: NodeId) {
         let now = Instant::now();
         let mut state = self.0.lock();
@@ -68,14 +64,13 @@ impl CommitNotices {
         }
     }
 
-    /// Whether any follower is told at once.
     pub(crate) fn has_eager_follower(&self) -> bool {
         let mut state = self.0.lock();
         state.eager_until.retain(|_, until| *until > Instant::now());
         !state.eager_until.is_empty()
     }
 
-    /// For a new stream of messages to a follower.
+    /// Returns the timer for a new replication stream.
     pub(crate) fn timer_for(&self, follower: NodeId) -> NoticeTimer {
         NoticeTimer { follower, timer: Box::pin(sleep_until(Instant::now())) }
     }
@@ -87,15 +82,15 @@ fn wake(mut state: MutexGuard<'_, State>) {
     waiting.into_iter().for_each(Waker::wake);
 }
 
-/// What one stream of messages waits with.
+/// The timer of one replication stream.
 pub(crate) struct NoticeTimer {
     follower: NodeId,
-    /// Goes on from one message to the next: to set it for each costs more than to look again when it goes off.
+    /// Reused across messages: checking the deadline when it fires is cheaper than resetting it for each message.
     timer: Pin<Box<Sleep>>,
 }
 
 impl NoticeTimer {
-    /// Waits until it is worth asking for a message to this follower, after one at `asked` with entries up to `sent`.
+    /// Waits until the next message is due. The previous one was polled at `asked` and had entries up to `sent`.
     pub(crate) async fn due(&mut self, notices: &CommitNotices, asked: Instant, sent: u64) {
         poll_fn(|context| self.poll_due(notices, asked + COMMIT_DELAY, sent, context)).await;
     }
@@ -132,7 +127,7 @@ mod tests {
 
     const FOLLOWER: NodeId = NodeId(2);
 
-    /// How long a notice waits, and what happens meanwhile.
+    /// Returns how long a notice is delayed while `meanwhile` runs.
     async fn waited(notices: &CommitNotices, sent: u64, meanwhile: impl Future<Output = ()>) -> Duration {
         let asked = Instant::now();
         let mut follower = notices.timer_for(FOLLOWER);

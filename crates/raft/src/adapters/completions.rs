@@ -1,25 +1,22 @@
-//! What follows when entries have become durable, for as few wake-ups as it takes.
+//! Handles fsync completions of log appends with as few wake-ups as possible.
 //!
-//! The log tells of it on its own thread. To tell openraft wakes the thread of consensus, and what openraft makes of it
-//! passes through many tasks. Mostly nobody waits for that:
+//! The log reports a completion on its own thread. Passing it to openraft wakes the consensus thread and many tasks,
+//! and usually nothing depends on that:
 //!
-//! - On a follower it is the leader who waits, for the answer to its message. It gets it from right here.
-//! - On the leader an entry needs another node's answer as well. Until one has come, nothing follows from its own disk.
+//! - A follower only owes the leader an AppendEntries response, which is sent directly from here.
+//! - A leader cannot commit the entry until a follower has acknowledged it too.
 //!
-//! So openraft hears of it with the next thing that reaches it anyway: the newest completion stands for all before it.
-//!
-//! In the same way nobody waits for the answer to a message that only tells what is committed. It goes with the next answer, or
-//! at the next heartbeat, and wakes the leader no more than that.
+//! So the completion is deferred until something else reaches openraft; the newest one implies all earlier ones.
+//! Likewise, the response to a message that only advances the commit index goes out with the next response or
+//! heartbeat.
 //!
 //! Invariants:
-//! - An answer given here is the one that openraft would give. The entry at the end of the message is durable, and so is
-//!   this node's vote for the leader that proposed it and sent it, with no other vote on its way: so the log is the
-//!   leader's up to there (log matching, section 5.3 of the Raft paper), and the core knew the entry before it was
-//!   written, and with it whom it may vote for.
-//! - Messages of a stream are answered in their order, each once.
-//! - A failure is told at once.
-//!
-//! Called by: the log's thread, the streams of append messages on both ends, and whatever else reaches openraft.
+//! - A response sent from here equals openraft's. The message's last entry is durable. So is this node's vote for the
+//!   leader that proposed and sent it, and no other vote is pending. By log matching (Raft paper, section 5.3) the log
+//!   equals the leader's up to that entry. The core saw the entry before it was written, so its later votes take it
+//!   into account.
+//! - Each message of a stream gets one response, in order.
+//! - A failed write is reported immediately.
 
 use std::{
     collections::VecDeque,
@@ -39,19 +36,19 @@ use crate::{
     wire::message,
 };
 
-/// Completions that are held at most. openraft takes no more than 64 messages without having answered any.
+/// The most completions that are deferred in a row. openraft accepts at most 64 messages without responding.
 const DEFERRED_MAX: usize = 16;
 
-/// So many completions are told at once after something has reached openraft that may wait for one.
+/// Completions that are delivered immediately after a request that may wait for one has reached openraft.
 const EAGER_COMPLETIONS: usize = 64;
 
-/// What openraft has not been told yet.
+/// The fsync completions that openraft has not seen yet.
 pub(crate) struct Completions {
     node: NodeId,
     state: Mutex<State>,
-    /// The append messages of the present leader.
+    /// The current leader's AppendEntries stream.
     stream: Mutex<Option<Arc<PendingAppends>>>,
-    /// Whether an entry is committed only with the help of other nodes.
+    /// Whether a commit needs acknowledgements from other nodes.
     needs_others: AtomicBool,
 }
 
@@ -59,9 +56,9 @@ pub(crate) struct Completions {
 struct State {
     deferred: Option<IOFlushed<TypeConfig>>,
     count: usize,
-    /// The last entry that another node has confirmed to this one.
+    /// The last entry that a follower has acknowledged to this node.
     acknowledged: u64,
-    /// Completions that are to be told at once.
+    /// How many of the next completions are delivered immediately.
     eager: usize,
 }
 
@@ -71,7 +68,7 @@ impl Completions {
         Self { node, state, stream, needs_others: AtomicBool::new(false) }
     }
 
-    /// Entries up to `last` are durable. Tells whom that concerns.
+    /// Handles the fsync of entries up to `last`: responds to the leader, and defers or delivers the completion.
     pub(crate) fn synced(&self, last: LogId, vote: Option<Vote>, completion: IOFlushed<TypeConfig>) {
         let stream = self.stream.lock().clone();
         let is_answered = stream.is_some_and(|stream| stream.durable(last, vote));
@@ -90,12 +87,12 @@ impl Completions {
         completion.io_completed(Ok(()));
     }
 
-    /// Another node has the entries up to `index`.
+    /// Records that a follower has the entries up to `index`, and delivers the deferred completion.
     pub(crate) fn acknowledged(&self, index: u64) {
         self.release(|state| state.acknowledged = state.acknowledged.max(index));
     }
 
-    /// Something reaches openraft that may wait for what is durable.
+    /// Delivers the deferred completion and the next ones, because openraft is about to wait for durability.
     pub(crate) fn deliver_eagerly(&self) {
         self.release(|state| state.eager = EAGER_COMPLETIONS);
     }
@@ -111,21 +108,21 @@ impl Completions {
         }
     }
 
-    /// Whether entries are committed only with the help of other nodes, as far as the present membership says.
+    /// Sets whether the current membership needs other nodes to commit.
     pub(crate) fn set_needs_others(&self, needs_others: bool) {
         if self.needs_others.swap(needs_others, Ordering::AcqRel) != needs_others {
             self.deliver_eagerly();
         }
     }
 
-    /// Sends the answer that has waited for company.
+    /// Sends the deferred response, if there is one.
     pub(crate) fn flush_responses(&self) {
         if let Some(stream) = &*self.stream.lock() {
             stream.answers.flush();
         }
     }
 
-    /// A stream of append messages begins, and the one before it is over.
+    /// Starts a new AppendEntries stream, which replaces the previous one.
     pub(crate) fn start_stream(&self, answers: AppendResponder) -> Arc<PendingAppends> {
         let stream = Arc::new(PendingAppends { answers, queue: Mutex::default() });
         *self.stream.lock() = Some(Arc::clone(&stream));
@@ -133,7 +130,7 @@ impl Completions {
     }
 }
 
-/// The messages of one stream that have no answer yet.
+/// The messages of one AppendEntries stream that have no response yet.
 pub(crate) struct PendingAppends {
     answers: AppendResponder,
     queue: Mutex<Queue>,
@@ -142,26 +139,26 @@ pub(crate) struct PendingAppends {
 #[derive(Default)]
 struct Queue {
     messages: VecDeque<Message>,
-    /// Messages that were answered before openraft did.
+    /// Messages that got their response from here, and for which openraft's own is still to come.
     ahead: usize,
-    /// The last entry that an answer has confirmed.
+    /// The last entry that a response has acknowledged.
     acknowledged: Option<types::OLogId>,
 }
 
 struct Message {
     id: u64,
     vote: Vote,
-    /// The last entry in it, or the one before if it has none.
+    /// Its last entry, or `prev_log_id` if it has none.
     last: Option<LogId>,
 }
 
 impl PendingAppends {
-    /// A message is about to reach openraft, with this entry at its end, or after this one if it has none.
+    /// Registers a message before it reaches openraft.
     pub(crate) fn arrived(&self, id: u64, vote: Vote, last: Option<LogId>) {
         self.queue.lock().messages.push_back(Message { id, vote, last });
     }
 
-    /// Answers what entries up to `durable` complete. Whether there was anything.
+    /// Responds to the messages whose entries are now durable. Returns whether there were any.
     fn durable(&self, durable: LogId, vote: Option<Vote>) -> bool {
         let mut queue = self.queue.lock();
         let is_complete = |message: &mut Message| {
@@ -177,7 +174,7 @@ impl PendingAppends {
         any
     }
 
-    /// openraft's own answer to the next message in order.
+    /// Takes openraft's response to the next message, and sends it unless that message already has one.
     pub(crate) fn responded(&self, result: &StreamAppendResult<TypeConfig>, disk_full: bool) {
         let mut queue = self.queue.lock();
         if queue.ahead > 0 {
@@ -222,7 +219,8 @@ mod tests {
         LogId { leader: vote(leader).leader, index }
     }
 
-    /// Entries up to `index` of a leader are durable, as is a vote for `voted`. Whether openraft is told of it at once.
+    /// Completes entries of `leader` up to `index`, with a durable vote for `voted`. Returns whether openraft is
+    /// notified.
     fn is_delivered(completions: &Completions, leader: u64, index: u64, voted: u64) -> bool {
         let (sender, mut told) = Channels::channel::<Result<(), io::Error>>();
         completions.synced(id(leader, index), Some(vote(voted)), IOFlushed::signal(sender));
@@ -248,7 +246,7 @@ mod tests {
         assert!(!is_delivered(&completions, 2, 6, 2));
         let answers = [answer(&mut reader).await, answer(&mut reader).await, answer(&mut reader).await];
         assert_eq!(answers, [(11, Some(5)), (12, Some(5)), (13, Some(6))]);
-        // openraft's own answers to these are left out; the next one is not.
+        // openraft's responses to the first three are dropped; the fourth is sent.
         for last in [5, 5, 6, 7] {
             stream.responded(&Ok(Some(types::o_log_id(id(2, last)))), false);
         }

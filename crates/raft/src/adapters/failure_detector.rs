@@ -1,15 +1,12 @@
-//! How long this node has heard nothing of its leader, and from when on it takes that for silence.
+//! Adaptive failure detector for the leader.
 //!
-//! Heartbeats come at a fixed interval, and later where hosts or lines are busy. So each follower measures the pauses
-//! between them, and is as patient as they ask for. It is twice as patient with a leader whose predecessor did not last: then
-//! it is more likely that a host stands still now and then than that two have died.
+//! Heartbeats are sent at a fixed interval, and arrive late on busy hosts or links. Each follower measures the gaps
+//! between them and scales its timeout accordingly. The timeout doubles if the previous leader was short-lived: a host
+//! that stalls now and then is more likely than two that died.
 //!
-//! What it leaves to others: what follows from silence (`raft/fast_election.rs`), and Raft's own timeouts, which stay as they
-//! are and end any wait.
+//! A suspected leader triggers a fast election. Raft's own election timeout is unchanged and remains the fallback.
 //!
-//! Invariant: nobody is taken for silent who was heard of within [`RaftOptions::election_max`].
-//!
-//! Called by: the peer service (`beat`, `message`), the tasks that look after heartbeats and the leader.
+//! Invariant: a leader that sent a message within [`RaftOptions::election_max`] is never suspected.
 
 use std::time::Duration;
 
@@ -19,11 +16,11 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::RaftOptions;
 
-/// Silence is so many times the longest pause of late.
+/// The timeout is this multiple of the longest recent gap.
 const GAP_FACTOR: u32 = 2;
-/// After so many heartbeats a pause counts for about a third of what it was.
+/// A gap decays to about a third after this many heartbeats.
 const GAP_DECAY_HEARTBEATS: u32 = 256;
-/// A leader that is heard for less than so many times the longest election timeout did not last: ten minutes by default.
+/// A leader is stable after this many election timeouts: ten minutes by default.
 const STABLE_FACTOR: u32 = 1200;
 
 #[derive(Debug, Default)]
@@ -31,15 +28,13 @@ pub(crate) struct FailureDetector(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The leader that was heard last, and since when.
+    /// The sender of the last heartbeat, and when its first one arrived.
     leader: Option<(Vote, Instant)>,
-    /// Its last heartbeat.
     last_heartbeat: Option<Instant>,
-    /// The last message of any kind.
     last_message: Option<Instant>,
-    /// The longest pause between two heartbeats, and less with each that came since.
+    /// The longest gap between two heartbeats, decayed with each later one.
     gap: Duration,
-    /// The leader before this one did not last.
+    /// The previous leader was short-lived.
     is_unstable: bool,
 }
 
@@ -51,13 +46,13 @@ impl State {
 }
 
 impl FailureDetector {
-    /// A heartbeat of this leader has arrived.
+    /// Records a heartbeat of this leader.
     pub(crate) fn heartbeat(&self, leader: Vote, options: &RaftOptions) {
         let (now, mut state) = (Instant::now(), self.0.lock());
         match state.leader {
             Some((known, _)) if known == leader => {
                 let pause = state.last_heartbeat.map_or(Duration::ZERO, |beat| now - beat);
-                // Longer ones are for Raft's own timeouts.
+                // Longer gaps are left to Raft's election timeout.
                 state.gap = pause.min(options.election_max).max(state.gap - state.gap / GAP_DECAY_HEARTBEATS);
             }
             known => {
@@ -69,24 +64,23 @@ impl FailureDetector {
         (state.last_heartbeat, state.last_message) = (Some(now), Some(now));
     }
 
-    /// Something else has arrived that only a leader sends.
+    /// Records any other message that only a leader sends.
     pub(crate) fn message(&self) {
         self.0.lock().last_message = Some(Instant::now());
     }
 
-    /// When the last heartbeat arrived.
     pub(crate) fn last_heartbeat(&self) -> Option<Instant> {
         self.0.lock().last_heartbeat
     }
 
-    /// When this leader is silent if nothing more comes from it. Nothing if it is not the one that was heard last.
+    /// Returns when this leader is suspected unless it sends more; `None` if the last heartbeat was not its own.
     pub(crate) fn deadline(&self, leader: Vote, options: &RaftOptions) -> Option<Instant> {
         let state = self.0.lock();
         let is_heard = state.leader.is_some_and(|(known, _)| known == leader);
         state.last_message.filter(|_| is_heard).map(|last| last + state.timeout(options))
     }
 
-    /// Resolves when this leader is silent; never if it is not the one that was heard last.
+    /// Waits until this leader is suspected; forever if the last heartbeat was not its own.
     pub(crate) async fn suspected(&self, leader: Vote, options: &RaftOptions) {
         while let Some(from) = self.deadline(leader, options) {
             if from <= Instant::now() {
@@ -109,7 +103,7 @@ mod tests {
         Vote { leader: LeaderId { term, node: 1 }, committed: true }
     }
 
-    /// How long it waits for a leader that falls silent now.
+    /// Returns the time left until the leader of `term` is suspected.
     fn time_left(hearing: &FailureDetector, term: u64, options: &RaftOptions) -> Duration {
         hearing.deadline(leader(term), options).expect("it was heard") - Instant::now()
     }
@@ -124,7 +118,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn late_heartbeats_raise_the_timeout_temporarily() {
         let (hearing, options) = (FailureDetector::default(), RaftOptions::default());
-        assert_eq!(hearing.deadline(leader(1), &options), None, "nobody was heard");
+        assert_eq!(hearing.deadline(leader(1), &options), None, "no heartbeat yet");
         heartbeats(&hearing, 1, &[50; 10], &options).await;
         assert_eq!(time_left(&hearing, 1, &options), options.election_max);
         heartbeats(&hearing, 1, &[400], &options).await;
@@ -132,12 +126,8 @@ mod tests {
         heartbeats(&hearing, 1, &[50; 400], &options).await;
         assert_eq!(time_left(&hearing, 1, &options), options.election_max);
         heartbeats(&hearing, 1, &[3_600_000], &options).await;
-        assert_eq!(
-            time_left(&hearing, 1, &options),
-            options.election_max * 2,
-            "an hour counts no more than that"
-        );
-        assert_eq!(hearing.deadline(leader(2), &options), None, "another one was heard");
+        assert_eq!(time_left(&hearing, 1, &options), options.election_max * 2, "gaps are capped");
+        assert_eq!(hearing.deadline(leader(2), &options), None, "another leader sent the heartbeats");
     }
 
     #[tokio::test(start_paused = true)]
@@ -145,13 +135,13 @@ mod tests {
         let (hearing, options) = (FailureDetector::default(), RaftOptions::default());
         heartbeats(&hearing, 1, &[50, 50], &options).await;
         assert_eq!(time_left(&hearing, 1, &options), options.election_max);
-        // Where hosts stand still every minute, the next one is given more time.
+        // Hosts may be stalling every minute, so the successor gets more time.
         advance(Duration::from_secs(60)).await;
         heartbeats(&hearing, 2, &[50, 50], &options).await;
         assert_eq!(time_left(&hearing, 2, &options), options.election_max * 2);
         heartbeats(&hearing, 2, &[50; 12_000], &options).await;
         heartbeats(&hearing, 3, &[50, 50], &options).await;
-        assert_eq!(time_left(&hearing, 3, &options), options.election_max, "the last one has lasted");
+        assert_eq!(time_left(&hearing, 3, &options), options.election_max, "the previous leader was stable");
     }
 
     #[tokio::test(start_paused = true)]

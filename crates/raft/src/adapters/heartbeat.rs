@@ -19,7 +19,7 @@ use crate::{CallError, Channel, RaftOptions, Transport, wire::message};
 
 /// A heartbeat without a reply fails after this many election timeouts.
 const TIMEOUT_FACTOR: u32 = 4;
-/// This many consecutive round trips on the other side of the limit change the verdict.
+/// Consecutive round trips on the other side of the limit after which the state flips.
 const SAMPLES: u32 = 16;
 
 /// Sends a heartbeat, and returns the first reply.
@@ -58,7 +58,7 @@ pub(super) struct RoundTrips {
 }
 
 impl RoundTrips {
-    /// Notes the reply to a heartbeat that was sent at `sent`.
+    /// Records the reply to a heartbeat that was sent at `sent`.
     pub(super) fn record(&mut self, node: NodeId, sent: Instant, options: &RaftOptions) {
         let (round_trip, election) = (sent.elapsed(), options.election_max);
         match self.sample(round_trip, options) {
@@ -75,7 +75,7 @@ impl RoundTrips {
         }
     }
 
-    /// The new verdict, if this sample changes it.
+    /// Returns the new value of `is_slow`, if this sample changes it.
     fn sample(&mut self, round_trip: Duration, options: &RaftOptions) -> Option<bool> {
         // The leader takes writes while a quorum has confirmed it within the election timeout. A confirmation is up to two
         // round trips and one heartbeat interval old before the next one arrives.

@@ -1,16 +1,10 @@
-//! Followers that answer reads alone, and what their leader holds back for them.
+//! The leader's record of lease holders.
 //!
-//! A follower with a lease answers a read as soon as it has applied all that it has received. So nothing may be
-//! acknowledged anywhere before each of them has received it. An entry is committed only once a follower has confirmed it.
-//! The leader therefore tells openraft of a confirmation only when every reader has confirmed that entry as well, or when
-//! its lease is over.
+//! A follower with a lease serves a read once it has applied all that it has received. So no entry may commit before
+//! every lease holder has received it. The leader enforces this by withholding acknowledgements from openraft until
+//! each holder has acknowledged the entry too, or its lease has expired. `raft/read_index.rs` has the safety argument.
 //!
-//! Leaves to others: how long a lease lasts, and whether this node may give one (`raft/read_index.rs`).
-//!
-//! Invariant: of an entry above `counted` nothing has been committed in this term. A reader has received all up to there
-//! before its lease counts.
-//!
-//! Called by: the streams of append messages, and whoever gives leases.
+//! Invariant: no entry above `counted` is committed in this term. A new holder must apply up to there before it reads.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,12 +13,12 @@ use quorate_mutations::Mutation;
 use quorate_storage::{NodeId, Vote};
 use tokio::{sync::Notify, time::Instant};
 
-/// A reader that confirms entries so much later than another follower gets no new lease.
+/// A holder that acknowledges this much later than another follower gets no new lease.
 const LAG_MAX: Duration = Duration::from_millis(20);
-/// For how long it gets none.
+/// How long a lagging follower gets no lease.
 const LAG_BACKOFF: Duration = Duration::from_secs(1);
 
-/// What a leader knows of its followers' reads.
+/// The leases that this leader has granted.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseHolders {
     state: Mutex<State>,
@@ -33,31 +27,31 @@ pub(crate) struct LeaseHolders {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The leadership that all this is of.
+    /// The leader's vote; a later one resets the state.
     vote: Option<Vote>,
-    /// The last entry that openraft was told a follower has.
+    /// The highest acknowledged index that was passed to openraft.
     counted: u64,
     followers: BTreeMap<NodeId, Follower>,
-    /// When the leader's own lease is over.
+    /// When the leader's own lease expires.
     own_until: Option<Instant>,
-    /// Changes of the membership under way: no lease is given meanwhile.
+    /// Membership changes in progress; no lease is granted meanwhile.
     changes: u32,
 }
 
 #[derive(Debug, Default)]
 struct Follower {
-    /// The last entry that it has confirmed.
+    /// The last entry that it has acknowledged.
     acknowledged: u64,
-    /// When its lease is over, if it has one.
+    /// When its lease expires.
     until: Option<Instant>,
-    /// The first entry for which others had to wait, and since when.
+    /// The first entry whose commit it has delayed, and since when.
     behind: Option<(u64, Instant)>,
-    /// It was too slow, and gets no lease before this.
+    /// The end of its backoff after lagging.
     not_before: Option<Instant>,
 }
 
 impl State {
-    /// Begins anew with a later leadership. Not for an earlier one, of which somebody may still speak.
+    /// Resets the state for a later vote. Returns false for an earlier one, whose streams may still be running.
     fn enter_term(&mut self, vote: Vote) -> bool {
         if self.vote.is_none_or(|known| known.leader < vote.leader) {
             *self = State { vote: Some(vote), changes: self.changes, ..State::default() };
@@ -65,8 +59,7 @@ impl State {
         self.vote == Some(vote)
     }
 
-    /// # Errors
-    /// When to look again at the latest, as a reader has not confirmed this entry.
+    /// Counts an acknowledgement of `index`. Fails with the earliest expiry among the holders that lack the entry.
     fn count(&mut self, index: u64) -> Result<(), Instant> {
         let now = Instant::now();
         let mut over = None;
@@ -91,8 +84,8 @@ impl State {
 }
 
 impl LeaseHolders {
-    /// A follower has confirmed an entry to the leader of this vote. Whether openraft may hear of it now; else
-    /// [`Readers::countable`] says when.
+    /// Records an acknowledgement. Returns whether openraft may count it now; otherwise await
+    /// [`LeaseHolders::countable`].
     pub(crate) fn acknowledge(&self, vote: Vote, node: NodeId, index: u64) -> bool {
         let mut state = self.state.lock();
         if !state.enter_term(vote) {
@@ -111,7 +104,7 @@ impl LeaseHolders {
         state.count(index).is_ok()
     }
 
-    /// Waits until openraft may hear that a follower has this entry.
+    /// Waits until openraft may count an acknowledgement of this entry.
     pub(crate) async fn countable(&self, index: u64) {
         loop {
             let changed = self.changed.notified();
@@ -123,8 +116,8 @@ impl LeaseHolders {
         }
     }
 
-    /// Lets a follower read alone until then. Gives the entry that it must have received first; nothing if it would keep
-    /// writers waiting, or the membership changes.
+    /// Grants a follower a lease, and returns the index that it must apply first. Grants none to a lagging follower or
+    /// during a membership change.
     pub(crate) fn grant(&self, vote: Vote, node: NodeId, until: Instant) -> Option<u64> {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -141,8 +134,7 @@ impl LeaseHolders {
         Some(counted)
     }
 
-    /// Lets the leader of this vote read alone until then, unless the membership changes: other voters might elect another
-    /// leader, and they have promised nothing.
+    /// Grants the leader a lease, except during a membership change: new voters have made no promise.
     pub(crate) fn grant_to_leader(&self, vote: Vote, until: Instant) -> bool {
         let mut state = self.state.lock();
         let may_read = state.enter_term(vote) && state.changes == 0;
@@ -152,7 +144,7 @@ impl LeaseHolders {
         may_read
     }
 
-    /// Gives no lease until what this returns is dropped, and waits until those that were given are over.
+    /// Stops granting leases until the guard is dropped, and waits for the granted ones to expire.
     pub(crate) async fn suspend(&self) -> LeaseSuspension<'_> {
         self.state.lock().changes += 1;
         let none = LeaseSuspension(self);
@@ -167,7 +159,7 @@ impl LeaseHolders {
     }
 }
 
-/// While it lives, nobody reads alone.
+/// While this guard lives, no lease is granted.
 pub(crate) struct LeaseSuspension<'a>(&'a LeaseHolders);
 
 impl Drop for LeaseSuspension<'_> {

@@ -1,16 +1,17 @@
-//! openraft's log over `storage::Log`.
+//! openraft's log store over `storage::Log`. Votes are fsynced in `save_vote`, entries in `append`.
 //!
-//! Durability: an append is reported on the log's writer, after the sync returned, to those who wait for it
-//! ([`super::completions`]); a vote has been synced when `save_vote` returns. Truncations and purges are given to the log in order and not waited for: whatever is
-//! reported as durable after them implies them, as all go through one writer into one file. Entries can be read when
-//! `append` returns. The committed position is written lazily.
+//! Durability: the log's writer reports an append after its fsync ([`super::completions`]); the entries are readable as
+//! soon as `append` returns. A vote is fsynced before `save_vote` returns. Truncations and purges are queued in order
+//! and not awaited: one writer handles everything, so any later completion implies them. The commit index is written
+//! lazily.
 //!
-//! A full disk: the log (opened with `WhenFull::Wait`) holds an append until there is room and keeps its entries readable,
-//! so openraft sees a slow disk, not a failed one. The policy task frees space meanwhile, or has writes rejected; on a
-//! follower the replication window bounds what is held. A vote does not wait behind such appends: openraft's core waits
-//! for the vote, and only the core can start the snapshot and the purge that free space. openraft then takes those appends
-//! for durable, so its replies to a leader pass through [`may_acknowledge`].
-//! Any other failure poisons the log: the callback carries it to openraft, whose core stops, once, with that reason.
+//! Full disk: the log (opened with `WhenFull::Wait`) holds an append until there is space and keeps its entries
+//! readable, so openraft sees a slow disk, not a failed one. Meanwhile the policy task frees space or has writes
+//! rejected; on a follower the replication window bounds the held entries. A vote overtakes such appends, because
+//! openraft's core waits for the vote, and only the core can start the snapshot and the purge that free space. openraft
+//! then considers those appends durable, so its responses to a leader pass through [`may_acknowledge`].
+//!
+//! Any other failure poisons the log. The callback passes the error to openraft, whose core stops with it.
 
 use std::{
     fmt::Debug,
@@ -39,7 +40,7 @@ const APPLY_BYTES_MAX: usize = 4 << 20;
 /// Entries that one step of applying reads from the log.
 const APPLY_ENTRIES_MAX: u64 = 4096;
 
-/// The log as openraft sees it; clones are its readers.
+/// The log as openraft sees it; clones serve as its readers.
 #[derive(Clone)]
 pub(crate) struct LogStore(pub(crate) Arc<Shared>);
 
@@ -47,7 +48,7 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::other(error)
 }
 
-/// Keeps the reason for the metrics, and wraps it for openraft.
+/// Records the error for the metrics, and wraps it for openraft.
 fn faulted(shared: &Shared, error: &Arc<quorate_storage::Error>) -> io::Error {
     shared.fault(Fault::new(Arc::clone(error)));
     io::Error::other(Arc::clone(error))
@@ -86,7 +87,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start..end, self.0.options.append_bytes_max)
     }
 
-    /// What apply reads: in steps of bounded size, however far behind the machine is.
+    /// Reads entries to apply in bounded steps, however far behind the state machine is.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -102,7 +103,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             }
             let end = range.end.min(range.start.saturating_add(APPLY_ENTRIES_MAX));
             let items: Vec<_> = match reader.read(range.start..end, APPLY_BYTES_MAX) {
-                // The end of the log. Whether that is too early is seen where the entries are applied.
+                // End of the log. `MachineStore` detects missing entries.
                 Ok(entries) if entries.is_empty() => return None,
                 Ok(entries) => {
                     range.start += entries.len() as u64;
@@ -141,7 +142,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &OVote) -> Result<(), io::Error> {
         let vote = types::vote(vote);
         self.0.completions.deliver_eagerly();
-        // From here on nothing more is promised to the leader before.
+        // From here on this node makes no more lease promises to its previous leader.
         self.0.votes.lock().submitted = Some(vote);
         if Mutation::VoteUnsaved.is_on() {
             self.0.votes.lock().durable = Some(vote);
@@ -186,13 +187,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().map(types::stored_entry).collect();
         if entries.iter().any(types::is_membership) {
-            // Until it is known whose help the next entries need.
+            // The new membership decides whose acknowledgements the next entries need.
             self.0.completions.set_needs_others(false);
         }
         self.0.space.appended(entries.iter().map(|entry| entry.bytes() as u64).sum());
         let last = entries.last().map(|entry| entry.id);
         if let Some(last) = last {
-            // Before the leader can hear that they are here: reads of this node wait for what it has received.
+            // Must precede the acknowledgement: a lease read on this node waits for every entry that it has received.
             self.0.commit_notices.appended(last.index);
         }
         let shared = Arc::clone(&self.0);
@@ -236,7 +237,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 shared.fault(Fault::new(error));
             }
         });
-        // Entries that wait for space are durable in the snapshot.
+        // The snapshot has made entries durable that were waiting for disk space.
         self.0.written.notify_waiters();
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! openraft's state machine over the node's, and snapshots of it.
+//! openraft's state machine over the node's [`StateMachine`], and the writing of snapshots.
 //!
-//! The machine is not durable: at start [`MachineStore::restore`] installs the latest snapshot and applies what the log
-//! knows to be committed. A capture is taken on the apply path in O(1) and written by another task. A snapshot is
-//! finished in the store (synced, renamed, folder synced) before openraft hears of it, so a purge never comes too early.
+//! The state machine is not durable: at startup [`MachineStore::restore`] installs the latest snapshot and replays the
+//! committed log. A snapshot is captured on the apply path in O(1) and written by another task. It is fsynced and
+//! renamed, and its directory fsynced, before openraft learns of it, so the log is never purged too early.
 
 use std::{future::poll_fn, io, sync::Arc, task::Poll, time::Duration};
 
@@ -23,28 +23,28 @@ use crate::{
     wire::membership,
 };
 
-/// Entries that the machine is given at once.
+/// The most entries in one call of `apply`.
 const CHUNK_ENTRIES_MAX: usize = 1024;
 /// A chunk takes no further entry once it holds this many bytes.
 const CHUNK_BYTES_MAX: usize = 4 << 20;
-/// Entries that a start applies before other tasks run, such as the one that stops the node.
+/// Entries replayed at startup before yielding to other tasks, such as the one that stops the node.
 const REPLAY_ENTRIES_MAX: u64 = 64;
 
-/// A finished snapshot, open for reading. Without one where openraft must be given something that it then ignores.
+/// A complete snapshot, open for reading. `None` is a placeholder for a snapshot that openraft will ignore.
 pub(crate) struct SnapshotFile(pub(crate) Option<SnapshotReader>);
 
 pub(crate) type OSnapshot = Snapshot<types::OLeaderId, u64, types::ONode, SnapshotFile>;
 
-/// The replicated state, of whatever type it is.
+/// The replicated state, type-erased.
 pub(crate) type Machine = Arc<Mutex<dyn StateMachine>>;
 
-/// What openraft applies to.
+/// The state machine as openraft sees it.
 pub(crate) struct MachineStore {
     shared: Arc<Shared>,
     machine: Machine,
     applied: Option<OLogId>,
     membership: OStoredMembership,
-    /// Always, but for openraft's own suite, which applies entries with gaps.
+    /// False only in openraft's test suite, which applies entries with gaps.
     pub(crate) rejects_gaps: bool,
 }
 
@@ -58,8 +58,7 @@ impl MachineStore {
         Arc::clone(&self.shared)
     }
 
-    /// # Errors
-    /// If the entry does not follow the last applied one: skipping any would make this state another than its peers'.
+    /// Advances the applied position. Fails on a gap, because skipping an entry would make this node diverge.
     fn advance(&mut self, entry: OEntry) -> Result<Committed, Fault> {
         let id = types::log_id(&entry.log_id);
         if let Some(applied) =
@@ -110,7 +109,7 @@ impl MachineStore {
         }
     }
 
-    /// Keeps the reason for the metrics, and wraps it for openraft.
+    /// Records the fault for the metrics, and wraps it for openraft.
     fn fault(&self, fault: Fault) -> io::Error {
         self.shared.fault(fault.clone());
         io::Error::other(fault)
@@ -141,7 +140,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         if self.shared.commit_notices.has_eager_follower() {
-            // The message that tells a follower what is committed goes first, so that both apply at the same time.
+            // Let the commit notice go out first, so that leader and follower apply in parallel.
             yield_to_ready_tasks().await;
         }
         let mut entries = entries.fuse();
@@ -173,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
                 responder.send(());
             }
         }
-        // The core is told of it next. Those who wait for data have heard from the machine.
+        // openraft notifies its core next. That is not urgent: the state machine has already woken the clients.
         runtime::defer_wakeup(u8::from(is_all_data));
         Ok(())
     }
@@ -194,7 +193,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
         let (Some(last), Some(reader)) = (meta.last_log_id, snapshot.0) else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot to install is empty"));
         };
-        // After a start it may be all that this node applies before another one asks it.
+        // After a restart, a peer may query the commit index before anything but this snapshot is applied.
         self.shared.record_committed(Some(types::log_id(&last)));
         let members = types::members(meta.last_membership.membership());
         let machine = Arc::clone(&self.machine);
@@ -220,7 +219,7 @@ impl RaftStateMachine<TypeConfig> for MachineStore {
     }
 }
 
-/// An entry as the machine takes it.
+/// Converts an entry for the state machine.
 pub(crate) fn committed(entry: OEntry) -> Committed {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
@@ -230,7 +229,7 @@ pub(crate) fn committed(entry: OEntry) -> Committed {
     Committed { id: types::log_id(&entry.log_id), payload }
 }
 
-/// Goes behind the tasks that are ready. tokio's `yield_now` would also ask the kernel for events.
+/// Yields to the ready tasks. Unlike tokio's `yield_now`, it does not poll the I/O driver.
 async fn yield_to_ready_tasks() {
     let mut has_waited = false;
     poll_fn(|context| {
@@ -243,11 +242,10 @@ async fn yield_to_ready_tasks() {
     .await;
 }
 
-/// What a copy reads at once.
+/// Bytes per read when a snapshot is copied.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Makes the snapshot one of this node's own, durably, before anything is changed. It is one already when it came through
-/// the peer protocol.
+/// Copies the snapshot durably into this node's store, unless it is there already, as one received from a peer is.
 fn adopt(store: &SnapshotStore, reader: &SnapshotReader) -> Result<(), quorate_storage::Error> {
     let info = reader.info();
     if store.list().iter().any(|known| known.id == info.id) {
@@ -277,7 +275,7 @@ fn install(
     })
     .fuse();
     machine.lock().install(last, members, &mut blocks)?;
-    // A machine that ignores a failed read, or does not read to the end, must not be taken for complete.
+    // The install is incomplete if the state machine ignored a failed read or stopped early.
     let rest = blocks.next().is_some();
     match failed {
         Some(reason) => Err(Fault::new(reason)),
@@ -286,7 +284,7 @@ fn install(
     }
 }
 
-/// The snapshot as openraft knows it.
+/// Converts a snapshot for openraft.
 pub(crate) fn open_snapshot(reader: SnapshotReader) -> Result<OSnapshot, io::Error> {
     let meta = meta_of(reader.info())?;
     Ok(Snapshot { meta, snapshot: SnapshotFile(Some(reader)) })
@@ -304,9 +302,9 @@ fn meta_of(info: &SnapshotInfo) -> Result<OSnapshotMeta, io::Error> {
 /// Writes one capture to the store.
 pub(crate) struct SnapshotBuilder {
     shared: Arc<Shared>,
-    /// The lock only makes it `Sync`, which openraft asks for.
+    /// The lock only makes it `Sync`, as openraft requires.
     capture: Mutex<Option<Box<dyn Capture>>>,
-    /// The time that applying has taken up to here.
+    /// Total apply time up to this capture.
     apply_time: Duration,
     last: Option<OLogId>,
     membership: OStoredMembership,
@@ -338,7 +336,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 open_snapshot(reader)
             }
             Err(error) if error.kind() == ErrorKind::DiskFull => {
-                // Not a fault: the log still has everything. openraft ignores a snapshot older than it knows.
+                // Not a fault: the log still has everything. openraft ignores a snapshot older than its current one.
                 tracing::warn!(%error, "not enough disk space for a snapshot; free space in data-dir or grow its volume");
                 self.shared.snapshot_failed.send_modify(|(count, reason)| {
                     *count += 1;

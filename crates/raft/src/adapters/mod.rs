@@ -1,4 +1,4 @@
-//! What openraft asks for, implemented over our log, snapshots, state machine and transport.
+//! Adapters: openraft's traits, implemented over our log, snapshots, state machine and transport.
 
 pub(crate) mod commit_notices;
 pub(crate) mod completions;
@@ -33,7 +33,7 @@ use crate::{Fault, RaftOptions, SnapshotStats};
 
 pub(crate) type ORaft = openraft::Raft<crate::types::TypeConfig, machine::MachineStore>;
 
-/// What the adapters of one node know together.
+/// The state that the adapters of one node share.
 pub(crate) struct Shared {
     pub(crate) node: NodeId,
     pub(crate) options: RaftOptions,
@@ -42,17 +42,17 @@ pub(crate) struct Shared {
     pub(crate) executor: Executor,
     pub(crate) votes: Mutex<Votes>,
     pub(crate) space: space::Space,
-    /// The last vote that each peer has given this node, since this one has started.
+    /// The last vote that each peer has granted this node since it started.
     pub(crate) granted: Mutex<BTreeMap<NodeId, LeaderId>>,
-    /// Peers whose last answer said that their disk is full.
+    /// Peers whose last response reported a full disk.
     pub(crate) full_peers: Mutex<BTreeSet<NodeId>>,
     /// The first fault of the log or the machine.
     pub(crate) fault: Mutex<Option<Fault>>,
-    /// Why the last snapshot could not be written, with a number that grows with each failure.
+    /// The number of snapshots that found no disk space, and the last error.
     pub(crate) snapshot_failed: watch::Sender<(u64, String)>,
-    /// The writing of snapshots; the newest one's time is asked of the store.
+    /// Snapshot statistics, except `newest_ms`, which comes from the store.
     pub(crate) snapshot_stats: Mutex<SnapshotStats>,
-    /// What a start would have to do.
+    /// The estimated replay time of a restart.
     pub(crate) replay: Mutex<replay::ReplayTime>,
     pub(crate) commit_notices: commit_notices::CommitNotices,
     pub(crate) completions: completions::Completions,
@@ -60,30 +60,30 @@ pub(crate) struct Shared {
     pub(crate) election_backoff: election_backoff::ElectionBackoff,
     pub(crate) outflow: outflow::Outflow,
     pub(crate) standby: standby::Standby,
-    /// Entries have become durable.
+    /// Notified when entries or a vote have become durable.
     pub(crate) written: Notify,
-    /// The last committed entry that a peer was told of, or that was applied here.
+    /// The last committed entry that was announced to a peer or applied here.
     pub(crate) committed: Mutex<Option<LogId>>,
-    /// The last entry that the machine has applied; openraft may hear of it later.
+    /// The last applied entry; openraft may learn of it later.
     pub(crate) applied: Mutex<Option<LogId>>,
     pub(crate) lease_holders: lease_holders::LeaseHolders,
-    /// Others knew this entry to be committed when this node started. Its vote is for nobody whose log ends before.
+    /// Peers reported this entry as committed at startup. This node votes for no candidate that lacks it.
     pub(crate) remembered: Option<LogId>,
     /// The same for an entry that this node may have lost with a corrupt record ([`crate::Raft::missing_entry`]).
     pub(crate) missing: Mutex<Option<LogId>>,
-    /// The vote of the last leader whose process this node has found gone.
+    /// The vote of the last leader whose port was found closed.
     pub(crate) down_leader: watch::Sender<Option<Vote>>,
 }
 
-/// How long a node that promises its leader not to vote for another keeps that promise.
+/// After a lease promise, a node saves no vote for a candidate for this long.
 pub(crate) const VOTE_EMBARGO: Duration = Duration::from_millis(200);
 
-/// The vote given to the log, and the one known to be durable.
+/// The last vote submitted to the log, and the last one fsynced.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Votes {
     pub(crate) submitted: Option<Vote>,
     pub(crate) durable: Option<Vote>,
-    /// Until then this node stands by its leader, and saves no vote for a candidate.
+    /// The end of the vote embargo.
     pub(crate) embargo_until: Option<Instant>,
 }
 
@@ -104,7 +104,7 @@ impl Shared {
             log,
             snapshots,
             executor,
-            // What was promised before the start is forgotten, and kept.
+            // Lease promises are not persisted. After a restart, assume that one is outstanding.
             votes: Mutex::new(Votes {
                 submitted: vote,
                 durable: vote,
@@ -133,12 +133,11 @@ impl Shared {
         }
     }
 
-    /// Remembers the first fault: later ones follow from it.
+    /// Records the first fault; later ones follow from it.
     pub(crate) fn fault(&self, fault: Fault) {
         self.fault.lock().get_or_insert(fault);
     }
 
-    /// What became of this node's snapshots.
     pub(crate) fn snapshot_stats(&self) -> SnapshotStats {
         let newest_ms = self.snapshots.list().first().map_or(0, |newest| newest.manifest.created_ms);
         SnapshotStats { newest_ms, ..*self.snapshot_stats.lock() }
@@ -153,37 +152,35 @@ impl Shared {
         }
     }
 
-    /// An entry is known to be committed; said before anybody else can learn of it from this node.
+    /// Records a committed entry. Must be called before a peer or client can learn of the commit from this node.
     pub(crate) fn record_committed(&self, id: Option<LogId>) {
         let mut committed = self.committed.lock();
         *committed = id.max(*committed);
     }
 
-    /// The last entry of which [`Shared::record_committed`] has been told.
     pub(crate) fn committed_index(&self) -> u64 {
         self.committed.lock().map_or(0, |id| id.index)
     }
 
-    /// This node's durable vote, or none while another one is on its way to the disk.
+    /// Returns the durable vote, or `None` while another one is being written.
     pub(crate) fn durable_vote(&self) -> Option<Vote> {
         let votes = *self.votes.lock();
         votes.durable.filter(|durable| votes.submitted == Some(*durable))
     }
 
-    /// Whether this node's durable vote is this one and no other is on its way to the disk.
     pub(crate) fn is_durable_vote(&self, vote: Vote) -> bool {
         self.durable_vote() == Some(vote)
     }
 
-    /// A heartbeat of this leader has arrived. It is not gone, whatever it seemed to be.
+    /// Records a heartbeat of this leader, which also proves that it is not down.
     pub(crate) fn record_heartbeat(&self, leader: Vote) {
         self.failure_detector.heartbeat(leader, &self.options);
         self.election_backoff.reset();
         self.down_leader.send_if_modified(|gone| gone.take().is_some());
     }
 
-    /// Promises the leader of this vote that for [`PROMISE`] from now on no other is elected with this node's vote. Not if
-    /// its vote is with another, or on its way there.
+    /// Starts the vote embargo for this leader. Returns false unless it has this node's durable vote and no other is
+    /// pending.
     pub(crate) fn promise(&self, vote: Vote) -> bool {
         let mut votes = self.votes.lock();
         let stands = vote.committed && votes.durable == Some(vote) && votes.submitted == votes.durable;
@@ -193,7 +190,7 @@ impl Shared {
         stands
     }
 
-    /// Waits until this node may vote for a candidate.
+    /// Waits for the end of the vote embargo.
     pub(crate) async fn embargo_over(&self) {
         let until = self.votes.lock().embargo_until.filter(|_| !Mutation::PromiseBroken.is_on());
         if let Some(until) = until {
@@ -201,7 +198,7 @@ impl Shared {
         }
     }
 
-    /// Whether a candidate whose log ends here may lead: it has every entry that this node may have lost.
+    /// Returns whether a candidate whose log ends at `last` has every entry that this node may have lost.
     pub(crate) fn may_lead(&self, last: Option<LogId>) -> bool {
         (last >= self.remembered || Mutation::RememberedIgnored.is_on()) && last >= *self.missing.lock()
     }
@@ -212,7 +209,7 @@ impl Shared {
     }
 }
 
-/// Runs blocking work: on a thread for blocking calls, or when a simulation says so.
+/// Runs blocking work on tokio's blocking pool, or as the simulation's executor schedules it.
 pub(crate) async fn blocking<T: Send + 'static>(
     executor: Executor,
     work: impl FnOnce() -> T + Send + 'static,
@@ -222,14 +219,14 @@ pub(crate) async fn blocking<T: Send + 'static>(
         Executor::Later(later) => {
             let (done, value) = oneshot::channel();
             later.run(Box::new(move || drop(done.send(work()))));
-            // It is dropped only with the process.
+            // The sender is dropped only when the simulated process ends.
             let Ok(value) = value.await else { return std::future::pending().await };
             value
         }
         Executor::Thread => match tokio::task::spawn_blocking(work).await {
             Ok(value) => value,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // Only a runtime that ends cancels it, and it ends us as well.
+            // Only a runtime shutdown cancels it, and that ends this task too.
             Err(_) => std::future::pending().await,
         },
     }

@@ -1,7 +1,7 @@
-//! openraft's way to its peers: which message goes over which channel.
+//! openraft's network: the client side of AppendEntries, RequestVote, snapshots and leadership transfer.
 //!
-//! Replication is one pipelined stream per peer on [`Channel::Append`]; heartbeats and everything about votes are calls
-//! on [`Channel::Control`], so that no entry delays them; snapshots go over [`Channel::Snapshot`].
+//! Replication is one pipelined stream per peer on [`Channel::Append`]. Heartbeats and votes are calls on
+//! [`Channel::Control`], so that entries never delay them. Snapshots use [`Channel::Snapshot`].
 
 use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
@@ -41,18 +41,18 @@ use crate::{
     },
 };
 
-/// First pause after a peer could not be reached, and the longest.
+/// Bounds of the backoff after a peer was unreachable.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// A pre-vote times out after this many election timeouts. A vote needs an fsync, and gets [`runtime::RPC_TIMEOUT`].
 const PRE_VOTE_TIMEOUT_FACTOR: u32 = 2;
 
-/// What openraft makes of an answer for its core: how far the follower is, and when it was heard of.
+/// Messages that openraft sends its core for one response: the match index, and the time of contact.
 const CORE_MESSAGES_PER_RESPONSE: u8 = 2;
 
 type RpcError = RPCError<TypeConfig>;
 
-/// Makes the clients of this node's leader.
+/// Creates openraft's clients.
 pub(crate) struct Network {
     pub(crate) shared: Arc<Shared>,
     pub(crate) transport: Transport,
@@ -89,7 +89,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// One way to one peer.
+/// openraft's client for one peer.
 pub(crate) struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) transport: Transport,
@@ -102,7 +102,7 @@ pub(crate) struct Client {
     streams: u32,
 }
 
-/// A connection that cannot be made wants a pause before the next attempt; one that broke may be made again at once.
+/// Converts an error. openraft backs off if a peer is unreachable, but reconnects at once after a network error.
 pub(crate) fn rpc_error(error: CallError) -> RpcError {
     match error {
         CallError::Broken(_) | CallError::Timeout { .. } | CallError::Remote(_) => {
@@ -121,7 +121,7 @@ impl Client {
         self.transport.call(self.target, Channel::Control, kind, body, timeout).await.map_err(rpc_error)
     }
 
-    /// The append connection, made if there is none or the last one broke, and the number of a new stream on it.
+    /// Connects if necessary, and returns the number of a new stream on the append connection.
     async fn append_stream(&mut self) -> Result<u32, RpcError> {
         if self.appending.as_ref().is_none_or(|(link, _)| link.is_broken()) {
             self.appending = None;
@@ -144,7 +144,8 @@ impl Client {
             request.last_log_id = Some(types::o_log_id(LogId::new(u64::MAX, 0, 0)));
         }
         if !self.shared.may_lead(request.last_log_id.as_ref().map(types::log_id)) {
-            // This node must not win before it has caught up. openraft adopts the vote of an answer if it is later: its own is not.
+            // This node must not win before it has caught up. Reject with its own vote, since openraft would adopt a
+            // later one.
             let own = self.shared.log.state().vote.unwrap_or_default();
             return Ok(VoteResponse::new(types::o_vote(own), None, false));
         }
@@ -190,8 +191,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            // openraft waits for its backoff while it makes a request, not before it calls us: to connect first
-            // would be to connect to a dead peer again and again without a pause.
+            // openraft applies its backoff while it builds a request. Connecting first would redial a dead peer without
+            // a pause.
             let mut input = input;
             // A stream holds back purges from here on, also while it waits to connect.
             let closed = CancellationToken::new();
@@ -298,32 +299,32 @@ impl RaftNetworkV2<TypeConfig> for Client {
     }
 }
 
-/// One stream of append messages: many under way, answers in order, bounded by count and bytes.
+/// One pipelined AppendEntries stream. Responses arrive in order; the window is bounded by count and bytes.
 struct AppendStream<'s, S> {
     client: &'s mut Client,
     notices: commit_notices::NoticeTimer,
-    /// The message that openraft gave before there was a connection.
+    /// The request that was polled before connecting.
     first: Option<AppendEntriesRequest<TypeConfig>>,
     input: Option<S>,
     stream: u32,
     sent: u32,
     /// Index of the last entry that was sent, or that the follower has for certain.
     sent_index: u64,
-    /// When openraft gave the last message.
+    /// When the last request was polled from openraft.
     polled_at: Instant,
-    /// Ids and sizes of the messages without an answer.
+    /// Ids and sizes of the requests without a response.
     inflight: VecDeque<(u64, usize)>,
     inflight_bytes: usize,
     /// Set while any message has no reply.
     in_flight: Option<InFlight>,
-    /// The leadership that the messages are of.
+    /// The leader's vote in these requests.
     vote: Option<Vote>,
-    /// The last entry that the follower has confirmed on this stream.
+    /// The last entry that the follower has acknowledged on this stream.
     acknowledged: Option<types::OLogId>,
-    /// A confirmed entry for which openraft is still to hear of this node's own disk. The task that is woken last runs first:
-    /// if that comes after the answer, the core finds both when it wakes up.
+    /// An acknowledged index whose local fsync completion is still to be delivered. tokio runs the task woken last
+    /// first, so delivering it after the response lets the core handle both in one wake-up.
     unreleased: Option<u64>,
-    /// Confirmed entries that openraft does not hear of yet: a follower that reads alone has not confirmed them.
+    /// Acknowledgements withheld from openraft until every lease holder has the entry too.
     withheld: VecDeque<types::OLogId>,
     is_finished: bool,
 }
@@ -393,7 +394,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         None
     }
 
-    /// What an answer means for openraft; nothing if it belongs to an earlier stream, or says what the next one will say as well.
+    /// Converts a response for openraft. Drops one of an earlier stream, and a repeated one if more will follow.
     fn on_response(&mut self, answer: Option<Received>) -> Option<StreamItem> {
         let peer = || format!("node {}", self.client.target);
         let Some(received) = answer else { return Some(self.broken(CallError::Broken(peer()))) };
@@ -417,7 +418,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                     Some(id) => self.unreleased = Some(id.index),
                     None => self.client.shared.completions.acknowledged(0),
                 }
-                // Only heartbeats clear it: the log's thread replies without knowing.
+                // Only heartbeats clear the flag: responses from the follower's log thread never set it.
                 if disk_full {
                     self.client.shared.record_peer_disk(self.client.target, true);
                 }
@@ -434,13 +435,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         }
     }
 
-    /// Whether nothing follows from it that the follower has entries up to `index`: they are committed already, and the stream
-    /// goes on by itself. One of a single message may be a probe, after which the core decides what is sent.
+    /// Returns whether an acknowledgement only updates metrics: the entry is already committed and the stream
+    /// continues. A stream of one message may be a probe, after which the core must decide what to send.
     fn is_for_metrics_only(&self, index: u64) -> bool {
         self.sent > 1 && self.input.is_some() && index == self.client.shared.committed_index()
     }
 
-    /// Holds an entry back that may not be committed yet.
+    /// Withholds an acknowledgement if a lease holder lacks the entry.
     fn withhold_for_lease_holders(&mut self, item: StreamItem) -> Option<StreamItem> {
         let (Ok(Ok(Some(has))), Some(vote)) = (&item, self.vote) else { return Some(item) };
         let may_count = self.client.shared.lease_holders.acknowledge(vote, self.client.target, has.index);

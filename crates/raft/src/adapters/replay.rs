@@ -1,42 +1,38 @@
-//! How long a start would take to apply the log behind the last snapshot.
+//! Estimates how long a restart would take to replay the log after the last snapshot.
 //!
-//! Bytes do not say it: a log of small entries takes many times as long as one of the same size with large ones. So the
-//! time that applying takes is measured as it goes, and is what the next start will need as well.
+//! Size is a poor estimate: small entries take many times longer per byte than large ones. So the apply time is
+//! measured, and `policy` takes a snapshot when it grows too long.
 //!
-//! For: knowing when that is long enough for a snapshot. Leaves to others: taking it (`policy`).
-//! Invariant: the work for snapshots stays below half of the work of applying.
+//! Invariant: these snapshots cost less than half of the apply time.
 
 use std::time::Duration;
 
-/// The time of applying, and of the last snapshot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayTime {
-    /// Of all entries that this process has applied.
+    /// Total apply time of this process.
     applied: Duration,
-    /// As much of it as the last snapshot covers.
+    /// The part of it that the last snapshot covers.
     covered: Duration,
-    /// What writing that snapshot took.
+    /// How long that snapshot took to write.
     written_in: Duration,
 }
 
 impl ReplayTime {
-    /// Entries were applied.
     pub(crate) fn applied(&mut self, took: Duration) {
         self.applied += took;
     }
 
-    /// What a capture that is taken now will cover.
+    /// Returns the apply time that a snapshot captured now would cover.
     pub(crate) fn total(&self) -> Duration {
         self.applied
     }
 
-    /// A snapshot covers the work up to `so_far`; writing it took so long.
+    /// Records a snapshot that covers the apply time `so_far`.
     pub(crate) fn covered(&mut self, so_far: Duration, written_in: Duration) {
         *self = Self { covered: self.covered.max(so_far), written_in, ..*self };
     }
 
-    /// Whether a start would take longer than `max` to apply the rest, and more than twice as long as a snapshot takes to
-    /// write.
+    /// Returns whether replay would take longer than `max`, and than writing two snapshots.
     pub(crate) fn is_long(&self, max: Duration) -> bool {
         self.applied - self.covered > max.max(self.written_in * 2)
     }
@@ -60,7 +56,7 @@ mod tests {
         assert!(!replay.is_long(seconds(2)), "the snapshot took half of that to write");
         replay.applied(seconds(1));
         assert!(replay.is_long(seconds(2)));
-        // One that a peer sent covers everything, and took no writing here.
+        // A received snapshot covers everything, and cost no write here.
         replay.covered(replay.total(), Duration::ZERO);
         assert!(!replay.is_long(Duration::ZERO));
     }

@@ -1,10 +1,10 @@
-//! What this node's Raft answers to its peers.
+//! The server side of Raft's RPCs.
 //!
-//! openraft answers a heartbeat when everything accepted before it is durable: behind a slow or full disk the leader would
-//! lose its quorum, and with it every read. All that a leader concludes from the answer is that this node has not given
-//! its vote to another. So a heartbeat is answered at once if the leader's vote is durable here, no other vote is on its
-//! way to the disk, and the log has the entry that the leader named; Raft hears of it as well, without being waited for.
-//! (A vote is given to the log before it is granted, so a candidate that wins with this node's vote wins after the answer.)
+//! openraft responds to a heartbeat only when all earlier entries are durable, so a slow or full disk would cost the
+//! leader its quorum, and with it all reads. But the response only tells the leader that this node has not voted for
+//! another. So a heartbeat is answered early if the leader's vote is durable here, no other vote is pending, and the
+//! log has `prev_log_id`; openraft receives it in the background. This is safe because a vote is submitted to the log
+//! before it is granted: a candidate that wins with this node's vote wins after the response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,18 +35,18 @@ pub(crate) struct Service {
     early: Arc<EarlyResponses>,
 }
 
-/// What early answers are limited by.
+/// Limits on early heartbeat responses.
 struct EarlyResponses {
-    /// When a heartbeat was last given to Raft while the disk was full: its answers wait for room and must not pile up.
+    /// When a heartbeat was last passed to openraft on a full disk, where its responses wait and must not pile up.
     passed_on: Mutex<Option<Instant>>,
-    /// One for each heartbeat that Raft has not answered.
+    /// One permit per heartbeat that openraft has not answered.
     permits: Arc<Semaphore>,
 }
 
-/// Heartbeats that were answered early and that Raft has not answered yet. With room on the disk, more than some seconds
-/// of them mean that Raft is stuck, and the leader should know.
+/// The most early responses that openraft may lag behind. More than a few seconds of them mean that it is stuck, which
+/// the leader should notice.
 const EARLY_MAX: usize = 128;
-/// The same while the disk is full: some hours of them.
+/// The same limit on a full disk: some hours of heartbeats.
 const EARLY_FULL_MAX: usize = 1 << 16;
 
 impl Service {
@@ -84,7 +84,7 @@ impl RaftService for Service {
                 // Its successor must be elected without this node, whose disk is the reason.
                 message::PRE_VOTE if is_suspended_by_own_disk(&shared) => Ok(rejection(&shared)),
                 message::VOTE => {
-                    // Saving the vote would wait as well, and Raft with it.
+                    // `save_vote` enforces the embargo, but waiting there would block openraft's core.
                     shared.embargo_over().await;
                     let answer = raft.vote(message::decode_vote(body).map_err(text)?).await.map_err(text)?;
                     Ok(message::encode_vote_response(&answer))
@@ -138,7 +138,7 @@ impl RaftService for Service {
             let _end = StreamEnd(Arc::clone(&shared));
             let unanswered = shared.completions.start_stream(answers);
             let (waiting, hearing) = (Arc::clone(&unanswered), Arc::clone(&shared));
-            // A message that cannot be read ends the stream, and with it the connection.
+            // A malformed message ends the stream, and with it the connection.
             let requests = messages.scan((), move |(), (id, message)| {
                 let request = message::decode_append(message).inspect_err(
                     |error| tracing::warn!(%error, "rejected a malformed AppendEntries message from a peer"),
@@ -177,7 +177,7 @@ impl RaftService for Service {
     }
 }
 
-/// Whether the candidate that asks has all that others remembered when this node started.
+/// Returns whether the candidate has every entry that this node may have lost.
 fn may_lead(shared: &Shared, request: &Bytes) -> Result<bool, String> {
     let request = message::decode_vote(request.clone()).map_err(text)?;
     Ok(shared.may_lead(request.last_log_id.as_ref().map(types::log_id)))
@@ -196,7 +196,7 @@ fn rejection(shared: &Shared) -> Bytes {
     message::encode_vote_response(&VoteResponse::new(vote, state.last.map(types::o_log_id), false))
 }
 
-/// A stream of append messages ends, in whatever way. An election may follow, for which the log has to be known.
+/// Delivers deferred completions when an AppendEntries stream ends, because an election may follow.
 struct StreamEnd(Arc<Shared>);
 
 impl Drop for StreamEnd {
@@ -221,7 +221,7 @@ async fn heartbeat(
         shared.record_heartbeat(types::vote(&request.vote));
         let is_full = shared.log.state().disk_full;
         if !is_full || is_due(&early.passed_on, shared.options.election_max / 2) {
-            // Raft must hear of the leader, or it would stand for election.
+            // openraft must see the heartbeat, or it would start an election.
             let raft = raft.clone();
             tokio::spawn(async move {
                 let answer = raft.append_entries(request).await;
@@ -234,7 +234,7 @@ async fn heartbeat(
     shared.completions.deliver_eagerly();
     let leader = types::vote(&request.vote);
     if shared.is_durable_vote(leader) {
-        // The answer may wait for a disk that hangs. The leader is here all the same.
+        // The response may wait for a hung disk, but the leader is alive.
         shared.failure_detector.message();
     }
     let answer = raft.append_entries(request).await.map_err(text)?;
@@ -261,7 +261,7 @@ fn answer_result(
     }
 }
 
-/// A permit to answer without waiting for Raft.
+/// Returns a permit to respond without waiting for openraft.
 fn may_answer_early(
     raft: &ORaft,
     shared: &Shared,
@@ -278,7 +278,7 @@ fn may_answer_early(
     is_early.then(|| Arc::clone(&early.permits).try_acquire_owned().ok()).flatten()
 }
 
-/// Whether `pause` has passed since this last said yes.
+/// Returns true at most once per `pause`.
 fn is_due(last: &Mutex<Option<Instant>>, pause: Duration) -> bool {
     let mut last = last.lock();
     let now = Instant::now();

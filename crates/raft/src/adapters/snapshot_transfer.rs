@@ -1,7 +1,7 @@
-//! Snapshots on their way to a peer: begin, chunks from where the peer stands, end.
+//! Snapshot transfer (InstallSnapshot): begin, chunks from the receiver's offset, end.
 //!
-//! The file goes as it lies on the disk, so both sides have the same bytes, and a transfer that broke goes on where it
-//! stopped, also from another leader that has the same snapshot. Each chunk has the frame's checksum, the file its own.
+//! The file is sent verbatim, so an interrupted transfer can resume, even from another leader that has the same
+//! snapshot. Each chunk is covered by its frame's checksum, and the file has its own.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -99,7 +99,7 @@ async fn read(
     Ok(chunk)
 }
 
-/// Keeps a rate on average.
+/// Limits the average transfer rate.
 struct Throttle {
     bytes_per_second: u64,
     since: Instant,
@@ -123,7 +123,7 @@ fn due(bytes: u64, bytes_per_second: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)
 }
 
-/// A transfer is abandoned when its sender has been silent for this long.
+/// A transfer is abandoned when its sender has sent nothing for this long.
 const SENDER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The snapshot that is being received. One at a time: a new begin replaces an older transfer.
@@ -145,12 +145,12 @@ struct Progress {
     last: u64,
     total_bytes: u64,
     received_bytes: u64,
-    /// When the sender was last heard of; `None` if no part of a snapshot is on the disk or expected.
+    /// When the sender was last active; `None` if no partial snapshot is on disk or expected.
     active: Option<Instant>,
 }
 
 impl Default for Progress {
-    /// An earlier process may have left a part.
+    /// An earlier process may have left a partial snapshot.
     fn default() -> Self {
         Self { last: u64::MAX, total_bytes: 0, received_bytes: 0, active: Some(Instant::now()) }
     }

@@ -1,4 +1,4 @@
-//! The adapters by themselves: openraft's own suite for stores, and what it does not ask for.
+//! Tests of the storage adapters: openraft's own suite, and the cases that it omits.
 
 use std::{
     sync::{
@@ -30,7 +30,7 @@ use crate::{
     types::{self, Data, OEntry, TypeConfig},
 };
 
-/// Keeps nothing but the number of entries.
+/// A state machine that only counts entries.
 #[derive(Clone, Default)]
 struct Tally(Arc<AtomicUsize>);
 
@@ -123,7 +123,7 @@ async fn an_append_is_readable_at_once_and_complete_only_after_the_sync() {
         assert!(matches!(done.try_recv(), Ok(Ok(()))));
         assert_eq!(log.try_get_log_entries(index..).await.expect("readable"), [entry(index, 100)]);
     }
-    // What was reported survives a power cut.
+    // Completed appends survive a power cut.
     disk.cut_power();
     disk.restart();
     let (mut log, _, _) = stores(&disk, Executor::Inline);
@@ -160,7 +160,7 @@ async fn a_saved_vote_implies_that_earlier_appends_are_durable() {
     assert_eq!((state.vote, state.last.map(|id| id.index)), (Some(vote), Some(99)));
 }
 
-/// Read barriers rest on both: on a vote that is certain, and on an index that never goes back.
+/// The read index relies on both properties.
 #[tokio::test]
 async fn a_pending_vote_confirms_no_leader_and_the_commit_index_is_monotonic() {
     let (mut log, _, _) = stores(&SimDisk::new(1), Executor::Thread);
@@ -187,7 +187,7 @@ async fn reads_are_bounded_by_bytes() {
     append(&mut log, entries.clone()).await.await.expect("called").expect("written");
     let some = log.limited_get_log_entries(0, 20).await.expect("readable");
     assert!((3..=5).contains(&some.len()), "{} entries of 1 MiB in 4 MiB", some.len());
-    // What apply reads comes in steps, and completely.
+    // The apply stream returns everything, in steps.
     let all: Vec<_> = log.entries_stream(0..20).await.map(|entry| entry.expect("readable")).collect().await;
     assert_eq!(all, entries);
 }

@@ -1,18 +1,14 @@
-//! An election as soon as a majority finds the leader gone, without waiting for Raft's own timeouts.
+//! Fast elections: campaign as soon as a majority finds the leader down, without waiting for Raft's timeouts.
 //!
-//! The system closes the connections and the port of a process that ends. A follower whose last connection from the leader
-//! has ended, and that is refused where the leader listened, finds it gone and asks the other voters. With a majority that
-//! finds the same, the one that has most of the log stands for election at once. Voters do not wait for its silence to last
-//! then, as in a planned transfer.
+//! When a process dies, the kernel closes its sockets. A follower that has lost its last connection from the leader,
+//! and is refused at the leader's port, polls the other voters. If a majority agrees, the node with the longest log
+//! campaigns at once. As in a leadership transfer, voters skip their leader lease. A host that loses power or its
+//! network closes nothing; the failure detector ([`crate::adapters::failure_detector`]) covers that case. Raft's
+//! timeouts remain the fallback.
 //!
-//! A host that loses its power or its network closes nothing. Its leader is found gone when it is silent for longer than
-//! each of them has reason to wait ([`crate::glue::hearing`]). Raft's own timeouts are there for whatever this does not find.
-//!
-//! Why it is right:
-//! - Votes are given by the same rules as in any election, and not before promises to the leader are over. What is left out
-//!   is a wait that spares a living leader needless elections.
-//! - A leader that lives although a majority is refused at its port, by a firewall for instance, or hears nothing of it,
-//!   loses its leadership and nothing else.
+//! Safety: votes follow the usual rules, including the vote embargo. Only a wait that spares a live leader needless
+//! elections is skipped. A live leader that a majority cannot reach, because of a firewall for example, only loses its
+//! leadership.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -28,21 +24,21 @@ use crate::{
     wire::message,
 };
 
-/// Attempts to find the port closed. The connections of a process that ends may be closed a moment before it.
+/// Attempts to find the port closed. A dying process may close its connections a moment before its listener.
 const PROBES: u32 = 5;
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Watches over the leader; goes on until it is dropped.
+/// Monitors the leader until the future is dropped.
 pub(crate) async fn watch(raft: ORaft, shared: Arc<Shared>, transport: Transport) {
     let mut departures = transport.departures();
     let options = &shared.options;
     let mut pause = options.heartbeat;
-    // This node has not read yet what came before.
+    // Until then, messages that arrived during a stall of this node may still be unread.
     let mut reads_until = Instant::now();
     loop {
         let leader = followed(&raft);
         let silent = leader.and_then(|leader| shared.failure_detector.deadline(leader.0, options));
-        // Who follows nobody looks again before a leader that is elected now can be silent.
+        // Without a leader, check again before a newly elected one could time out.
         let check_at = silent.unwrap_or_else(|| Instant::now() + options.election_min).max(reads_until);
         tokio::select! {
             changed = departures.changed() => {
@@ -56,7 +52,7 @@ pub(crate) async fn watch(raft: ORaft, shared: Arc<Shared>, transport: Transport
                 }
             }
             () = sleep_until(check_at) => {
-                // Held up itself, by a huge entry or a busy host, it has heard nobody.
+                // This node was stalled, by a huge entry or a busy host, so the timeout says nothing about the leader.
                 if check_at.elapsed() > options.heartbeat {
                     reads_until = Instant::now() + options.heartbeat;
                     continue;
@@ -66,7 +62,7 @@ pub(crate) async fn watch(raft: ORaft, shared: Arc<Shared>, transport: Transport
                     from.is_some_and(|from| from <= Instant::now())
                 };
                 if let Some(leader) = followed(&raft).filter(is_silent) {
-                    // The others may need a moment longer. If they are silent as well, this node is cut off.
+                    // The other voters may time out a moment later. If they do not respond, this node is partitioned.
                     campaign(&raft, &shared, &transport, leader).await;
                     sleep(pause).await;
                     reads_until = Instant::now();
@@ -79,7 +75,7 @@ pub(crate) async fn watch(raft: ORaft, shared: Arc<Shared>, transport: Transport
     }
 }
 
-/// Whether this node finds the leader of this vote gone. Others may have noticed a moment earlier.
+/// Returns whether this node finds the leader down, waiting up to one heartbeat because peers may notice first.
 pub(crate) async fn is_leader_down(shared: &Shared, leader: Vote) -> bool {
     let mut gone = shared.down_leader.subscribe();
     let found = async {
@@ -121,8 +117,7 @@ async fn is_port_closed(transport: &Transport, shared: &Shared, leader: NodeId) 
     false
 }
 
-/// Stands for election, or lets a better candidate do so, until there is another leader or it is certain that this way
-/// leads to none.
+/// Campaigns, or lets better candidates go first, until the leader changes or no majority finds it down.
 async fn campaign(raft: &ORaft, shared: &Shared, transport: &Transport, leader: Followed) {
     let me = (shared.log.state().last, shared.node);
     let voters = |raft: &ORaft| {
@@ -147,11 +142,11 @@ async fn campaign(raft: &ORaft, shared: &Shared, transport: &Transport, leader: 
             shared.embargo_over().await;
             let (vote, last) = (types::o_vote(leader.0), me.0.map(types::o_log_id));
             let request = TransferLeaderRequest::new(vote, shared.node.0, last);
-            // openraft waits until it knows that its log is on the disk. What it answers shows in who leads.
+            // openraft waits until it knows that its log is durable. The outcome shows as a change of leader.
             shared.completions.deliver_eagerly();
             let _ = raft.handle_transfer_leader(request).await;
         }
-        // Votes of the better one may be on their way to a slow disk; to stand beside it would undo them.
+        // The better candidate's votes may be waiting for a slow disk, and a competing election would void them.
         sleep(shared.options.heartbeat * 4).await;
     }
 }
@@ -159,13 +154,13 @@ async fn campaign(raft: &ORaft, shared: &Shared, transport: &Transport, leader: 
 /// A voter with the last entry of its log.
 type Candidate = (Option<LogId>, NodeId);
 
-/// Whether another voter should stand before this one: it has more of the log, or as much and a lower id.
+/// Returns whether `other` should campaign first: it has a longer log, or an equal one and a lower id.
 fn is_better(other: Candidate, me: Candidate) -> bool {
     other.0 > me.0 || (other.0 == me.0 && other.1 < me.1)
 }
 
-/// Those that find the leader gone as well, once they are a majority together with this node. The others have a moment more,
-/// as the best candidate may be among them.
+/// Returns the voters that find the leader down too, if they form a majority with this node. It waits one more
+/// heartbeat for the rest, which may include the best candidate.
 async fn poll_voters(
     shared: &Shared,
     transport: &Transport,
@@ -204,7 +199,7 @@ async fn poll_voters(
     Some(agreeing)
 }
 
-/// Whether these are a majority of the voters, of both sets while a change is under way.
+/// Returns whether these nodes are a majority of every set of voters.
 pub(super) fn is_majority(members: &Members, nodes: &BTreeSet<NodeId>) -> bool {
     members.voters.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
 }

@@ -1,13 +1,11 @@
-//! When the leader's heartbeats go out, and when a follower looks whether it still gets any.
+//! The task that triggers the leader's heartbeats and gates a follower's election timer.
 //!
-//! openraft has one timer for both, five times as fast as heartbeats are, on every node: most of what an idle node would wake
-//! up for. Here it runs only while it decides something, which is where no leader has been heard of lately. A leader's
-//! heartbeats are set off one by one, and further apart while nothing is written and a quorum answers them.
+//! openraft has one timer for both, which ticks five times per heartbeat on every node and would cause most wake-ups of
+//! an idle one. So it runs only while no leader has been heard recently. This task triggers each heartbeat itself, less
+//! often while nothing is written and a quorum responds.
 //!
-//! Invariant: openraft's timer runs when a follower's lease is over. Its election timeout begins only then, so elections
-//! begin when they would with that timer alone, unless they are backing off (`adapters/election_backoff.rs`).
-//!
-//! Called by: its own task.
+//! Invariant: openraft's timer is running when its leader lease expires on a follower. The election timeout starts only
+//! then, so elections begin as early as with that timer alone, except during an election backoff.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +20,7 @@ use crate::{
     adapters::{ORaft, Shared},
 };
 
-/// Heartbeats of an idle leader within the time after which it is replaced.
+/// Heartbeats of an idle leader per election timeout.
 const IDLE_HEARTBEATS: u32 = 4;
 
 /// Runs until it is dropped, or Raft has stopped.
@@ -34,7 +32,7 @@ pub(crate) async fn run(
 ) {
     let options = &shared.options;
     let mut next = Instant::now();
-    // The last entry, and since when it is that.
+    // The last index, and since when it is unchanged.
     let mut last = (shared.commit_notices.last_entry(), next);
     let _standby = shared.executor.has_threads().then(|| shared.standby.start(options));
     let (mut wake, mut is_timer_running) = (next, false);
@@ -74,8 +72,8 @@ pub(crate) async fn run(
     }
 }
 
-/// The time between two heartbeats, when nothing has been written for `still`, and a quorum has `answered` one that was
-/// sent so long ago. A leader that is alone has no answers.
+/// Returns the heartbeat interval. `idle_for` is the time since the last write, and `since_quorum_ack` the age of the
+/// last heartbeat that a quorum acknowledged, which a single voter does not have.
 fn heartbeat_interval(
     options: &RaftOptions,
     idle_for: Duration,
@@ -93,7 +91,7 @@ mod tests {
     #[test]
     fn heartbeats_are_rare_only_while_nothing_is_written_and_none_is_lost() {
         let millis = Duration::from_millis;
-        // The heartbeat, for how long nothing was written, the age of the last answer, and the pause.
+        // The configured interval, the idle time, the age of the last acknowledgement, and the expected interval.
         let cases = [
             (50, 0, Some(50), 50),
             (50, 499, Some(50), 50),

@@ -1,4 +1,4 @@
-//! Changes of the membership and of the leader, on the leader.
+//! Membership changes and leadership transfer, on the leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +24,7 @@ use crate::{
 type Change = ChangeMembers<u64, types::ONode>;
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
-/// An election after a transfer takes at most so many times the longest election timeout.
+/// A leadership transfer times out after this many election timeouts.
 const TRANSFER_TIMEOUT_FACTOR: u32 = 4;
 
 fn ids(nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<u64> {
@@ -32,11 +32,10 @@ fn ids(nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<u64> {
 }
 
 impl Raft {
-    /// Adds a node that is replicated to and does not vote; one that is there already gets the new info. Does not wait
-    /// for it to catch up.
+    /// Adds a learner, or updates the info of an existing member. Does not wait for it to catch up.
     ///
     /// # Errors
-    /// Operation errors; see [`Error`].
+    /// See [`Error`].
     pub fn add_learner(&self, id: NodeId, info: NodeInfo) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if self.members.borrow().nodes.contains_key(&id) {
@@ -47,11 +46,11 @@ impl Raft {
         })
     }
 
-    /// Makes exactly these nodes the voters, as one joint change. They must be members. Voters that are left out become
-    /// learners or leave. A leader that is left out hands leadership over.
+    /// Makes exactly these members the voters, in one joint change. Other voters become learners or are removed. A
+    /// leader that is left out transfers leadership.
     ///
     /// # Errors
-    /// Operation errors; see [`Error`].
+    /// See [`Error`].
     pub fn change_voters(
         &self,
         voters: BTreeSet<NodeId>,
@@ -64,7 +63,7 @@ impl Raft {
             let stays = voters.contains(&self.shared.node);
             self.change(ChangeMembers::ReplaceAllVoters(ids(voters)), retain_old_as_learners).await?;
             if !stays {
-                // It goes on leading as a learner otherwise; if nobody can take over now, the policy task tries again.
+                // openraft would let it lead as a learner. If no node can take over now, the policy task retries.
                 transfer_to_best_voter(&self.raft, &self.shared, 0).await;
             }
             Ok(())
@@ -88,10 +87,10 @@ impl Raft {
         })
     }
 
-    /// Replaces what the cluster knows of a node.
+    /// Replaces a member's info.
     ///
     /// # Errors
-    /// [`Error::Unsafe`] if it is no member; operation errors.
+    /// [`Error::Unsafe`] if it is not a member; see [`Error`].
     pub fn set_node_info(&self, id: NodeId, info: NodeInfo) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let known = self.members.borrow().nodes.get(&id).cloned();
@@ -106,7 +105,7 @@ impl Raft {
     }
 
     async fn change(&self, change: Change, retain: bool) -> Result<(), Error> {
-        // A new leader refuses changes as well until it is confirmed.
+        // openraft also rejects membership changes until a new leader is confirmed.
         self.wait_until_confirmed().await;
         let changes_quorum = !matches!(change, ChangeMembers::AddNodes(_) | ChangeMembers::SetNodes(_));
         let change = async {
@@ -145,13 +144,14 @@ impl Raft {
         }
     }
 
-    /// Hands leadership to a voter that has caught up, and waits until another leader than this node is known.
+    /// Transfers leadership to a voter that has caught up, and waits until another leader is known.
     ///
-    /// While it is handed over the old leader takes no proposals, and it does not take the target back if it is silent:
-    /// then an election decides. So the target's lag and last answer are looked at first.
+    /// During a transfer the old leader accepts no proposals. If the target is unresponsive, only an election ends that
+    /// state, so the target is checked first.
     ///
     /// # Errors
-    /// [`Error::Unsafe`] if the target lags, is silent, has no room on its disk, or is no voter; [`Error::NotLeader`]; [`Error::Timeout`].
+    /// [`Error::Unsafe`] if the target lags, is unresponsive, has a full disk or is not a voter; [`Error::NotLeader`];
+    /// [`Error::Timeout`].
     pub fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let metrics = self.metrics();
@@ -197,8 +197,8 @@ impl Raft {
     }
 }
 
-/// Hands leadership to the voter that has most of the log, among those that answer, have room, and have written the entry
-/// at index `written`. Nothing happens if this node does not lead or there is nobody.
+/// Transfers leadership to the responsive voter with free disk space and the longest log, if it has the entry at
+/// `written`. Returns that voter; does nothing if there is none or this node is not the leader.
 pub(crate) async fn transfer_to_best_voter(raft: &ORaft, shared: &Shared, written: u64) -> Option<NodeId> {
     let metrics = observe::current_metrics(raft, shared);
     if metrics.role != Role::Leader {

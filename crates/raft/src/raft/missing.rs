@@ -21,7 +21,7 @@ use crate::{Channel, Members, Transport, adapters::Shared, types, wire::message}
 /// How often the other voters are asked where their logs end.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the log says what the node waits for.
+/// How often the wait is logged.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Raft {
@@ -76,7 +76,8 @@ pub(super) async fn resolve(
     }
 }
 
-/// The last entry of a voter's log; `None` without a response. Every version reports it when asked about a leader.
+/// Returns the last entry of a voter's log; `None` without a response. Every version reports it in the `LEADER_DOWN`
+/// RPC.
 async fn log_end(transport: &Transport, voter: NodeId) -> Option<Option<LogId>> {
     let nobody = message::encode_plain_vote(&types::o_vote(Vote::default()));
     let response =

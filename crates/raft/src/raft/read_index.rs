@@ -1,43 +1,35 @@
-//! Read indexes: what has to be applied before a read (section 6.4 of the Raft thesis), for as few messages as it takes.
+//! Linearizable reads: ReadIndex (Raft thesis, section 6.4) and leases.
 //!
-//! openraft confirms a leadership by heartbeats to all followers, which pass through its core on every node. Here the
-//! leader asks no more followers than it needs for a quorum whether their vote is still with it, and a follower that
-//! wants a read index tells its own unasked: of three nodes, none has to be asked for it. Where that does not do
-//! (during a change of the voters, right after an election, without a quorum), openraft names the index, and all voters are
-//! asked. Its own confirmation does not do: it takes a late answer to entries for the answer to every later message without
-//! entries as well, so a leader that was replaced long ago may seem confirmed.
+//! openraft confirms leadership with heartbeats to all followers, through the core of every node. Here the leader asks
+//! only as many followers as a quorum needs whether it still has their vote. A follower sends that confirmation along
+//! with its own request, so three nodes need no further message. During a change of voters, right after an election, or
+//! without a quorum, openraft supplies the index and all voters are asked. openraft's own confirmation is not enough:
+//! it counts a late response to entries for every later empty message too, so a deposed leader can appear confirmed.
 //!
-//! Why it is right, for a read that began before the call:
-//! - A quorum, this node included, had its durable vote with this leader at some moment after the read began, and none
-//!   for another on its way to the disk. A vote is durable before it is granted, so until then nobody else had won, and
-//!   whatever was acknowledged before the read was committed by this leader, or by one before it.
-//! - What this leader committed reaches others only through messages that this node sends, and clients only when it is
-//!   applied; the index is that of the last committed entry that was sent or applied here. What earlier leaders
-//!   committed lies below the first entry that this one commits, and until there is one this is not used.
-//! - The voters are those in effect, read before anybody is asked. A leader that other voters elect alone needs an entry
-//!   that openraft appends only after the joint one, during which this is not used.
+//! The index is safe for a read that began before the call:
+//! - After the read began, each node of a quorum had a durable vote for this leader and no other vote pending. Votes
+//!   are fsynced before they are granted, so no later leader existed when the read began.
+//! - The index is the last commit that this leader announced or applied, and nobody learns of its commits in any other
+//!   way. It is used only once it is of this term, so it covers the commits of earlier leaders.
+//! - The voters are read before any is asked. A disjoint quorum can only arise after a joint configuration, during
+//!   which this path is not used.
 //!
 //! # Leases
 //!
-//! With a lease a node answers reads alone, the leader as well as a voter that follows it. Nothing else changes: the log
-//! and elections are as they are. Why it is right, for a read that begins while the lease lasts:
-//! - The quorum that confirms the leader for a lease also promises to elect no other for [`PROMISE`]: a node saves no vote
-//!   for a candidate before its promises are over, nor within that time after its start. A lease lasts for less, counted
-//!   from before anybody promised. So until it is over this leader is the only one, and whatever is acknowledged was
-//!   committed by it.
-//! - The leader notes what is committed before anybody else can know it, and reads only when it has applied that.
-//! - A follower with a lease has received whatever is acknowledged: until its lease is over, the leader counts no
-//!   confirmation of an entry that this follower has not confirmed as well (`adapters/lease_holders.rs`). So it reads when it has
-//!   applied all that it has received.
-//! - Confirmations that were counted before the follower was let in may commit entries that it has not received. Its lease
-//!   counts only once it has applied those too.
-//! - A change of the voters changes which confirmations are needed. It waits until all leases are over, and none is given
-//!   until it is done.
+//! A lease lets the leader or a voting follower read locally. It is safe for a read that begins before it expires:
+//! - Vote embargo: each node of the quorum that backs a lease promises to save no vote for any candidate, itself
+//!   included, for [`VOTE_EMBARGO`]. Every election quorum contains such a node. Leadership transfers and fast
+//!   elections save their votes in the same way.
+//! - Restart: promises are not persisted, so a node starts under the embargo.
+//! - Clock drift: a lease lasts 7/8 of the embargo, counted from before any promise. So it expires first, if clock
+//!   rates differ by at most one eighth.
+//! - The leader records each commit before anyone can learn of it, and reads once it has applied that.
+//! - Lease holders: the leader commits no entry that a holder has not acknowledged, so a follower reads once it has
+//!   applied all that it has received, and all that was counted before its lease was granted.
+//! - A change of voters waits for all leases to expire, and none is granted until it is done.
 //!
-//! It takes one assumption: that the clocks that measure durations do not differ in speed by more than an eighth. They go
-//! on while a process stands still. On a host that is suspended, or a virtual machine that is stopped, they may stand still as
-//! well. That only makes promises last longer, but a lease too. Whoever holds one therefore also looks at its wall clock.
-//! Where that has stood still as well, a node can answer from old data, for at most as long as a lease, after it goes on.
+//! Monotonic clocks keep running while a process is paused, but may stop with a suspended host or virtual machine. The
+//! holder therefore also checks its wall clock. If that stopped too, it can serve stale reads for up to one lease.
 
 use std::{
     collections::BTreeSet,
@@ -68,28 +60,28 @@ use crate::{
     wire::message,
 };
 
-/// A follower that has not answered by then is no longer waited for alone: all others are asked as well.
+/// If the first followers have not responded after this long, all others are asked too.
 const HEDGE_DELAY: Duration = Duration::from_millis(5);
 
-/// How long a lease lasts: less than the promises behind it, by as much as clocks may differ in speed.
+/// Shorter than the vote embargo by the bound on clock drift.
 const LEASE_DURATION: Duration = Duration::from_millis(VOTE_EMBARGO.as_millis() as u64 / 8 * 7);
 
 const NO_QUORUM: LeaderRejection = LeaderRejection::Retry("a quorum has not confirmed the leader");
 
-/// A follower's word that its vote was with this leader when it was given, and with nobody else.
+/// A follower's confirmation that this leader had its vote at the time, and no other vote was pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipAck {
     vote: Vote,
 }
 
 impl LeadershipAck {
-    /// 17 bytes: the vote, as in Raft's own messages.
+    /// Encodes the vote in 17 bytes, as in Raft's own messages.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         message::encode_plain_vote(&types::o_vote(self.vote))
     }
 
-    /// Reads what [`encode`](Support::encode) wrote. From other bytes there is no support, which is never wrong.
+    /// Decodes the output of [`encode`](LeadershipAck::encode). Other bytes confirm nothing, which is always safe.
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<LeadershipAck> {
         let vote = types::vote(&message::decode_plain_vote(bytes).ok()?);
@@ -97,40 +89,40 @@ impl LeadershipAck {
     }
 }
 
-/// A leader's word that a node may answer reads alone for a while.
+/// The leader's permission to serve reads locally for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// For how long, counted from before the node asked for it.
+    /// The duration, counted from before the request.
     pub duration: Duration,
-    /// The entry that it must have applied first.
+    /// The index that the holder must apply first.
     pub from: u64,
 }
 
-/// Until where a node must have applied the log to answer a read alone that begins now.
+/// The condition for a read under a lease that begins now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRead {
-    /// The index of that entry.
+    /// The index that must be applied first.
     pub index: u64,
-    /// Whether it is committed for certain. A follower knows only that it has received it.
+    /// Whether that entry is known to be committed. A follower only knows that it has received it.
     pub is_committed: bool,
-    /// Whether more than half of the lease is over.
+    /// Whether more than half of the lease has elapsed.
     pub expires_soon: bool,
 }
 
-/// Whom the leader asks, and this node's own lease.
+/// The state of read index requests, and this node's own lease.
 #[derive(Debug)]
 pub(crate) struct ReadState {
-    /// The follower that completed the last quorum: it is asked first.
+    /// The follower that completed the last quorum; it is asked first.
     fastest: Mutex<NodeId>,
-    /// What `until` counts from.
+    /// The epoch of `until`.
     started: Instant,
-    /// When this node's lease is over, in nanoseconds; 0 while it is being replaced.
+    /// When the lease expires, in nanoseconds; 0 while it is being replaced.
     until: AtomicU64,
-    /// The entry from which on it counts, or [`LEADER_LEASE`].
+    /// The index that must be applied first, or [`LEADER_LEASE`].
     from: AtomicU64,
 }
 
-/// In place of an entry: the lease is the leader's own.
+/// Marks the leader's own lease, in place of an index.
 const LEADER_LEASE: u64 = u64::MAX;
 
 impl Default for ReadState {
@@ -145,19 +137,20 @@ impl Default for ReadState {
 }
 
 impl Raft {
-    /// On the leader: the index that must be applied before a read that began before this call, after a quorum has
-    /// confirmed the leader.
+    /// On the leader: returns the read index for a read that began before this call, once a quorum has confirmed the
+    /// leader.
     ///
     /// # Errors
-    /// If this node does not lead, or no quorum answers.
+    /// If this node is not the leader, or no quorum responds.
     pub fn read_index(&self) -> BoxFuture<'_, Result<u64, LeaderRejection>> {
         self.read_index_with(None)
     }
 
-    /// The same for a read on a follower, which gave its [`support`](Raft::support) after the read had begun.
+    /// Returns the read index for a follower that took its [`leadership_ack`](Raft::leadership_ack) after the read
+    /// began.
     ///
     /// # Errors
-    /// If this node does not lead, or no quorum answers.
+    /// If this node is not the leader, or no quorum responds.
     pub fn read_index_with(
         &self,
         supporter: Option<(NodeId, LeadershipAck)>,
@@ -170,12 +163,11 @@ impl Raft {
         })
     }
 
-    /// The same, and a lease for who asks: for this node, or for a follower that gave its
-    /// [`promise`](Raft::promise) with the question. There is none where it would keep writers waiting, or while the
-    /// membership changes.
+    /// Returns the read index and a lease, for this node or for a follower that sent its [`promise`](Raft::promise). No
+    /// lease is granted to a lagging follower or during a membership change.
     ///
     /// # Errors
-    /// If this node does not lead, or no quorum answers.
+    /// If this node is not the leader, or no quorum responds.
     pub fn lease(
         &self,
         requester: Option<(NodeId, LeadershipAck)>,
@@ -193,7 +185,8 @@ impl Raft {
                     vote.is_some_and(|vote| self.shared.lease_holders.grant_to_leader(vote, until))
                         .then_some(LEADER_LEASE)
                 }
-                // A voter that leads others needs a confirmation for every entry; alone it would hold back nothing for a learner.
+                // Only voters get leases: a single voter commits without acknowledgements, so it could not wait for a
+                // learner.
                 Some((node, support)) if self.members.borrow().is_voter(node) => {
                     self.shared.lease_holders.grant(support.vote, node, Instant::now() + VOTE_EMBARGO)
                 }
@@ -208,21 +201,20 @@ impl Raft {
         self.reading.index(&self.raft, &self.shared, &self.transport, supporter, question).await
     }
 
-    /// This node's word for the leader that its vote is with, or none while it is with nobody for certain.
+    /// Confirms the leader that has this node's durable vote; `None` if there is none, or another vote is pending.
     #[must_use]
     pub fn leadership_ack(&self) -> Option<LeadershipAck> {
         let vote = self.shared.durable_vote().filter(|vote| vote.committed)?;
         Some(LeadershipAck { vote })
     }
 
-    /// This node's word for its leader, and that it will elect no other for some time. For a question for a
-    /// [`lease`](Raft::lease), which counts from before this call.
+    /// Confirms the leader and starts the vote embargo, for a [`lease`](Raft::lease) that counts from before this call.
     #[must_use]
     pub fn promise(&self) -> Option<LeadershipAck> {
         self.leadership_ack().filter(|support| self.shared.promise(support.vote))
     }
 
-    /// Takes a lease that the leader gave to a question of this time.
+    /// Installs a lease that was requested at `requested_at`.
     pub fn hold_lease(&self, lease: Lease, requested_at: Instant) {
         let reading = &self.reading;
         let until =
@@ -232,14 +224,14 @@ impl Raft {
         reading.until.store(until.as_nanos() as u64, Ordering::SeqCst);
     }
 
-    /// What this node must have applied to answer a read alone that begins now, if it has a lease.
+    /// Returns the condition for a local read that begins now, if this node holds a lease.
     #[must_use]
     pub fn lease_read(&self) -> Option<LeaseRead> {
         let reading = &self.reading;
         let until = reading.until.load(Ordering::SeqCst);
         let from = reading.from.load(Ordering::SeqCst);
         let left = until.checked_sub(reading.started.elapsed().as_nanos() as u64)?;
-        // Another lease may have come between the two.
+        // The lease may have been replaced between the two loads.
         if reading.until.load(Ordering::SeqCst) != until {
             return None;
         }
@@ -272,8 +264,7 @@ impl Raft {
         }
     }
 
-    /// Whether a quorum says now that its votes are with this leader, which is this node: of both sets of voters while they
-    /// change.
+    /// Asks all voters, and returns whether a quorum confirms this node as `leader`.
     async fn is_confirmed_by_quorum(&self, leader: LeaderId) -> bool {
         let (me, vote) = (self.shared.node, Vote { leader, committed: true });
         if leader.node != me.0 || self.shared.votes.lock().submitted.map(|given| given.leader) != Some(leader)
@@ -297,7 +288,7 @@ impl Raft {
 }
 
 impl ReadState {
-    /// The index, or nothing where openraft has to be asked.
+    /// Returns the read index, or `None` if openraft must supply it.
     async fn index(
         &self,
         raft: &ORaft,
@@ -347,13 +338,13 @@ impl ReadState {
     }
 }
 
-/// The vote by which this node leads, and the voters, if it certainly led a moment ago and they are of one kind.
+/// Returns this node's vote and the voters, if it was the leader a moment ago and the configuration is not joint.
 fn leading(raft: &ORaft, shared: &Shared) -> Option<(Vote, Vec<NodeId>)> {
     let report = raft.server_metrics();
     let report = report.borrow_watched();
     let vote = types::vote(&report.vote);
     let [voters] = report.membership_config.membership().get_joint_config().as_slice() else { return None };
-    // In a term of before its start this node leads no more, though its vote on the disk says so.
+    // After a restart the stored vote may name this node, although it no longer leads.
     let leads = report.state.is_leader() && vote.committed && shared.is_durable_vote(vote);
     leads.then(|| (vote, voters.iter().copied().map(NodeId).collect()))
 }

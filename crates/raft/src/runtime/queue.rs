@@ -1,15 +1,14 @@
-//! openraft's bounded queues, in which a message may wait for the next one before its receiver is woken.
+//! openraft's bounded MPSC queues, with deferred wake-ups.
 //!
-//! openraft's core goes through all its routine each time it wakes up, and half of what it is told changes only its figures:
-//! that an entry is applied, or that one more node has what is committed already. The adapter that knows this says
-//! [`defer_wakeup`] before it returns to openraft, whose task then sends the message.
+//! openraft's core runs its whole loop at each wake-up, yet half of its messages only update metrics: an entry was
+//! applied, or one more node has a committed entry. The adapter that knows this calls [`defer_wakeup`] before it
+//! returns to openraft, whose task then sends the message.
 //!
 //! Invariants:
-//! - Such a message is late, never lost or out of order. To the core that is a schedule like any other.
-//! - It is taken when anything else wakes the core, which is the next heartbeat at the latest, or when
-//!   [`DEFERRED_MAX`] are there.
+//! - A deferred message is late, but never lost or reordered, which the core must tolerate anyway.
+//! - It is received at the core's next wake-up, the next heartbeat at the latest, or once [`DEFERRED_MAX`] are queued.
 //!
-//! Senders that wait for room get it in any order.
+//! Blocked senders resume in any order.
 
 use std::{
     cell::Cell,
@@ -23,20 +22,20 @@ use openraft::rt::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, Tr
 use parking_lot::Mutex;
 use tokio::task::coop;
 
-/// So many messages wake the receiver, whatever they are.
+/// This many queued messages always wake the receiver.
 const DEFERRED_MAX: usize = 16;
 
 tokio::task_local! {
-    /// How many of this task's next messages wake nobody.
+    /// How many of this task's next messages do not wake the receiver.
     static UNHURRIED: Cell<u8>;
 }
 
-/// `work` as a task in which [`defer_wakeup`] has an effect.
+/// Wraps a task so that [`defer_wakeup`] works in it.
 pub(super) fn task<F: Future>(work: F) -> impl Future<Output = F::Output> {
     UNHURRIED.scope(Cell::new(0), work)
 }
 
-/// Nobody waits for the next `messages` that this task of openraft sends. It replaces what was said before.
+/// Keeps the next `messages` of this openraft task from waking their receiver. Overrides earlier calls.
 pub(crate) fn defer_wakeup(messages: u8) {
     let _is_no_such_task = UNHURRIED.try_with(|left| left.set(messages));
 }
@@ -45,14 +44,14 @@ fn should_wake() -> bool {
     UNHURRIED.try_with(|left| left.replace(left.get().saturating_sub(1)) == 0).unwrap_or(true)
 }
 
-/// The family of types.
+/// openraft's `Mpsc` implementation.
 pub(crate) struct Queues;
 
 pub(crate) struct Sender<T>(Arc<Mutex<State<T>>>);
 pub(crate) struct WeakSender<T>(Arc<Mutex<State<T>>>);
 pub(crate) struct Receiver<T>(Arc<Mutex<State<T>>>);
 
-/// Wakers are called and messages dropped after its lock is given up: both may run anything.
+/// Wakers are called and messages dropped only after unlocking, because both can run arbitrary code.
 struct State<T> {
     messages: VecDeque<T>,
     capacity: usize,
@@ -60,7 +59,7 @@ struct State<T> {
     has_receiver: bool,
     /// The receiver, while it waits for a message.
     receiving: Option<Waker>,
-    /// Senders that wait for room.
+    /// Senders that wait for capacity.
     sending: Vec<Waker>,
 }
 
@@ -133,7 +132,7 @@ impl<T: Send> MpscWeakSender<Queues, T> for WeakSender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The next message. If there is none, `waker` hears of it.
+    /// Takes the next message, or registers `waker` if there is none.
     fn take(&self, waker: Option<&Waker>) -> Result<T, TryRecvError> {
         let mut state = self.0.lock();
         if let Some(message) = state.messages.pop_front() {
@@ -237,7 +236,7 @@ mod tests {
 
     #[test]
     fn deferred_messages_wake_the_receiver_only_at_the_limit_or_capacity() {
-        // The room in the queue, how many are in no hurry, and with which one the receiver is woken.
+        // The capacity, the number of deferred messages, and the message that wakes the receiver.
         for (capacity, unhurried, expected) in [(100, 0, 1), (100, 2, 3), (100, 99, DEFERRED_MAX), (4, 99, 4)]
         {
             let (sender, mut receiver) = Queues::channel(capacity);

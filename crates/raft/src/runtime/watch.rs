@@ -1,9 +1,9 @@
-//! A value whose changes tasks wait for, as openraft asks for it.
+//! openraft's watch channel, optimised for few receivers.
 //!
-//! openraft changes some forty of them for each entry, and mostly nobody waits. tokio's is made for many receivers on many
-//! threads, and locks eight lists for each change. This one has one list.
+//! openraft updates some forty watches per entry, mostly with no receiver waiting. tokio's watch is built for many
+//! receivers on many threads, and locks eight lists per update. This one has a single list.
 //!
-//! Invariant: a receiver looks at the version under the lock under which it leaves its waker, so no change is missed.
+//! Invariant: a receiver checks the version and registers its waker under one lock, so it misses no update.
 
 use std::{
     future::Future,
@@ -16,7 +16,7 @@ use openraft::rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSende
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::task::coop;
 
-/// The family of types.
+/// openraft's `Watch` implementation.
 pub(crate) struct Watches;
 
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
@@ -33,7 +33,7 @@ struct Shared<T> {
     changes: Changes,
 }
 
-/// All that does not depend on the type of the value, so that it is compiled once.
+/// The part that is independent of the value's type, so that it is compiled once.
 struct Changes(Mutex<State>);
 
 #[derive(Default)]
@@ -41,13 +41,13 @@ struct State {
     version: u64,
     senders: usize,
     receivers: usize,
-    /// Of the last receiver that was made.
+    /// The id of the newest receiver.
     last_id: u64,
     waiting: Vec<(u64, Waker)>,
 }
 
 impl Changes {
-    /// Notes something, and wakes all who wait. A waker may run anything, so it does not run under the lock.
+    /// Updates the state and wakes all receivers. Wakers can run arbitrary code, so they run after unlocking.
     fn wake_after(&self, note: impl FnOnce(&mut State)) {
         let mut state = self.0.lock();
         note(&mut state);
@@ -57,7 +57,7 @@ impl Changes {
         others.into_iter().chain(last).for_each(|(_, waker)| waker.wake());
     }
 
-    /// A new receiver: its id, and the version now.
+    /// Registers a receiver. Returns its id and the current version.
     fn subscribe(&self) -> (u64, u64) {
         let mut state = self.0.lock();
         state.receivers += 1;
@@ -93,7 +93,7 @@ impl Future for Changed<'_> {
         let is_new = std::mem::replace(*seen, state.version) != state.version;
         if is_new || state.senders == 0 {
             turn.made_progress();
-            // Either has emptied the list.
+            // Both events have emptied the list of wakers.
             *is_waiting = false;
             return Poll::Ready(if is_new { Ok(()) } else { Err(RecvError(())) });
         }
@@ -135,7 +135,7 @@ impl<T: Send + Sync> WatchSender<Watches, T> for Sender<T> {
         if self.0.changes.0.lock().receivers == 0 {
             return Err(SendError(value));
         }
-        // The former value is dropped after the lock is given up.
+        // The old value is dropped after unlocking.
         self.send_if_modified(|held| {
             std::mem::swap(held, &mut value);
             true
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    /// Two threads answer each other: one wake-up that is lost stops both.
+    /// Two threads play ping-pong, so one lost wake-up stops both.
     #[test]
     fn no_change_is_missed_between_threads() {
         const ROUNDS: u32 = 5000;

@@ -1,16 +1,14 @@
-//! Where other nodes are looked for. A node may be known by several addresses, and is looked for at
+//! The address book of peers. A node's addresses are tried in this order:
 //!
-//! 1. the one at which it was reached last,
-//! 2. the one that it tells itself: each node tells it from its start on,
-//! 3. the one that this node's own settings have for its number,
+//! 1. the one at which it was last reached,
+//! 2. the one that it advertises, as every node does from startup on,
+//! 3. the one that this node's settings list for its number,
 //! 4. the one in the membership.
 //!
-//! So hosts may move, all at once too: what the settings say leads to the first of them, and they tell the rest.
+//! So all hosts can move at once: the settings lead to the first peers, which advertise the rest. A stale or wrong
+//! address only costs time, because the handshake verifies the peer (`link`).
 //!
-//! What it leaves to others: connections, and the proof of who answers (`link`). An address that is old, wrong or another
-//! node's by now costs time, and nothing else.
-//!
-//! Invariant: whatever is new about a node's address counts for more than where it was reached before.
+//! Invariant: a new address outranks the one at which the node was last reached.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +17,10 @@ use quorate_storage::NodeId;
 use super::Transport;
 use crate::NodeInfo;
 
-/// What is known of all nodes.
+/// The known addresses of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    /// By number, as the settings have it.
+    /// From the settings, by node number.
     configured: BTreeMap<u32, String>,
     nodes: BTreeMap<NodeId, NodeAddresses>,
 }
@@ -30,7 +28,7 @@ pub(super) struct Addresses {
 /// The addresses of one node; empty where there is none.
 #[derive(Debug, Default)]
 struct NodeAddresses {
-    /// 0 as long as the membership does not tell it.
+    /// 0 until the membership provides it.
     number: u32,
     reached: String,
     advertised: String,
@@ -38,7 +36,7 @@ struct NodeAddresses {
 }
 
 impl Addresses {
-    /// Where to look for a node, the best address first.
+    /// Returns a node's addresses, best first.
     pub(super) fn of(&self, node: NodeId) -> Vec<String> {
         let Some(place) = self.nodes.get(&node) else { return Vec::new() };
         let listed = self.configured.get(&place.number);
@@ -52,7 +50,7 @@ impl Addresses {
         found
     }
 
-    /// Takes something new about a node; whether it is to be looked for elsewhere than before.
+    /// Updates a node's addresses. Returns whether the best one has changed.
     fn update(&mut self, node: NodeId, change: impl FnOnce(&mut NodeAddresses)) -> bool {
         let before = self.of(node).into_iter().next();
         change(self.nodes.entry(node).or_default());
@@ -70,7 +68,7 @@ impl Addresses {
         self.update(node, |place| place.replace(|place| &mut place.advertised, address))
     }
 
-    /// Notes that a node was reached at this address.
+    /// Records that a node was reached at this address.
     pub(super) fn reached(&mut self, node: NodeId, address: &str) {
         address.clone_into(&mut self.nodes.entry(node).or_default().reached);
     }
@@ -89,30 +87,30 @@ impl NodeAddresses {
 }
 
 impl Transport {
-    /// Takes what this node's settings say: the node with this number is at this address, `host:port`.
+    /// Records the `host:port` that the settings list for a node number.
     pub fn set_configured_address(&self, number: u32, address: &str) {
         self.inner.state.write().addresses.configured.insert(number, address.to_owned());
     }
 
-    /// Takes what a node says of itself: that it is at this address, `host:port`.
+    /// Records the `host:port` that a node advertises.
     pub fn set_advertised_address(&self, node: NodeId, address: &str) {
         let moved = self.inner.state.write().addresses.advertised(node, address);
         self.reconnect_if_moved(node, moved);
     }
 
-    /// Takes what the membership has of a node.
+    /// Records a node's address from the membership.
     pub(crate) fn set_member(&self, node: NodeId, info: &NodeInfo) {
         let moved = self.inner.state.write().addresses.member(node, info.number, &info.peer);
         self.reconnect_if_moved(node, moved);
     }
 
-    /// The address at which a node is looked for first.
+    /// Returns the address that is tried first for a node.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<String> {
         self.inner.state.read().addresses.of(node).into_iter().next()
     }
 
-    /// The address at which a node was reached last, and has proved who it is, if nothing newer is known of it.
+    /// Returns the address at which a node last completed a handshake, unless a newer one is known.
     #[must_use]
     pub fn reached_at(&self, node: NodeId) -> Option<String> {
         let state = self.inner.state.read();
@@ -124,7 +122,6 @@ impl Transport {
             .filter(|reached| !reached.is_empty())
     }
 
-    /// Has the next calls to a node make new connections, if it has moved.
     fn reconnect_if_moved(&self, node: NodeId, moved: bool) {
         if moved {
             self.inner.links.lock().retain(|(to, _), _| *to != node);

@@ -1,4 +1,4 @@
-//! The ordered stream of a node's batches to the leader.
+//! The ordered stream that forwards a node's batches to the leader.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::wire::frame::{Class, Frame, Received};
 #[derive(Clone)]
 pub struct ForwardSender {
     link: Link,
-    /// The number of the next message; held while it is sent, so that numbers and order agree.
+    /// The next sequence number. It stays locked during a send, so that numbers match the order on the wire.
     next: Arc<Mutex<u64>>,
 }
 
-/// The answers of a forward stream.
+/// The responses of a forward stream.
 pub struct ForwardResponses {
     answers: mpsc::Receiver<Received>,
-    /// Keeps the connection while somebody waits for answers.
+    /// Keeps the connection open.
     _link: Link,
 }
 
@@ -29,11 +29,11 @@ pub(super) fn stream(link: Link, answers: mpsc::Receiver<Received>) -> (ForwardS
 }
 
 impl ForwardSender {
-    /// Sends a message of two parts, one after the other without copying; waits while too many others do.
-    /// Returns the number of the message on this stream, from 1, which its answer carries.
+    /// Sends `head` and `tail` as one message without copying, and waits if the queue is full. Returns the sequence
+    /// number, starting at 1, that the response will carry.
     ///
     /// # Errors
-    /// [`CallError::Broken`] once the connection broke: the node resends everything open on a new stream.
+    /// [`CallError::Broken`] once the connection broke: the node resends its open batches on a new stream.
     pub async fn send(&self, head: Bytes, tail: Bytes) -> Result<u64, CallError> {
         let mut next = self.next.lock().await;
         self.link.send(message(*next, vec![head, tail])).await?;
@@ -41,7 +41,7 @@ impl ForwardSender {
         Ok(*next - 1)
     }
 
-    /// Sends a message at once, on this thread. Returns its number, or `None` where it would have to wait.
+    /// Sends a message from the calling thread. Returns its sequence number, or `None` if it would have to wait.
     ///
     /// # Errors
     /// As [`Self::send`].
@@ -60,15 +60,14 @@ impl ForwardSender {
         self.link.is_broken()
     }
 
-    /// Returns when the connection broke.
+    /// Waits until the connection breaks.
     pub async fn broken(&self) {
         self.link.broken().await;
     }
 }
 
 impl ForwardResponses {
-    /// The next answer, as the peer gave them: the number of the message, and the answer's bytes.
-    /// `None` once the connection broke. Cancelling loses nothing.
+    /// Returns the next response with its sequence number; `None` once the connection broke. Cancel-safe.
     pub async fn next(&mut self) -> Option<(u64, Bytes)> {
         let received = self.answers.recv().await?;
         Some((received.id, received.body.freeze()))

@@ -1,12 +1,9 @@
-//! The sending side of one connection: the thread that has a message writes it.
+//! The write side of one connection. Any thread writes its own frames directly to the socket.
 //!
-//! To wake a task that writes would cost more than the writing, and on its way a write passes many connections. So a
-//! message goes out at once if the connection takes it. What it does not take is left to the connection's own task, and
-//! what comes meanwhile waits behind that.
+//! Waking a writer task would cost more than the write, and each client write crosses several connections. Only bytes
+//! that the socket does not accept are left to the connection's task (`run`), and later frames queue behind them.
 //!
-//! Invariants: messages go out whole and in the order of the calls; no more than `frames_max` wait.
-//!
-//! Called by: any thread; `run` is the connection's task.
+//! Invariants: frames are sent whole and in call order; at most `frames_max` are queued.
 
 use std::{
     future::poll_fn,
@@ -29,9 +26,9 @@ use crate::{
 
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Pieces that one call writes at most.
+/// The most slices in one vectored write.
 const SLICES_MAX: usize = 64;
-/// The same for a message that is written where it comes from.
+/// The same limit for a direct write.
 const DIRECT_SLICES_MAX: usize = 8;
 
 /// The sending side of a connection. Clones share it.
@@ -41,18 +38,18 @@ pub(super) struct FrameWriter(Arc<Shared>);
 struct Shared {
     state: Mutex<State>,
     frames_max: usize,
-    /// Something is left to the task.
+    /// Wakes the task when bytes are left for it.
     has_unsent: Notify,
-    /// Everything that waited is out.
+    /// Notified when the queue is empty again.
     drained: Notify,
     broken: CancellationToken,
 }
 
 struct State {
-    /// Nothing once the connection has ended.
+    /// `None` once the connection is closed.
     writer: Option<Writer>,
     unsent: Parts,
-    /// Messages that have come since there was nothing to send, but for one that was left for later.
+    /// Frames pushed since the queue was last empty, not counting a deferred response.
     frames: usize,
 }
 
@@ -75,8 +72,8 @@ impl FrameWriter {
         }))
     }
 
-    /// Sends a message, or queues it behind others. Gives it back if too many wait. On a broken connection it is lost,
-    /// which everybody learns who waits for an answer.
+    /// Sends or queues a frame, or returns it if the queue is full. On a broken connection it is dropped; pending calls
+    /// fail anyway.
     pub(super) fn push(&self, frame: Frame) -> Result<(), Frame> {
         let shared = &*self.0;
         let mut state = shared.state.lock();
@@ -88,7 +85,7 @@ impl FrameWriter {
             state.unsent.push_frame(frame);
             return Ok(());
         }
-        // Where this is pending, the task asks again and is woken.
+        // If this is pending, the task polls again with a real waker.
         let written = state.poll_frame(&mut Context::from_waker(Waker::noop()), frame);
         drop(state);
         match written {
@@ -99,15 +96,14 @@ impl FrameWriter {
         Ok(())
     }
 
-    /// Sends an answer. Whoever waits for it would wait for ever if it were left out, so the connection is closed where
-    /// the other end takes none.
+    /// Sends a response. If the queue is full it closes the connection, since the peer would otherwise wait forever.
     pub(super) fn respond(&self, frame: Frame) {
         if self.push(frame).is_err() {
             self.0.broken.cancel();
         }
     }
 
-    /// Leaves an answer that nobody waits for to go with the next message, or at [`Self::flush`]. One at most is left so.
+    /// Defers a response until the next frame or [`Self::flush`]. At most one is deferred.
     pub(super) fn respond_later(&self, frame: Frame) {
         let mut state = self.0.state.lock();
         if state.frames == 0 && !state.unsent.has_remaining() {
@@ -117,7 +113,7 @@ impl FrameWriter {
         self.respond(frame);
     }
 
-    /// Sends the answer that was left for later, if there is one.
+    /// Sends the deferred response, if there is one.
     pub(super) fn flush(&self) {
         let mut state = self.0.state.lock();
         if state.frames == 0 && state.unsent.has_remaining() {
@@ -126,7 +122,7 @@ impl FrameWriter {
         }
     }
 
-    /// Sends a message, but waits while too many others do.
+    /// Sends a frame, and waits if the queue is full.
     pub(super) async fn send(&self, mut frame: Frame) {
         loop {
             let room = self.0.drained.notified();
@@ -141,8 +137,7 @@ impl FrameWriter {
         }
     }
 
-    /// Writes what the connection did not take at once, and a sign of life at a third of the time after which silence is
-    /// death. Until the connection is broken, which closes it.
+    /// Writes queued bytes, and a keepalive three times per idle timeout, until the connection breaks.
     pub(super) async fn run(self, ticker: AlignedTicker, idle_timeout: Duration) {
         let shared = &*self.0;
         let _end = CloseOnDrop(shared);
@@ -151,7 +146,7 @@ impl FrameWriter {
             loop {
                 tokio::select! {
                     biased;
-                    // Where there is no room for one, there are signs of life enough.
+                    // With a full queue no keepalive is needed.
                     _ = keepalive.tick() => drop(self.push(Frame::keepalive())),
                     () = shared.has_unsent.notified() => {
                         if poll_fn(|context| shared.state.lock().poll_unsent(context)).await.is_err() {
@@ -166,7 +161,7 @@ impl FrameWriter {
     }
 }
 
-/// Closes the connection, whatever has ended its task.
+/// Closes the connection, however its task ends.
 struct CloseOnDrop<'a>(&'a Shared);
 
 impl Drop for CloseOnDrop<'_> {
@@ -178,7 +173,7 @@ impl Drop for CloseOnDrop<'_> {
 }
 
 impl State {
-    /// Writes a message for which the task is not at work.
+    /// Writes a frame directly, while the task is idle.
     fn poll_frame(&mut self, context: &mut Context<'_>, frame: Frame) -> Poll<io::Result<()>> {
         let Some(writer) = &mut self.writer else {
             self.frames = 0;
@@ -213,7 +208,7 @@ impl State {
             }
             self.unsent.advance(written);
         }
-        // Encrypted connections may keep something back until they are told.
+        // TLS may buffer bytes until it is flushed.
         ready!(Pin::new(writer).poll_flush(context))?;
         self.frames = 0;
         Poll::Ready(Ok(()))
@@ -295,7 +290,7 @@ mod tests {
         assert!(outlet.push(frame(2, 200)).is_ok());
         assert!(outlet.push(frame(3, 1)).is_ok());
         assert_eq!(outlet.push(frame(4, 1)).expect_err("two wait").id, 4);
-        // The end of the task closes the connection, though there is a handle still.
+        // The task's end closes the connection, although a handle remains.
         let task = tokio::spawn(outlet.clone().run(AlignedTicker::start(), IDLE_TIMEOUT));
         broken.cancel();
         task.await.expect("it ends");

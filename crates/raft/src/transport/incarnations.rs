@@ -1,9 +1,7 @@
-//! What the connections of other nodes tell of them: how often each had started when it was heard last, and whether
-//! it is there.
+//! Tracks incoming connections: each peer's highest incarnation, and whether it is connected.
 //!
-//! A node whose data directory was put back, or copied, does not know what it did since. The others do.
-//!
-//! What it leaves to others: what follows from that. Invariant: a node without a name or a cluster counts as nobody.
+//! A node whose data directory was rolled back or cloned cannot detect that itself, but its peers can. Peers without a
+//! node id or a cluster id are ignored.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
@@ -20,13 +18,13 @@ pub(super) struct Incarnations(Arc<Nodes>);
 #[derive(Debug, Default)]
 struct Nodes {
     peers: Mutex<BTreeMap<NodeId, PeerRecord>>,
-    /// Told when the last connection of a node has ended.
+    /// Notified when a peer's last connection closes.
     departures: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PeerRecord {
-    /// The highest number of starts that it told.
+    /// The highest incarnation in any of its handshakes.
     incarnation: u64,
     connections: usize,
     /// The source address of its last connection.
@@ -34,7 +32,7 @@ struct PeerRecord {
 }
 
 impl Incarnations {
-    /// Notes a connection for as long as what it returns lives.
+    /// Counts a connection until the returned guard is dropped.
     pub(super) fn connected(&self, peer: PeerIdentity, source: IpAddr) -> Option<Connected> {
         if peer.cluster == 0 || peer.node.0 == 0 {
             return None;
@@ -57,7 +55,7 @@ impl Incarnations {
     }
 }
 
-/// A connection of a node that is open.
+/// Guard of an open incoming connection.
 pub(super) struct Connected {
     incarnations: Incarnations,
     node: NodeId,
@@ -76,25 +74,25 @@ impl Drop for Connected {
 }
 
 impl Transport {
-    /// How often a node had started when it was heard last, since this one runs; 0 if it was not.
+    /// Returns the highest incarnation that a node has presented since this one started, or 0.
     #[must_use]
     pub fn last_incarnation(&self, node: NodeId) -> u64 {
         self.inner.incarnations.of(node).incarnation
     }
 
-    /// Whether a connection of that node is open. One of a host that is gone is closed after a while.
+    /// Returns whether that node has an open connection to this one. A dead host's connections time out.
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.inner.incarnations.of(node).connections > 0
     }
 
-    /// Tells whenever the last connection of any node has ended.
+    /// Subscribes to the closing of any peer's last connection.
     #[must_use]
     pub fn departures(&self) -> watch::Receiver<()> {
         self.inner.incarnations.0.departures.subscribe()
     }
 
-    /// Whether nobody listens any more where the node did: each of its addresses refuses at once.
+    /// Returns whether all addresses of the node refuse connections.
     pub(crate) async fn is_refused(&self, node: NodeId, within: Duration) -> bool {
         let Ok(target) = self.target(node, Channel::Control) else { return false };
         for place in target.addresses {

@@ -1,7 +1,7 @@
-//! The connecting side of one connection: its [`FrameWriter`], and a task that reads.
+//! The client side of one connection: a [`FrameWriter`], and a task that reads responses.
 //!
-//! A link breaks once, for good: when the connection fails, when the peer is silent for too long, when it sends what it
-//! must not, or when the last handle is dropped. Everything that waits on it fails then.
+//! A link breaks permanently when the connection fails or times out, the peer violates the protocol, or the last handle
+//! is dropped. All pending calls then fail.
 
 use std::{
     collections::BTreeMap,
@@ -32,12 +32,12 @@ use crate::wire::{
 
 type Response = Result<Bytes, CallError>;
 
-/// Who waits for which answer; nothing once the link broke.
+/// The pending calls by id; `None` once the link broke.
 type Pending = Arc<Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>>;
 
-/// Where the answers of a link go.
+/// The destination of a link's responses.
 enum Sink {
-    /// Where the answer to each goes.
+    /// Each goes to its caller.
     Calls(Pending),
     /// All to one receiver, in order of arrival.
     Stream(mpsc::Sender<Received>),
@@ -62,7 +62,7 @@ struct Shared {
     _guard: DropGuard,
 }
 
-/// Whom to connect to, and as whom.
+/// The peer to connect to, and the identity to present.
 pub(crate) struct Target {
     /// Addresses, tried in order.
     pub(crate) addresses: Vec<String>,
@@ -76,7 +76,7 @@ impl Target {
         if self.node.0 == 0 { place.to_owned() } else { format!("node {} at {place}", self.node) }
     }
 
-    /// Whether who answers is who was looked for. The address may have become another node's.
+    /// Verifies the peer's identity: the address may belong to another node by now.
     fn check(&self, answered: PeerIdentity) -> Result<(), HandshakeError> {
         if self.node.0 == 0 || (answered.cluster, answered.node) == (self.from.cluster, self.node) {
             return Ok(());
@@ -91,10 +91,10 @@ impl Target {
     }
 }
 
-/// A connection that stands, in halves.
+/// The halves of an established connection.
 type Halves = (Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>);
 
-/// Connects to the target at one of its places, and shakes hands.
+/// Connects to one address of the target and performs the handshake.
 async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, CallError> {
     let options = &port.options;
     let peer = || target.name(place);
@@ -115,7 +115,7 @@ async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, Call
     let connected = timeout(options.connect_timeout, connecting).await;
     match connected {
         Ok(Ok(halves)) => Ok(halves),
-        // What the other end thinks of our certificate is read behind the handshake of TLS.
+        // A peer's rejection of our certificate arrives only after the TLS handshake.
         Ok(Err(HandshakeError::Io(error))) if quorate_tls::is_rejection(&error) => {
             let reason = format!("{} {}", secure::TLS, secure::explained(&error));
             Err(CallError::Rejected { peer: peer(), reason })
@@ -131,14 +131,14 @@ async fn dial(port: &Inner, target: &Target, place: &str) -> Result<Halves, Call
 }
 
 impl Link {
-    /// Connects for calls, of which many may wait at once.
+    /// Connects for concurrent calls.
     pub(super) async fn calls(port: &Inner, target: Target) -> Result<Self, CallError> {
         let pending = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let sink = Sink::Calls(Arc::clone(&pending));
         Self::open(port, target, sink, pending).await
     }
 
-    /// Connects for a stream, whose answers come from the receiver in order.
+    /// Connects for a stream, whose responses arrive in order on the receiver.
     pub(super) async fn stream(
         port: &Inner,
         target: Target,
@@ -153,7 +153,7 @@ impl Link {
         for place in &target.addresses {
             match dial(port, &target, place).await {
                 Ok(halves) => return Ok(Self::run(halves, &target, place, port, sink, pending)),
-                // What went wrong at the best place says most.
+                // The error of the best address is the most informative.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
@@ -213,20 +213,20 @@ impl Link {
         CallError::Broken(self.shared.peer.clone())
     }
 
-    /// Sends a frame as it is; waits while too many others do.
+    /// Sends a frame, and waits if the queue is full.
     pub(crate) async fn send(&self, frame: Frame) -> Result<(), CallError> {
         self.check(&frame)?;
         self.outlet.send(frame).await;
         if self.is_broken() { Err(self.error()) } else { Ok(()) }
     }
 
-    /// The same, but gives the frame back where it would have to wait.
+    /// Sends a frame, or returns it if the queue is full.
     pub(crate) fn try_send(&self, frame: Frame) -> Result<Result<(), Frame>, CallError> {
         self.check(&frame)?;
         Ok(self.outlet.push(frame))
     }
 
-    /// Whether a frame may be sent here at all.
+    /// Fails if the frame is too large or the link is broken.
     fn check(&self, frame: &Frame) -> Result<(), CallError> {
         let bytes = frame.body_bytes();
         if bytes > self.shared.frame_bytes_max {
@@ -235,7 +235,7 @@ impl Link {
         if self.is_broken() { Err(self.error()) } else { Ok(()) }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn call(&self, kind: u8, body: Vec<Bytes>, limit: Duration) -> Response {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
@@ -247,7 +247,7 @@ impl Link {
             }
             pending.insert(id, sender);
         }
-        // Whatever way this call ends, also by being dropped, nobody waits for it any more.
+        // Unregisters the call however it ends, including cancellation.
         let _forget = PendingCall { link: self, id };
         let exchange = async {
             self.send(Frame { class: Class::Request, kind, id, body }).await?;
@@ -318,7 +318,7 @@ async fn read<R: AsyncRead + Unpin>(
             }
         }
     }
-    // Those who wait are told by the dropped sender; nobody may begin to wait.
+    // Dropping the senders fails the pending calls, and `None` rejects new ones.
     pending.lock().take();
 }
 

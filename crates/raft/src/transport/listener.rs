@@ -1,7 +1,7 @@
-//! The listening side: takes connections, shakes hands, and gives each channel's requests to whom they belong.
+//! The server side: accepts connections, performs the handshake, and dispatches requests by channel.
 //!
-//! Each connection has a task that reads and one that writes. Requests in progress hold permits, so that neither they
-//! nor their answers can pile up: with no permit left the connection is not read, and its sender waits.
+//! Each connection has a reader task and a writer task. Each running request holds a permit. Without a free permit the
+//! connection is not read, so neither requests nor responses pile up.
 
 use std::{
     io,
@@ -34,17 +34,16 @@ use crate::wire::{
     handshake::{self, HandshakeError, Hello},
 };
 
-/// Pause after the operating system refused to take a connection, so that the loop does not spin.
+/// Keeps the loop from spinning when `accept` fails.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Append messages of one stream that wait for Raft.
 const APPEND_QUEUE_MAX: usize = 64;
 
-/// What Raft does for its peers; the transport knows no message of it.
+/// Handles Raft's own messages, which are opaque to the transport.
 pub(crate) trait RaftService: Send + Sync + 'static {
     /// A request on [`Channel::Control`].
     fn control(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
-    /// Takes a stream of append messages, and answers them in order. Returns whether one was refused, which ends the
-    /// stream.
+    /// Responds in order to a stream of AppendEntries messages. Returns whether it ended because one was rejected.
     fn append(
         &self,
         messages: BoxStream<'static, (u64, Bytes)>,
@@ -54,7 +53,7 @@ pub(crate) trait RaftService: Send + Sync + 'static {
     fn snapshot(&self, from: NodeId, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
-/// How a forwarded batch is answered. Dropped without an answer, the connection is closed, so that the origin resends.
+/// Responds to a forwarded batch. Dropping it unused closes the connection, so that the origin resends.
 #[derive(Debug)]
 pub struct ForwardResponder {
     id: u64,
@@ -64,14 +63,14 @@ pub struct ForwardResponder {
 }
 
 impl ForwardResponder {
-    /// Answers. Does not block.
+    /// Sends the response without blocking.
     pub fn send(mut self, body: Bytes) {
         if let Some(answers) = self.answers.take() {
             answers.respond(Frame::new(Class::Response, 0, self.id, body));
         }
     }
 
-    /// Gives none, where silence says it all.
+    /// Sends no response, and keeps the connection open.
     pub fn omit(mut self) {
         self.answers = None;
     }
@@ -85,7 +84,7 @@ impl Drop for ForwardResponder {
     }
 }
 
-/// Takes connections until the transport is closed.
+/// Accepts connections until the transport is closed.
 pub(super) async fn listen(inner: Arc<Inner>, mut listener: Box<dyn Listener>) {
     loop {
         let accepted = tokio::select! {
@@ -150,7 +149,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     let peer = Peer { identity: hello.from, addr, version };
     let _connected = inner.incarnations.connected(hello.from, addr.ip());
     let (reader, writer) = stream.into_inner();
-    // Room for an answer to each request in progress, so that giving one never waits.
+    // Capacity for a response to every running request, so that responding never waits.
     let answers = FrameWriter::new(writer, 2 * options.inflight_max, broken.clone());
     tokio::spawn(answers.clone().run(inner.ticker, options.idle_timeout));
     let requests = Requests {
@@ -173,7 +172,7 @@ async fn serve(inner: &Arc<Inner>, connection: Connection) -> io::Result<()> {
     ended
 }
 
-/// Whether a peer may open this channel.
+/// Checks that a peer may open the channel that it requests.
 fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, String> {
     let channel =
         Channel::from_byte(hello.channel).ok_or_else(|| format!("unknown channel {}", hello.channel))?;
@@ -197,7 +196,7 @@ fn check_hello(me: &super::PeerIdentity, hello: &Hello) -> Result<Channel, Strin
     Ok(channel)
 }
 
-/// The requests of one connection, on their way to whom they belong.
+/// Dispatches the requests of one connection.
 struct Requests {
     inner: Arc<Inner>,
     peer: Peer,
@@ -245,7 +244,7 @@ impl Requests {
             Some(answer) => answer,
             None => future::ready(Err(STARTING.to_owned())).boxed(),
         };
-        // Most answers are there at once and are not worth a task.
+        // Most responses are ready immediately and need no task.
         if let Some(answer) = (&mut answering).now_or_never() {
             self.answers.respond(response_frame(id, answer));
             return;
@@ -279,7 +278,7 @@ impl Requests {
         };
         match self.inner.service() {
             Some(service) => service.forward(self.peer, received.body, answer),
-            // Dropping the answer closes the connection, and the origin tries again.
+            // Dropping the responder closes the connection, and the origin retries.
             None => drop(answer),
         }
     }
@@ -295,7 +294,7 @@ impl Requests {
             };
             let (sender, receiver) = mpsc::channel(APPEND_QUEUE_MAX);
             let answering = serve_appends(raft, receiver, self.answers.clone(), self.broken.clone());
-            // Should it panic, the sender must not wait for answers.
+            // If the task panics, close the connection so that the leader stops waiting.
             let guard = self.broken.clone().drop_guard();
             tokio::spawn(async move {
                 answering.await;
@@ -304,7 +303,7 @@ impl Requests {
             self.append = Some((stream, sender));
         }
         if let Some((_, messages)) = &self.append {
-            // Fails if the stream ended: what follows a refused message is stale.
+            // Fails if the stream has ended: messages after a rejected one are stale.
             let _ = messages.send((received.id, received.body.freeze())).await;
         }
     }
@@ -319,7 +318,7 @@ fn response_frame(id: u64, answer: Result<Bytes, String>) -> Frame {
     }
 }
 
-/// Where a stream of append messages is answered, from any thread.
+/// Sends the responses of an AppendEntries stream, from any thread.
 pub(crate) struct AppendResponder(FrameWriter);
 
 impl AppendResponder {
@@ -328,24 +327,24 @@ impl AppendResponder {
         Self(FrameWriter::new(writer, 100, CancellationToken::new()))
     }
 
-    /// Answers the message with this id. Does not block.
+    /// Responds to the message with this id, without blocking.
     pub(crate) fn send(&self, id: u64, body: Bytes) {
         self.0.respond(Frame::new(Class::Response, 0, id, body));
     }
 
-    /// The same, but the answer may wait for the next one, or for [`Self::flush`].
+    /// Defers a response until the next one, or until [`Self::flush`].
     pub(crate) fn send_later(&self, id: u64, body: Bytes) {
         self.0.respond_later(Frame::new(Class::Response, 0, id, body));
     }
 
-    /// Sends what waits.
+    /// Sends the deferred response.
     pub(crate) fn flush(&self) {
         self.0.flush();
     }
 }
 
-/// Gives Raft the messages of one stream. If Raft stops answering although nothing was refused, it has failed, and the
-/// sender must not wait for it.
+/// Passes one stream to Raft. If Raft stops responding without a rejection, it has failed, and the connection is
+/// closed.
 async fn serve_appends(
     raft: Arc<dyn RaftService>,
     messages: mpsc::Receiver<(u64, Bytes)>,

@@ -1,25 +1,19 @@
-//! Refusals that have been logged, so that a peer which knocks many times a second costs a line a minute.
-//!
-//! Invariant: what is remembered is bounded, whatever peers send.
-//!
-//! Called by: the tasks of incoming connections.
+//! Rate limit for logging rejected connections: one line per reason and minute, in bounded memory.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The same reason is told again after this long.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Reasons that are remembered.
 const REASONS_MAX: usize = 32;
 
-/// When each reason was last told.
+/// When each reason was last logged.
 #[derive(Debug, Default)]
 pub(super) struct LoggedReasons(Mutex<BTreeMap<String, Instant>>);
 
 impl LoggedReasons {
-    /// Whether a reason is to be told now.
     pub(super) fn should_log(&self, reason: &str, now: Instant) -> bool {
         let mut logged = self.0.lock();
         if logged.get(reason).is_some_and(|at| now - *at < LOG_INTERVAL) {

@@ -1,17 +1,16 @@
-//! The peer protocol: how nodes reach each other, and what each kind of message may do to the others.
+//! The transport between nodes: framed RPCs and streams over TCP or TLS.
 //!
-//! One listening port per node; for each pair of nodes, direction and [`Channel`] one connection, made when it is first
-//! needed and made again, with a bounded backoff, when it broke. What messages mean is left to Raft and to the node's
-//! [`PeerService`]. The bytes on the wire are in `wire`.
+//! Each node has one peer port. Each pair of nodes has one connection per direction and [`Channel`], opened on first
+//! use and reopened with a bounded backoff. Raft and the node's [`PeerService`] interpret the messages; `wire` has the
+//! formats.
 //!
 //! Invariants:
-//! - channels do not delay each other: heartbeats have their own connection;
-//! - on one channel requests are sent, and for [`Channel::Forward`] delivered, in order;
-//! - queues are bounded by count; a full one makes its caller wait or fail, never grow;
-//! - a connection over which nothing is heard for [`TransportOptions::idle_timeout`] is closed, and everything that waited
-//!   on it fails.
+//! - Channels do not delay each other: heartbeats have their own connection.
+//! - Requests on one channel are sent in order, and on [`Channel::Forward`] also delivered in order.
+//! - Queues are bounded by count; a full one makes its caller wait or fail.
+//! - A connection that receives nothing for [`TransportOptions::idle_timeout`] is closed, and its pending calls fail.
 //!
-//! A transport works before Raft is started, so that fresh nodes find each other. Any task may call it.
+//! The transport works before Raft starts, so that new nodes can find each other. Any task may call it.
 
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -59,49 +58,49 @@ pub(crate) use self::{
     probe::Path,
 };
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Channel {
-    /// Log replication in bulk. Raft's own.
+    /// Log replication. Reserved for Raft.
     Append = 1,
-    /// Small and urgent: heartbeats, votes, read barriers. Kinds from [`USER_KIND_MIN`] on are the node's.
+    /// Small, urgent calls: heartbeats, votes, read index. Kinds from [`USER_KIND_MIN`] on belong to the node.
     Control = 2,
-    /// Snapshots. Raft's own.
+    /// Snapshot transfer. Reserved for Raft.
     Snapshot = 3,
-    /// The node's batches on their way to the leader, in order.
+    /// Batches that the node forwards to the leader, in order.
     Forward = 4,
-    /// Joins, forwarded admin calls; the only one that nodes without a name or a cluster may use.
+    /// Joins and forwarded admin calls. The only channel open to peers without a node id or cluster id.
     Admin = 5,
 }
 
 /// The node's own message kinds start here; below are Raft's.
 pub const USER_KIND_MIN: u8 = 64;
 
-/// Limits and times of the peer protocol.
+/// Limits and timeouts of the transport.
 #[derive(Clone, Debug)]
 pub struct TransportOptions {
-    /// By which peers know each other.
+    /// The shared secrets that authenticate peers.
     pub secrets: Secrets,
-    /// Secures connections, and shows each end who the other is.
+    /// Mutual TLS, if enabled.
     pub tls: Option<Arc<Peers>>,
     /// Local address of outgoing connections.
     pub connect_from: Option<std::net::IpAddr>,
     /// How long connecting and the handshake may take. The first lookup of a name may take as long again.
     pub connect_timeout: Duration,
-    /// Longest pause between two attempts to connect.
+    /// The longest backoff between connection attempts.
     pub backoff_max: Duration,
-    /// A connection over which nothing was heard for this long is closed. Idle ones are pinged at a third of it.
+    /// A connection that receives nothing for this long is closed. Keepalives are sent at a third of it.
     pub idle_timeout: Duration,
     /// Requests that wait to be sent on one connection.
     pub queue_frames_max: usize,
-    /// Requests that wait for their answer on one connection.
+    /// Requests in flight on one connection.
     pub inflight_max: usize,
     /// Bytes of one message.
     pub frame_bytes_max: usize,
     /// Incoming connections, all channels together.
     pub connections_max: usize,
-    /// Where the task belongs that takes connections, and those of consensus over this port.
+    /// Supervises the listener's task and Raft's tasks.
     pub critical_tasks: CriticalTasks,
 }
 
@@ -123,29 +122,29 @@ impl Default for TransportOptions {
     }
 }
 
-/// Who we are, as told in every handshake.
+/// The identity that a node presents in every handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// 0 while the cluster is not formed, or not joined.
     pub cluster: u128,
-    /// 0 while unnamed.
+    /// 0 until the node has an id.
     pub node: NodeId,
     /// Counts the starts of the node.
     pub incarnation: u64,
 }
 
-/// The other end of a connection, as its handshake told.
+/// The other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// What it says of itself.
+    /// The identity that it presented.
     pub identity: PeerIdentity,
-    /// Where it comes from.
+    /// Its source address.
     pub addr: SocketAddr,
-    /// Protocol version spoken with it.
+    /// The negotiated protocol version.
     pub version: u16,
 }
 
-/// What the node does for its peers.
+/// The node's handler for requests from peers.
 pub trait PeerService: Send + Sync + 'static {
     /// A request on [`Channel::Admin`], or on [`Channel::Control`] with a kind from [`USER_KIND_MIN`] on.
     /// Requests run concurrently, at most [`TransportOptions::inflight_max`] a connection.
@@ -157,12 +156,12 @@ pub trait PeerService: Send + Sync + 'static {
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, String>>;
 
-    /// A batch from a peer. Called in order of arrival on the connection's task, so it must be quick; the answer may be
-    /// given later, from anywhere, in any order.
+    /// Handles a forwarded batch. It runs in arrival order on the connection's task, so it must be fast. Responses may
+    /// be sent later, from any thread, in any order.
     fn forward(&self, from: Peer, body: BytesMut, answer: ForwardResponder);
 }
 
-/// Why a call to a peer has no answer.
+/// Why a call to a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -174,10 +173,10 @@ pub enum CallError {
     Unreachable {
         /// Node or address.
         peer: String,
-        /// What stopped it.
+        /// The cause.
         reason: String,
     },
-    /// The peer does not want this connection. The request was not sent.
+    /// The handshake was rejected. The request was not sent.
     #[error("{peer} refused the connection: {reason}")]
     Rejected {
         /// Node or address.
@@ -188,15 +187,15 @@ pub enum CallError {
     /// The connection broke, or too many requests wait. Whether the peer acted on the request is unknown.
     #[error("the connection to {0} was lost")]
     Broken(String),
-    /// No answer in time. Whether the peer acted on the request is unknown.
+    /// The call timed out. Whether the peer acted on the request is unknown.
     #[error("no response from {peer} within {timeout:?}")]
     Timeout {
         /// Node or address.
         peer: String,
-        /// The time given.
+        /// The timeout.
         timeout: Duration,
     },
-    /// The peer's service answered with an error.
+    /// The peer's service responded with an error.
     #[error("{0}")]
     Remote(String),
     /// The message is larger than the protocol allows.
@@ -230,12 +229,12 @@ struct Inner {
     visits: visits::Visits,
     /// Notified when an incoming [`Channel::Forward`] connection times out.
     forward_timeouts: watch::Sender<()>,
-    /// Room for incoming connections.
+    /// Permits for incoming connections.
     connections: Arc<Semaphore>,
     closed: CancellationToken,
-    /// Nobody listens any more, and the port is free.
+    /// Cancelled once all listeners are closed and the port is free.
     listeners_closed: CancellationToken,
-    /// Refusals by the answering and by the connecting side.
+    /// Log rate limits for incoming and for outgoing connections.
     inbound_rejections: logged_reasons::LoggedReasons,
     outbound_rejections: logged_reasons::LoggedReasons,
 }
@@ -243,10 +242,10 @@ struct Inner {
 #[derive(Default)]
 struct State {
     identity: PeerIdentity,
-    /// Ends with the identity: child of `closed`.
+    /// Cancelled when the identity changes; a child of `closed`.
     epoch: CancellationToken,
     addresses: addresses::Addresses,
-    /// Why the last attempt to connect failed; nothing of a node that was reached.
+    /// The last connection error of each node that is currently unreachable.
     connect_errors: BTreeMap<NodeId, String>,
     service: Option<Arc<dyn PeerService>>,
     raft: Option<Arc<dyn RaftService>>,
@@ -269,8 +268,7 @@ impl Inner {
         self.state.read().raft.clone()
     }
 
-    /// Remembers what became of an attempt to connect. A peer that refuses, or is refused, is told in the log; one that
-    /// is away is others' to notice.
+    /// Records the result of a connection attempt. Logs rejections; the node reports unreachable peers itself.
     fn record_attempt(&self, to: NodeId, made: Result<&Link, &CallError>) {
         let error = match made {
             Ok(link) => {
@@ -290,7 +288,7 @@ impl Inner {
     }
 }
 
-/// A connection for calls that is made when it is first used, and made again when it broke.
+/// A shared connection for calls, opened on first use and reopened when it breaks.
 #[derive(Default)]
 struct LinkSlot {
     state: Mutex<SlotState>,
@@ -303,16 +301,16 @@ struct SlotState {
     link: Option<Link>,
     connecting: Option<Connecting>,
     failures: u32,
-    /// No attempt before this.
+    /// The end of the backoff.
     not_before: Option<Instant>,
     last_error: Option<CallError>,
 }
 
 impl Transport {
-    /// As [`Self::serve`], at one address.
+    /// Binds one address and calls [`Self::serve`].
     ///
     /// # Errors
-    /// What the operating system says, such as an address in use.
+    /// If the address cannot be bound.
     pub fn bind(
         net: Arc<dyn Net>,
         listen: SocketAddr,
@@ -324,11 +322,10 @@ impl Transport {
         })
     }
 
-    /// Serves peers that connect to any of these, which are one at least. Until [`Self::set_service`] every request is
-    /// answered with an error that the node is starting.
+    /// Serves peers on these listeners. Until [`Self::set_service`], every request fails with "this node is starting".
     ///
     /// # Errors
-    /// What the operating system says of the first one's address.
+    /// If there is no listener, or the first one's address cannot be read.
     pub fn serve(
         net: Arc<dyn Net>,
         listeners: Vec<Box<dyn Listener>>,
@@ -366,24 +363,23 @@ impl Transport {
         Ok(Self { inner })
     }
 
-    /// What the timers of this node go by.
+    /// Returns the epoch of this node's periodic timers.
     #[must_use]
     pub fn ticker(&self) -> AlignedTicker {
         self.inner.ticker
     }
 
-    /// Where tasks belong without which this node is of no use to its peers.
     pub(crate) fn critical_tasks(&self) -> &CriticalTasks {
         &self.inner.options.critical_tasks
     }
 
-    /// The first address that is listened on, with the real port.
+    /// Returns the first listener's address, with the actual port.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.inner.local_addr
     }
 
-    /// Tells who we are; connections made from now on say so. Existing ones are closed if it differs from before.
+    /// Sets the identity for handshakes. If it changes, existing connections are closed.
     pub fn set_identity(&self, identity: PeerIdentity) {
         let ended = {
             let mut state = self.inner.state.write();
@@ -397,13 +393,13 @@ impl Transport {
         self.inner.links.lock().clear();
     }
 
-    /// Who we are.
+    /// Returns this node's identity.
     #[must_use]
     pub fn identity(&self) -> PeerIdentity {
         self.inner.identity()
     }
 
-    /// Gives the requests of peers to `service` from now on.
+    /// Sets the handler for requests from peers.
     pub fn set_service(&self, service: Arc<dyn PeerService>) {
         self.inner.state.write().service = Some(service);
     }
@@ -412,10 +408,10 @@ impl Transport {
         self.inner.state.write().raft = raft;
     }
 
-    /// Asks a node, on [`Channel::Control`] or [`Channel::Admin`].
+    /// Calls a node on [`Channel::Control`] or [`Channel::Admin`].
     ///
     /// # Errors
-    /// See [`CallError`] for what each says about the request.
+    /// [`CallError`] says whether the request may have been executed.
     pub fn call(
         &self,
         to: NodeId,
@@ -432,7 +428,7 @@ impl Transport {
         })
     }
 
-    /// Asks the node that listens at `addr`, on [`Channel::Admin`], over a connection of its own.
+    /// Calls the node at `addr` on [`Channel::Admin`], over a new connection.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -460,10 +456,10 @@ impl Transport {
         })
     }
 
-    /// Opens an ordered stream of batches to a node. One at a time per node is meant; each is a new connection.
+    /// Opens an ordered stream of batches to a node, on a new connection. Use one per node at a time.
     ///
     /// # Errors
-    /// If no connection comes about.
+    /// If the connection fails.
     pub fn forward(&self, to: NodeId) -> BoxFuture<'_, Result<(ForwardSender, ForwardResponses), CallError>> {
         Box::pin(async move {
             let (link, answers) = self.stream(to, Channel::Forward).await?;
@@ -497,7 +493,7 @@ impl Transport {
         Ok(Target { addresses: places, node: to, channel, from: state.identity })
     }
 
-    /// A connection of the caller's own, with its answers in order.
+    /// Opens a dedicated connection whose responses arrive in order.
     pub(crate) async fn stream(
         &self,
         to: NodeId,
@@ -509,14 +505,14 @@ impl Transport {
         made
     }
 
-    /// Why there is no connection to a node, if the last attempt to make one failed.
+    /// Returns the error of the last attempt to connect to a node, if it failed.
     #[must_use]
     pub fn connect_error(&self, node: NodeId) -> Option<String> {
         self.inner.state.read().connect_errors.get(&node).cloned()
     }
 
-    /// The shared connection for calls. Waits for it to be made; an attempt goes on if the caller gives up, so that
-    /// callers with little time get there in the end.
+    /// Returns the shared connection for calls. An attempt continues if its caller gives up, so callers with short
+    /// timeouts eventually succeed.
     pub(crate) async fn link(&self, to: NodeId, channel: Channel) -> Result<Link, CallError> {
         let slot = Arc::clone(self.inner.links.lock().entry((to, channel)).or_default());
         let connecting = {
@@ -576,7 +572,7 @@ impl SlotState {
     }
 }
 
-/// Pause after the first failed attempt to connect; doubled with each further one.
+/// The backoff after the first failed connection attempt; it doubles with each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
 #[cfg(test)]

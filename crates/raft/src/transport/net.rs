@@ -1,4 +1,4 @@
-//! The network as a component: plain TCP for production, something else in a simulation.
+//! The network interface: TCP in production, replaceable in simulations.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
 };
 
-/// Makes and takes connections.
+/// Opens and accepts connections.
 pub trait Net: Send + Sync + 'static {
     /// Looks up `name` (`host:port`), and returns its addresses in the form that [`Self::connect`] takes. The transport
     /// caches them. The default leaves the lookup to `connect`.
@@ -23,29 +23,29 @@ pub trait Net: Send + Sync + 'static {
     }
     /// Connects to `addr` (`host:port`), from the given local address if there is one.
     fn connect(&self, from: Option<IpAddr>, addr: String) -> BoxFuture<'static, io::Result<Connection>>;
-    /// Listens on `addr`; `only_v6` says that `[::]` leaves the addresses of IPv4 to others.
+    /// Listens on `addr`. `only_v6` sets `IPV6_V6ONLY`.
     fn bind(&self, addr: SocketAddr, only_v6: bool) -> BoxFuture<'static, io::Result<Box<dyn Listener>>>;
 }
 
-/// Takes connections.
+/// Accepts connections.
 pub trait Listener: Send + 'static {
     /// The next connection.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Connection>>;
-    /// The address that is listened on, with the real port.
+    /// Returns the bound address, with the actual port.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
 /// A connection, in halves that different tasks own.
 pub struct Connection {
-    /// What the peer sends.
+    /// The read half.
     pub reader: Box<dyn AsyncRead + Send + Unpin>,
-    /// What the peer is sent. Shutting it down or dropping it closes the connection.
+    /// The write half. Shutting it down or dropping it closes the connection.
     pub writer: Box<dyn AsyncWrite + Send + Unpin>,
     /// The other end.
     pub peer: SocketAddr,
 }
 
-/// A reader whose first byte has been looked at.
+/// A reader that replays its first byte, which was already consumed.
 pub(super) struct Peeked {
     first: Option<u8>,
     reader: Box<dyn AsyncRead + Send + Unpin>,
@@ -71,13 +71,12 @@ impl AsyncRead for Peeked {
     }
 }
 
-/// TCP without delay and with keepalive.
+/// TCP with `TCP_NODELAY` and keepalive.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpNet;
 
-/// Idle time after which TCP asks whether the other end is there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// Between two such questions.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -88,8 +87,8 @@ impl TcpNet {
         let keepalive =
             socket2::TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
         socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-        // Few packets are under way between nodes, so a loss is found by a timer. Its first six waits are then the same, where
-        // they would double. Without it, as in some sandboxes, they do.
+        // With few packets in flight, only the retransmission timer detects a loss. This option keeps its first six
+        // timeouts from doubling. Some sandboxes do not support it.
         #[cfg(target_os = "linux")]
         let _or_they_double = socket2::SockRef::from(&stream).set_tcp_thin_linear_timeouts(true);
         let (reader, writer) = stream.into_split();

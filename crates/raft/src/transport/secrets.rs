@@ -1,7 +1,7 @@
-//! The secrets by which nodes of a cluster know each other.
+//! The shared secrets that authenticate peers.
 //!
-//! There is one, or two while it is replaced: a node that knows both gets along with nodes that know either. New ones hold
-//! for connections that are made from then on.
+//! A node has one secret, or two during a rotation, and then accepts peers with either. Changes apply to new
+//! connections.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,18 +9,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-/// What proves to peers, and they to us, that we belong together. Without any the peer port is open to all who know the
-/// cluster id. Copies share their secrets.
+/// The cluster's shared secrets. Without one, anyone who knows the cluster id can use the peer port. Clones share the
+/// list.
 #[derive(Clone, Default)]
 pub struct Secrets(Arc<RwLock<Vec<Bytes>>>);
 
 impl Secrets {
-    /// These are known from now on, and no others.
+    /// Replaces all secrets.
     pub fn set(&self, secrets: impl IntoIterator<Item = Vec<u8>>) {
         *self.0.write() = secrets.into_iter().map(Bytes::from).collect();
     }
 
-    /// One more is known, before all others. Options that start several nodes share their secrets, and add it for each.
+    /// Adds a secret, or moves it, to the front. Nodes started from the same options share the list, and each adds its
+    /// own.
     pub fn add(&self, secret: Vec<u8>) {
         let (secret, mut known) = (Bytes::from(secret), self.0.write());
         known.retain(|other| *other != secret);

@@ -1,12 +1,10 @@
-//! TLS around a connection between peers, below the handshake of the peer protocol.
+//! Mutual TLS between peers, below the peer protocol's handshake. [`quorate_tls::Peers`] holds the certificates.
 //!
-//! For: when a connection is secured, when it may stay plain, and whose certificate belongs to whom. Leaves to others:
-//! files and certificates ([`quorate_tls::Peers`]), and everything that is said once a connection stands.
 //! Invariants:
-//! - With TLS alone, no byte of the peer protocol is sent or read before both ends have shown a certificate.
-//! - A refused certificate ends the attempt; only a peer that does not speak TLS at all is called plainly, and only
-//!   where [`Peers::takes_plain`] allows it.
-//! - A member whose address is known must show a certificate for the host of that address, or of one of them.
+//! - If TLS is required, no byte of the peer protocol is sent or read before both ends have presented a certificate.
+//! - A rejected certificate ends the attempt. Plaintext is used only for a peer that does not speak TLS, and only if
+//!   [`Peers::takes_plain`] allows it.
+//! - A member with known addresses must present a certificate for the host of one of them.
 
 use std::io;
 
@@ -17,13 +15,13 @@ use tokio::io::{AsyncReadExt, Join};
 use super::{Connection, Inner, net::Peeked};
 use crate::wire::handshake::HandshakeError;
 
-/// How reasons begin that have to do with TLS.
+/// The prefix of TLS errors.
 pub(super) const TLS: &str = "TLS:";
 
 /// Both directions of a connection.
 pub(super) type Duplex = Join<Peeked, Box<dyn tokio::io::AsyncWrite + Send + Unpin>>;
 
-/// Connects to a peer, with TLS or plainly as the options have it.
+/// Connects to a peer, with TLS if it is configured.
 pub(super) async fn connect(
     inner: &Inner,
     addr: &str,
@@ -43,7 +41,7 @@ pub(super) async fn connect(
     }
 }
 
-/// Answers a peer that has connected. Gives its certificate if it uses TLS.
+/// Accepts a connection. Returns the peer's certificate if it uses TLS.
 pub(super) async fn accept(
     tls: Option<&Peers>,
     connection: Connection,
@@ -89,8 +87,8 @@ async fn negotiate(
     }
 }
 
-/// Whether the certificate is that of the member which the peer says it is. Of a node that is not known here, as one
-/// that joins or has just been let in, it is enough that the cluster's CA has signed it.
+/// Checks that the certificate belongs to the member that the peer claims to be. For an unknown node, such as one that
+/// is joining, the signature of the cluster's CA is enough.
 pub(super) fn check(
     inner: &Inner,
     certificate: Option<&PeerCertificate>,
@@ -108,7 +106,7 @@ pub(super) fn check(
     })
 }
 
-/// An error of a connection, in the words of TLS where it comes from there.
+/// Describes a connection error, in TLS terms if TLS caused it.
 pub(super) fn explained(error: &io::Error) -> String {
     quorate_tls::explain(error)
 }

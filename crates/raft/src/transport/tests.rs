@@ -75,7 +75,7 @@ async fn pair() -> (Transport, Transport, Arc<Echo>) {
     (one, two, echo)
 }
 
-/// For answers that are certain to come, however busy the machine is.
+/// A timeout that holds even on a busy machine.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
@@ -126,12 +126,12 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     let order: Vec<_> = (1..=1000).map(|number| Bytes::from(format!("batch {number}"))).collect();
     assert_eq!(*echo.forwarded.lock(), order);
 
-    // One that is left out on purpose does not.
+    // An omitted response keeps the stream open.
     sender.send("omit".into(), Bytes::new()).await.expect("sent");
     sender.send("next".into(), Bytes::new()).await.expect("sent");
     assert_eq!(answers.next().await, Some((1002, "next".into())));
 
-    // An answer that is never given closes the stream.
+    // A dropped responder closes the stream.
     sender.send("hold".into(), Bytes::new()).await.expect("sent");
     while echo.held.lock().is_empty() {
         tokio::task::yield_now().await;
@@ -141,7 +141,7 @@ async fn forwarded_batches_arrive_in_order_and_a_broken_stream_is_noticed() {
     sender.broken().await;
     assert!(matches!(sender.send("x".into(), Bytes::new()).await, Err(CallError::Broken(_))));
 
-    // So does the end of the peer; and a new stream cannot be had then.
+    // So does the peer's shutdown.
     let (sender, mut answers) = one.forward(NodeId(2)).await.expect("connects again");
     two.shutdown().await;
     assert_eq!(answers.next().await, None);
@@ -215,7 +215,7 @@ async fn connections_come_back_after_a_restart_at_another_address() {
     assert!(call().await.is_ok());
 }
 
-/// Takes any connection, and says that it is this node.
+/// Accepts any connection under this identity.
 async fn impostor(who: PeerIdentity) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("bound").to_string();
@@ -242,7 +242,7 @@ async fn a_node_is_found_behind_addresses_that_lead_to_others() {
         let member = NodeInfo { number: 2, peer: here.clone(), ..NodeInfo::default() };
         one.set_member(NodeId(2), &member);
         assert_eq!(one.address_of(NodeId(2)), Some(place), "what a node says of itself counts for more");
-        // After the pause that follows a failure.
+        // Retry until the backoff is over.
         while call().await.is_err() {
             tokio::task::yield_now().await;
         }
@@ -256,7 +256,7 @@ async fn an_unresponsive_peer_is_disconnected() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = listener.local_addr().expect("bound");
     let options = TransportOptions { idle_timeout: Duration::from_millis(60), ..TransportOptions::default() };
-    // Shakes hands, then says nothing, not even that it lives.
+    // Completes the handshake, then sends nothing, not even keepalives.
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         let shaken =
@@ -285,7 +285,7 @@ async fn keepalives_keep_an_idle_connection_open() {
     assert_eq!(answers.next().await, Some((1, "still there".into())));
 }
 
-/// Certificates of the nodes 1 and 2 for loopback, by CAs of their own or the same; the mode of each.
+/// Returns options with a certificate of `ca` for `host`. `both` also allows plaintext.
 fn tls(dir: &std::path::Path, ca: &Authority, name: &str, host: &str, both: bool) -> TransportOptions {
     let (cert, key) = ca.issue(dir, name, &[host], Valid::Now);
     let files = Files { cert, key, ca: Some(ca.write(dir, &format!("{name}-ca"))) };

@@ -1,4 +1,4 @@
-//! The one place where bincode is spoken: cold structures, with a version in front and limits on decoding.
+//! Versioned bincode for rarely encoded structures, with a size limit on decoding. The crate's only use of bincode.
 //!
 //! ```text
 //! 0  2  version of the structure, u16
@@ -9,10 +9,10 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::Error;
 
-/// A cold structure may need this many bytes, encoded or decoded.
+/// The size limit of a structure, encoded or decoded.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The structure's bytes behind its version.
+/// Encodes the version, then the value.
 pub(crate) fn encode<T: Serialize>(version: u16, value: &T) -> Vec<u8> {
     let mut bytes = version.to_le_bytes().to_vec();
     let config = bincode::config::legacy();
@@ -21,7 +21,7 @@ pub(crate) fn encode<T: Serialize>(version: u16, value: &T) -> Vec<u8> {
     bytes
 }
 
-/// The version and the rest.
+/// Splits off the version.
 pub(crate) fn split_version<'a>(what: &'static str, bytes: &'a [u8]) -> Result<(u16, &'a [u8]), Error> {
     let (version, rest) = bytes
         .split_first_chunk::<2>()

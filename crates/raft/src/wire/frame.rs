@@ -1,16 +1,16 @@
-//! Frames: what every message between peers is wrapped in, once the handshake is done.
+//! The framing of all messages between peers after the handshake.
 //!
 //! ```text
 //! 0   4  length of the body in bytes, bounded by the receiver
-//! 4   1  class: 0 request, 1 answer, 2 error (the body is text), 3 keepalive (no body)
-//! 5   1  kind of the request; 0 in answers
+//! 4   1  class: 0 request, 1 response, 2 error (the body is text), 3 keepalive (no body)
+//! 5   1  kind of the request; 0 in responses
 //! 6   2  zero
-//! 8   8  id: an answer carries its request's
+//! 8   8  id: a response carries its request's
 //! 16  4  CRC-32C of bytes 0..16 and the body
 //! 20  …  body
 //! ```
 //!
-//! A body is sent from the pieces that it consists of: payloads are not copied together.
+//! A body is sent with a vectored write, so its parts are never concatenated.
 
 use std::{collections::VecDeque, io, pin::Pin, time::Duration};
 
@@ -23,10 +23,10 @@ use tokio::{
 
 pub(crate) const HEADER_BYTES: usize = 20;
 
-/// What a receive buffer grows by.
+/// The step by which a receive buffer grows.
 const READ_BYTES: usize = 64 << 10;
-/// With less room than this a receive buffer grows: bodies that are still in use keep it from starting over, so a
-/// reserve of [`READ_BYTES`] for each read would be an allocation for each message.
+/// The buffer grows only below this spare capacity. Bodies in use keep it from being reclaimed, so reserving
+/// [`READ_BYTES`] for each read would allocate for each message.
 const SPARE_BYTES_MIN: usize = 4 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Class {
     }
 }
 
-/// A message on its way out.
+/// An outgoing frame.
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) class: Class,
@@ -86,7 +86,7 @@ impl Frame {
     }
 }
 
-/// A message that came in.
+/// An incoming frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Received {
     pub(crate) class: Class,
@@ -108,7 +108,7 @@ fn invalid(reason: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// Takes a whole frame from the front of `buffer`, or says how many bytes are missing at least.
+/// Takes a whole frame from the front of `buffer`, or returns the least number of missing bytes.
 pub(crate) fn decode(buffer: &mut BytesMut, body_bytes_max: usize) -> io::Result<Result<Received, usize>> {
     let Some(header) = buffer.first_chunk::<HEADER_BYTES>() else {
         return Ok(Err(HEADER_BYTES - buffer.len()));
@@ -142,10 +142,8 @@ pub(crate) struct FrameReader<R> {
     buffer: BytesMut,
     body_bytes_max: usize,
     idle_timeout: Duration,
-    /// When something last arrived.
     last_read: Option<Instant>,
-    /// Goes off now and then, and then finds out whether it was silent since: to set it for each read costs more than the
-    /// read's own bookkeeping.
+    /// Re-armed only when it fires, which is cheaper than resetting it for each read.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -154,10 +152,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { reader, buffer: BytesMut::new(), body_bytes_max, idle_timeout, last_read: None, timer: None }
     }
 
-    /// The next frame; `None` where the peer closed the connection between two. Cancelling loses nothing.
+    /// Returns the next frame; `None` if the peer closed the connection between frames. Cancel-safe.
     ///
-    /// [`io::ErrorKind::TimedOut`] if nothing at all arrives for `silence_max`. A frame may take any time: a large one on
-    /// a slow line is no silence.
+    /// Fails with [`io::ErrorKind::TimedOut`] if no byte arrives for `idle_timeout`. A large frame on a slow link may
+    /// take longer.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Received>> {
         loop {
             match decode(&mut self.buffer, self.body_bytes_max)? {
@@ -177,7 +175,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Reads what there is, or fails after too long a silence.
+    /// Reads the available bytes, or fails after the idle timeout.
     async fn read(&mut self) -> io::Result<usize> {
         let heard = *self.last_read.get_or_insert_with(Instant::now);
         let alarm = self.timer.get_or_insert_with(|| Box::pin(sleep_until(heard + self.idle_timeout)));
@@ -200,7 +198,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Pieces in order, as one buffer.
+/// A queue of byte slices, as one buffer.
 #[derive(Default)]
 pub(crate) struct Parts {
     parts: VecDeque<Bytes>,
@@ -308,7 +306,7 @@ mod tests {
         let received = reader.next().await.expect("it was never silent").expect("not the end");
         assert_eq!((received.id, received.body.len()), (7, 100));
 
-        // The connection is there still, but says no more.
+        // The connection stays open, but idle.
         let _near = writing.await.expect("no panic");
         let silent = reader.next().await.expect_err("nothing comes");
         assert_eq!(silent.kind(), io::ErrorKind::TimedOut);

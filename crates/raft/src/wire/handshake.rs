@@ -1,7 +1,7 @@
 //! The handshake at the start of every connection between peers.
 //!
 //! ```text
-//! hello, 76 bytes, from the connecting side      answer, 100 bytes and a reason
+//! hello, 76 bytes, from the connecting side      response, 100 bytes and a reason
 //! 0   8  magic "QRTPEER" and a zero              0   8  magic
 //! 8   2  lowest protocol version                 8   1  status: 0 accepted, 1 refused, 2 prove yourself
 //! 10  2  highest                                 9   1  zero
@@ -9,20 +9,20 @@
 //! 13  1  1 if a shared secret is configured      12  4  length of the reason in bytes, at most 512
 //! 14  2  mark of the secret that is known, or 0  16 16  cluster id
 //! 16 16  cluster id, 0 while unformed            32  8  node id
-//! 32  8  node id, 0 while unnamed                40  8  incarnation
+//! 32  8  node id, 0 if unassigned                40  8  incarnation
 //! 40  8  node id that is wanted, 0 for any       48 16  nonce
-//! 48  8  incarnation                             64 32  proof of the answering side, or zeros
+//! 48  8  incarnation                             64 32  proof of the accepting side, or zeros
 //! 56 16  nonce                                   96  4  CRC-32C of 0..96
 //! 72  4  CRC-32C of 0..72                        100 …  reason, UTF-8
 //! ```
 //!
-//! With a shared secret the answer's status is 2 and its proof HMAC-SHA256 of the secret over `"server"`, the hello and
-//! bytes 0..64 of the answer; the connecting side sends its own, over `"client"` and the same, and reads one byte: 0 if
-//! it is accepted. Each side's nonce makes an old proof worthless. What follows is neither encrypted nor signed.
+//! With a shared secret the response's status is 2 and its proof HMAC-SHA256 of the secret over `"server"`, the hello and
+//! bytes 0..64 of the response; the connecting side sends its own, over `"client"` and the same, and reads one byte: 0 if
+//! it is accepted. Each side's nonce prevents replays. What follows is neither encrypted nor signed.
 //!
-//! While a secret is replaced, nodes know two. The mark says which one the connecting side would rather use: the first two
-//! bytes of the HMAC over `"mark"` and its nonce. The answering side takes that one if it knows it, and its first one
-//! otherwise; version 0.1.0 sends no mark, and looks at none.
+//! During a rotation, nodes have two secrets. The mark identifies the one that the connecting side prefers: the first two
+//! bytes of the HMAC over `"mark"` and its nonce. The accepting side takes that one if it knows it, and its first one
+//! otherwise; version 0.1.0 neither sends nor reads a mark.
 
 use std::io;
 
@@ -34,9 +34,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::transport::{Channel, PeerIdentity};
 
 const MAGIC: &[u8; 8] = b"QRTPEER\0";
-/// The lowest version of the peer protocol that this program speaks.
+/// The lowest supported version of the peer protocol.
 pub(crate) const VERSION_MIN: u16 = 1;
-/// The highest version of the peer protocol that this program speaks.
+/// The highest supported version of the peer protocol.
 pub const VERSION_MAX: u16 = 1;
 
 const HELLO_BYTES: usize = 76;
@@ -48,7 +48,7 @@ const ACCEPTED: u8 = 0;
 const REFUSED: u8 = 1;
 const PROVE: u8 = 2;
 
-/// What the connecting side says.
+/// The connecting side's first message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) versions: (u16, u16),
@@ -60,11 +60,11 @@ pub(crate) struct Hello {
     nonce: [u8; 16],
 }
 
-/// Why there is no connection.
+/// Why a handshake failed.
 #[derive(Debug)]
 pub(crate) enum HandshakeError {
     Io(io::Error),
-    /// The peer, or we, do not want it.
+    /// Either side rejected the connection.
     Rejected(String),
 }
 
@@ -101,7 +101,7 @@ fn proof(
     mac
 }
 
-/// Which secret it is, to those who know it, for this nonce.
+/// Returns a tag for this nonce by which a holder of the secret can recognise it.
 fn mark(secret: &[u8], nonce: [u8; 16]) -> [u8; 2] {
     let mut mac = Hmac::<sha2::Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
     mac.update(b"mark");
@@ -163,7 +163,7 @@ fn decode_hello(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HandshakeError> {
     })
 }
 
-/// The answer to a hello, without the reason for a refusal that follows it. With a secret it proves to know that.
+/// Encodes the response to a hello, without the rejection reason that follows it. With a secret it includes the proof.
 fn encode_response(
     me: PeerIdentity,
     version: u16,
@@ -194,7 +194,7 @@ fn encode_response(
     answer
 }
 
-/// The connecting side. Returns who answered and the version to speak.
+/// Runs the connecting side. Returns the peer's identity and the negotiated version.
 pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     from: PeerIdentity,
@@ -272,7 +272,7 @@ async fn prove<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// The answering side. `judge` says whether the hello is welcome.
+/// Runs the accepting side. `check` decides whether to accept the hello.
 pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     me: PeerIdentity,
@@ -372,7 +372,7 @@ mod tests {
 
     #[tokio::test]
     async fn nodes_with_a_common_secret_connect_during_a_rotation() {
-        // The file of each node has one secret, both in any order, and the other one.
+        // The stages of a rotation in one node's secret file.
         let steps: [&[&str]; 4] = [&["old"], &["old", "new"], &["new", "old"], &["new"]];
         for (client, server) in
             steps.iter().flat_map(|client| steps.iter().map(move |server| (client, server)))

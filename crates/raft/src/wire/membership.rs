@@ -11,7 +11,7 @@ use super::codec;
 use crate::{Error, Members, NodeInfo};
 
 const WHAT: &str = "the membership";
-/// The version of a membership in the log and in snapshots that this program writes.
+/// The membership format version that this binary writes.
 pub const VERSION: u16 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -101,8 +101,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Members, Error> {
     }
 }
 
-/// The membership of a snapshot: the entry that holds, and its log id. Public for snapshots that are made outside a
-/// cluster, of which there is one: the first of a cluster that is restored from a backup.
+/// Encodes a snapshot's membership with its log id. Public for the first snapshot of a cluster restored from a backup.
 #[must_use]
 pub fn encode_stored(log_id: Option<LogId>, members: &Members) -> Vec<u8> {
     let log_id = log_id.map(|id| (id.leader.term, id.leader.node, id.index));

@@ -1,42 +1,42 @@
-//! Raft's own messages: written-out headers; payloads are slices of what was received, and are sent as they are.
+//! Encoding of Raft's RPCs. Headers are written field by field; large payloads are never copied.
 //!
 //! ```text
 //! vote 17:    0 8 term   8 8 node   16 1 committed
 //! log id 25:  0 1 present   1 8 term   9 8 node   17 8 index
 //!
-//! append (kind 1; frame id: stream << 32 | number)   its answer
+//! append (kind 1; frame id: stream << 32 | number)   response
 //! 0  17  vote of the leader                          0   1  0 matching, 1 conflict, 2 higher vote
-//! 17 25  the entry before the first                  1   1  1 if the answering disk is full
+//! 17 25  the entry before the first                  1   1  1 if the responder's disk is full
 //! 42 25  committed                                   2  25  log id, for 0 and 1
 //! 67  1  zero                                        27 17  vote, for 2
 //! 68  4  number of entries
 //! 72  …  entries: term 8, node 8, index 8, kind 1, zero 3, length 4, payload
 //!
-//! vote and pre-vote (kinds 2, 3)                     answer
-//! 0  17  vote                                        0  17  vote of the answering node
+//! vote and pre-vote (kinds 2, 3)                     response
+//! 0  17  vote                                        0  17  vote of the responder
 //! 17 25  last entry of the candidate                 17  1  granted
 //! 42  1  1 in a transfer of leadership               18 25  its last entry
 //!
-//! transfer (kind 4)                                  answer
+//! transfer (kind 4)                                  response
 //! 0  17  vote of the leader                          0   1  0 accepted, 1 another vote, 2 log not flushed
-//! 17  8  node that is to lead
+//! 17  8  target node
 //! 25 25  last entry of the leader
 //!
-//! snapshot begin (kind 5)                            answer
-//! 0  17  vote                                        0   1  0 go on, 1 not needed
-//! 17 25  last entry in the snapshot                  1  17  vote of the answering node
-//! 42  8  bytes of the file                           18  8  offset to go on from
+//! snapshot begin (kind 5)                            response
+//! 0  17  vote                                        0   1  0 continue, 1 not needed
+//! 17 25  last entry in the snapshot                  1  17  vote of the responder
+//! 42  8  bytes of the file                           18  8  offset to resume from
 //! 50  …  name of the snapshot, UTF-8
 //!
-//! snapshot chunk (kind 6): 0 8 offset, 8 … bytes     answer: 0 8 next offset
-//! snapshot end (kind 7): 0 17 vote                   answer: 0 17 vote of the answering node
-//! support (kind 8): 0 17 vote of the leader          answer: 0 1 1 if the answering node's durable vote is this one
+//! snapshot chunk (kind 6): 0 8 offset, 8 … bytes     response: 0 8 next offset
+//! snapshot end (kind 7): 0 17 vote                   response: 0 17 vote of the responder
+//! confirm leader, promise (kinds 8, 10): 0 17 vote   response: 0 1 1 if that is the responder's durable vote
 //!
-//! gone (kind 9)                                      answer
-//! 0  17  vote of the leader                          0   1  1 if the answering node finds it gone as well
-//!                                                    1  25  last entry of the answering node
+//! leader down (kind 9)                               response
+//! 0  17  vote of the leader                          0   1  1 if the responder finds it down too
+//!                                                    1  25  last entry of the responder
 //!
-//! echo (kind 11): any bytes                          answer: the same bytes
+//! echo (kind 11): any bytes                          response: the same bytes
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -61,14 +61,14 @@ pub(crate) const SNAPSHOT_CHUNK: u8 = 6;
 pub(crate) const SNAPSHOT_END: u8 = 7;
 pub(crate) const CONFIRM_LEADER: u8 = 8;
 pub(crate) const LEADER_DOWN: u8 = 9;
-/// [`CONFIRM_LEADER`], and no vote for another for some time.
+/// [`CONFIRM_LEADER`], and the start of the vote embargo.
 pub(crate) const PROMISE: u8 = 10;
 /// Returns its body; see `transport/probe.rs`.
 pub(crate) const ECHO: u8 = 11;
 
-/// A payload smaller than this is copied beside its header: a system call's overhead for a piece costs more.
+/// Smaller payloads are copied next to their header, which is cheaper than another slice in a vectored write.
 const SHARED_BYTES_MIN: usize = 4096;
-/// What an append message has before its entries.
+/// Bytes of an AppendEntries message before its entries.
 const APPEND_HEAD_BYTES: usize = 72;
 const ENTRY_HEADER_BYTES: usize = 32;
 
@@ -120,7 +120,7 @@ fn log_id_of(body: &mut Bytes) -> Result<Option<OLogId>> {
     Ok(present.then(|| types::o_log_id(id)))
 }
 
-/// The pieces of an append message.
+/// Encodes an AppendEntries message as slices for a vectored write.
 pub(crate) fn encode_append(request: AppendEntriesRequest<TypeConfig>) -> Vec<Bytes> {
     let mut parts = Vec::new();
     let copied = |entry: &OEntry| match &entry.payload {
@@ -184,7 +184,7 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendEntriesRequest<Type
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// What a follower answers to an append, and whether its disk is full.
+/// Encodes a follower's AppendEntries response, and whether its disk is full.
 pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>, disk_full: bool) -> Bytes {
     let mut body = BytesMut::with_capacity(44);
     let (tag, id, vote) = match result {
@@ -282,7 +282,7 @@ pub(crate) fn decode_begin(mut body: Bytes) -> Result<SnapshotBegin> {
     Ok(SnapshotBegin { vote, last, total_bytes, name })
 }
 
-/// The answer to [`SnapshotBegin`]: where to go on, or that the snapshot is not needed.
+/// The response to [`SnapshotBegin`]: the offset to resume from, or `None` if the snapshot is not needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BeginResponse {
     pub(crate) vote: OVote,
@@ -308,7 +308,7 @@ pub(crate) fn encode_offset(offset: u64) -> Bytes {
     Bytes::copy_from_slice(&offset.to_le_bytes())
 }
 
-/// The offset in front, and what follows it.
+/// Splits off the offset.
 pub(crate) fn decode_offset(mut body: Bytes) -> Result<(u64, Bytes)> {
     Ok((u64_of(&mut body)?, body))
 }
@@ -323,7 +323,7 @@ pub(crate) fn decode_plain_vote(mut body: Bytes) -> Result<OVote> {
     vote_of(&mut body)
 }
 
-/// Whether the answering node finds the leader gone, and the last entry of its log.
+/// Encodes whether this node finds the leader down, and the last entry of its log.
 pub(crate) fn encode_leader_down_response(is_gone: bool, last: Option<LogId>) -> Bytes {
     let mut body = BytesMut::with_capacity(26);
     body.put_u8(u8::from(is_gone));
@@ -400,7 +400,7 @@ mod tests {
             ("offset", encode_offset(12)),
             ("plain-vote", encode_plain_vote(&vote())),
         ];
-        // That each is read as it was meant, the tests beside this one say.
+        // The other tests cover decoding.
         kept::check("fixtures/v1/messages.txt", &messages.map(|(name, bytes)| (name, bytes.to_vec())));
         let kinds = [
             APPEND,

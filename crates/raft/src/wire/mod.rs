@@ -1,4 +1,4 @@
-//! Bytes that cross a wire or reach a disk, apart from the types we compute with. Little-endian throughout.
+//! Wire and disk formats, separate from the in-memory types. Little-endian throughout.
 
 pub(crate) mod codec;
 pub(crate) mod frame;

@@ -44,7 +44,7 @@ async fn a_node_that_has_lost_committed_entries_elects_nobody_without_them() {
     cluster.stop(1).await;
     cluster.stop(2).await;
 
-    // Together they are a majority, and neither has what the first one has.
+    // Nodes 2 and 3 are a majority, but both lack entries that node 1 has.
     cluster.disks[1].restore_image(&image);
     cluster.peer_committed = committed;
     cluster.boot(2).await;
@@ -77,7 +77,7 @@ async fn a_follower_that_has_lost_what_it_confirmed_is_sent_it_again() {
     cluster.shutdown().await;
 }
 
-/// Takes all room of some disks, and proposes more than their open segments hold.
+/// Fills some disks, and proposes more than their open segments hold.
 async fn fill(cluster: &Cluster, leader: &Node, full: &[u64]) {
     for node in full {
         let disk = &cluster.disks[*node as usize - 1];
@@ -148,7 +148,7 @@ async fn entries_applied_on_a_full_disk_are_not_reported_as_durable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_does_not_hand_over_to_nodes_that_are_full_as_well() {
-    // It looks at its disk more often than its followers tell it of theirs.
+    // The leader checks its disk more often than the followers report theirs.
     let options = RaftOptions { policy_interval: Duration::from_millis(1), ..test_options() };
     let cluster = Cluster::formed(3, options).await;
     let leader = cluster.leader().await;
@@ -189,7 +189,7 @@ async fn a_leader_with_a_full_disk_hands_over_while_proposals_go_on() {
         () = more => {}
         _ = other.until("another leader", |now| now.leader.is_some_and(|heir| heir != leader.id)) => {}
     }
-    // It notes the new term when there is room.
+    // It can save the new term once it has space.
     cluster.disks[full[0] as usize - 1].set_capacity(None);
     let heir = cluster.leader().await;
     let last = heir.raft.metrics().last_log;

@@ -22,7 +22,7 @@ use quorate_storage::{LogEngineKind, LogOptions, WhenFull, disk::sim::SimDisk};
 /// Longest wait for a condition before a test fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What the machine has seen.
+/// The state of the counting state machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) count: u64,
@@ -143,7 +143,7 @@ impl Node {
     }
 }
 
-/// Proposes to the leader of the moment until it is applied there; what is refused for certain is proposed again.
+/// Proposes to the current leader until the proposal is applied, retrying after definite rejections.
 pub(crate) async fn propose_until_applied(cluster: &Cluster, number: u64) {
     let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
@@ -171,9 +171,9 @@ pub(crate) struct Cluster {
     pub(crate) addrs: Vec<Option<SocketAddr>>,
     pub(crate) nodes: Vec<Option<Node>>,
     pub(crate) ballast_bytes: u64,
-    /// What nodes that start are told of committed entries.
+    /// `Components::peer_committed` for nodes that start.
     pub(crate) peer_committed: Option<LogId>,
-    /// Who writes the logs of nodes that start.
+    /// The log executor for nodes that start.
     pub(crate) log_executor: Executor,
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn test_options() -> RaftOptions {
 }
 
 impl Cluster {
-    /// So many nodes, started, not formed.
+    /// Starts nodes without forming a cluster.
     pub(crate) async fn start(count: usize, options: RaftOptions) -> Self {
         let (disks, addrs, nodes) = (Vec::new(), Vec::new(), Vec::new());
         let mut cluster = Self {
@@ -207,19 +207,19 @@ impl Cluster {
         cluster
     }
 
-    /// The same, formed of all nodes, with a leader.
+    /// Starts nodes, forms a cluster of them, and waits for a leader.
     pub(crate) async fn formed(count: usize, options: RaftOptions) -> Self {
         let cluster = Self::start(count, options).await;
         cluster.node(1).raft.initialize(cluster.infos()).await.expect("a fresh node can be initialized");
         cluster.leader().await;
-        // Without the first entry nodes follow a leader, and could elect none after it.
+        // A node without the first entry follows the leader, but could not elect another.
         for node in cluster.running() {
             node.until("it votes", |now| now.role != Role::Learner).await;
         }
         cluster
     }
 
-    /// One more node, not a member.
+    /// Starts one more node, which is not a member.
     pub(crate) async fn add(&mut self) -> u64 {
         let id = self.disks.len() as u64 + 1;
         self.disks.push(SimDisk::new(id));
@@ -285,7 +285,7 @@ impl Cluster {
         self.disks[at].restart();
     }
 
-    /// Stops a node in order.
+    /// Shuts a node down gracefully.
     pub(crate) async fn stop(&mut self, id: u64) {
         self.end(id as usize - 1).await;
     }
@@ -318,7 +318,7 @@ impl Cluster {
                 }
             }
             assert!(tokio::time::Instant::now() < deadline, "no leader: {:?}", self.metrics());
-            // One condition over many watches: looked at again soon.
+            // The condition spans many watches, so poll it.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -361,10 +361,10 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Error>>>(
     }
 }
 
-/// What a proposal is given.
+/// The rejection callback of a proposal.
 pub(crate) type Callback = Box<dyn FnOnce(LeaderRejection) + Send>;
 
-/// A callback that keeps what it is told.
+/// Returns the recorded rejections, and a factory of callbacks that record them.
 pub(crate) fn rejections() -> (Arc<Mutex<Vec<LeaderRejection>>>, impl Fn() -> Callback) {
     let told = Arc::new(Mutex::new(Vec::new()));
     let keeper = Arc::clone(&told);

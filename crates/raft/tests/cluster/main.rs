@@ -1,4 +1,4 @@
-//! Clusters of three nodes and more over loopback: elections, replication, restarts, snapshots, membership, barriers.
+//! Clusters over loopback: elections, replication, restarts, snapshots, membership, reads.
 
 mod disks;
 mod harness;

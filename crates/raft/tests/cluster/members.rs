@@ -39,7 +39,7 @@ async fn nodes_join_as_learners_become_voters_and_leave_the_leader_too() {
     cluster.agree(300).await;
 
     retry("removal of the former leader", || next.raft.remove_nodes(set([old]))).await;
-    // What this node shows of the members follows the change.
+    // The published membership follows the change.
     let mut shown = next.raft.members_watch();
     let gone = tokio::time::timeout(TEST_TIMEOUT, shown.wait_for(|members| members.nodes.keys().eq(&voters)));
     gone.await.expect("it is shown soon").expect("the node runs");
@@ -116,7 +116,7 @@ async fn a_new_address_reaches_every_node() {
     cluster.shutdown().await;
 }
 
-/// A node that has lost its vote learns it from those who know of it.
+/// A node that has lost its vote recovers it from its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn candidate_and_voters_remember_each_others_votes() {
     let cluster = Cluster::formed(3, test_options()).await;

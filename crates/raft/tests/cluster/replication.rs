@@ -1,4 +1,4 @@
-//! Elections, proposals, crashes, barriers.
+//! Elections, proposals, crashes, read index and leases.
 
 use std::{
     sync::{
@@ -77,7 +77,7 @@ async fn a_killed_leader_loses_nothing_that_was_applied_and_comes_back() {
     cluster.shutdown().await;
 }
 
-/// Silence alone would take an hour to count as death here.
+/// The failure detector alone would take hours here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_replaced_without_waiting_for_a_timeout() {
     let hour = Duration::from_secs(3600);
@@ -114,8 +114,7 @@ async fn all_nodes_lose_power_at_once_and_come_back_in_another_order() {
     cluster.shutdown().await;
 }
 
-/// A leader that took its leadership up again after a restart, in its old term, answered reads with the commit index
-/// that it remembered: older than what it had acknowledged.
+/// A leader that resumed its old term after a restart would serve reads from a stale commit index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
     let mut cluster = Cluster::formed(3, test_options()).await;
@@ -130,7 +129,7 @@ async fn the_read_index_after_a_restart_covers_acknowledged_writes() {
         for id in [2, 3, 1] {
             cluster.boot(id).await;
         }
-        // The very first barrier counts, whichever node gives it.
+        // Check the very first read index, from any node.
         let first = retry("a barrier of any node", || async {
             for node in cluster.running() {
                 if let Ok(index) = node.raft.read_index().await {
@@ -186,7 +185,7 @@ async fn a_leader_without_a_quorum_neither_commits_nor_confirms_reads() {
     );
     assert_eq!(alone.seen().count, 0);
 
-    // Its entry may commit once it has a quorum again; it must not be lost without a word.
+    // Its entry may commit once it has a quorum again; it must not be lost silently.
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.boot(id).await;
     }
@@ -208,13 +207,13 @@ async fn a_followers_ack_completes_the_quorum_for_its_own_read() {
     let support = cluster.node(one).raft.leadership_ack().expect("it follows the leader");
     assert_eq!(LeadershipAck::decode(support.encode()), Some(support));
     let acknowledged = cluster.node(leader.0).seen().last.expect("proposals were applied").index;
-    // With nobody left to be asked, only what was said unasked can confirm it.
+    // With both followers down, only the ack sent with the request can confirm the leader.
     cluster.stop(one).await;
     cluster.stop(other).await;
     let raft = &cluster.node(leader.0).raft;
     let index = raft.read_index_with(Some((NodeId(one), support))).await;
     assert!(index.is_ok_and(|index| index >= acknowledged));
-    // Nodes that are no voters, and the leader's own word, do not add to a quorum.
+    // Acks of non-voters and of the leader itself do not add to the quorum.
     for stranger in [NodeId(9), leader] {
         let alone = raft.read_index_with(Some((stranger, support))).await;
         assert!(
@@ -240,7 +239,7 @@ async fn an_ack_for_another_leader_confirms_nothing() {
     assert!(matches!(stale, Err(LeaderRejection::Retry(_) | LeaderRejection::NotLeader { .. })), "{stale:?}");
     cluster.boot(old).await;
     cluster.boot(follower).await;
-    // A node that led before it was started again leads no more, though its durable vote is its own.
+    // A restarted leader no longer leads, although its durable vote is its own.
     let started = cluster.node(old).raft.read_index().await;
     if !cluster.node(old).raft.leadership().borrow().leader_is_me {
         assert!(started.is_err(), "{started:?}");
@@ -302,7 +301,8 @@ async fn read_indexes_succeed_during_bulk_replication() {
     cluster.shutdown().await;
 }
 
-/// A cluster of three with a follower that has a lease: who leads, who reads, when it asked, and for how long it may.
+/// Forms a cluster in which a follower holds a lease. Returns the leader, the holder, the request time and the
+/// duration.
 async fn with_a_lease_holder() -> (Cluster, u64, u64, tokio::time::Instant, Duration) {
     let cluster = Cluster::formed(3, test_options()).await;
     let leader = cluster.leader().await.id.0;
@@ -340,7 +340,7 @@ async fn nobody_else_is_elected_while_a_lease_lasts() {
         let (mut cluster, leader, reader, asked, lasts) = with_a_lease_holder().await;
         cluster.stop(leader).await;
         if restarts {
-            // It has forgotten what it promised.
+            // A restart forgets the promise.
             cluster.stop(reader).await;
             cluster.boot(reader).await;
         }
@@ -371,7 +371,7 @@ async fn a_leader_reads_alone_once_a_quorum_has_promised() {
     cluster.shutdown().await;
 }
 
-/// Much that the core is told waits for whatever wakes it next. Nothing that a commit needs may be among it.
+/// Many messages to openraft's core defer their wake-up. None that a commit needs may be among them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_commit_waits_for_a_heartbeat() {
     let heartbeat = Duration::from_secs(3600);
@@ -382,7 +382,7 @@ async fn no_commit_waits_for_a_heartbeat() {
         ..test_options()
     };
     let cluster = Cluster::formed(3, options).await;
-    // A new leader probes its followers in steps of eight entries: three more each time, so that the log ends at each place.
+    // A new leader probes in steps of eight entries. Each round adds three, so the log ends at every offset.
     for round in 0..8 {
         let leader = cluster.leader().await;
         leader.until("its first entry", |now| now.applied.is_some_and(|id| id.leader.term == now.term)).await;

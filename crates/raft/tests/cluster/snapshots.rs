@@ -48,7 +48,7 @@ async fn a_node_that_starts_from_a_snapshot_knows_that_it_is_committed() {
     for id in [1, 2, 3] {
         cluster.kill(id).await;
     }
-    // Nobody is there to tell it, and it has nothing to apply behind the snapshot.
+    // No peer is running, and the log has nothing to apply after the snapshot.
     cluster.boot(1).await;
     assert!(cluster.node(1).raft.committed() >= Some(covered));
     cluster.shutdown().await;
@@ -62,12 +62,12 @@ async fn a_requested_snapshot_is_written_once() {
     for round in 1..=3 {
         node.propose((round - 1) * 100, 100).await;
         node.until_count(round * 100).await;
-        // What one request leaves to be written is written before what the next one asks for.
+        // A surplus snapshot of one request would be written before that of the next.
         let taken = node.raft.snapshot().await.expect("there is room");
         assert!(covered.replace(taken) < Some(taken));
         assert_eq!(node.raft.metrics().snapshots.written, round);
     }
-    // There is nothing to write where a snapshot has everything.
+    // Nothing is written if the last snapshot is current.
     assert_eq!(node.raft.snapshot().await.ok(), covered);
     assert_eq!(node.raft.metrics().snapshots.written, 3);
     cluster.shutdown().await;
@@ -84,7 +84,7 @@ async fn a_short_log_that_takes_long_to_apply_gets_a_snapshot() {
     let mut cluster = Cluster::formed(1, options).await;
     let node = cluster.node(1);
     node.propose(0, 500).await;
-    // A crash may take what is only proposed.
+    // A crash may lose proposals that are not applied yet.
     node.until_count(500).await;
     let metrics = node.until("a snapshot of what is applied", |now| now.snapshot.is_some()).await;
     assert!(metrics.snapshots.written > 0);

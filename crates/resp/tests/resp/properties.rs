@@ -1,5 +1,5 @@
-//! Properties over generated streams: the split of a stream does not matter, what is written is read again, and
-//! no bytes cause a panic or more memory than they are worth.
+//! Properties over generated streams: splitting a stream changes nothing, encoding round-trips, and no input causes a
+//! panic or excessive allocation.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -166,7 +166,7 @@ proptest! {
         prop_assert!(frames <= out.len());
     }
 
-    /// What a request reserves is a constant or a multiple of what has arrived, whatever it announces.
+    /// A request reserves a constant or a multiple of the bytes received, whatever length it declares.
     #[test]
     fn memory_follows_arrival(args in 1..1_048_576_u32, length in 0..536_870_912_u32, arrived in 0..20_000_usize) {
         let mut buf = BytesMut::from(format!("*{args}\r\n${length}\r\n").as_bytes());

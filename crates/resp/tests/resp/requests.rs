@@ -201,7 +201,7 @@ fn arguments_are_slices_of_the_buffer() {
     assert_eq!((request.len(), request.get(2), request.arg(2)), (2, None, &b""[..]));
 }
 
-/// An announcement costs a mebibyte at most; what is reserved later follows what has arrived.
+/// A declared length reserves at most 1 MiB. Later reservations follow the bytes received.
 #[test]
 fn big_arguments_are_not_allocated_on_announcement() {
     let mut decoder = Decoder::new(Limits::default());

@@ -1,6 +1,6 @@
 //! The parts of `cjson` that need no Lua: its options, and writing strings.
 
-/// The switches of the library.
+/// The options of `cjson`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct JsonOptions {
     pub(crate) sparse_convert: bool,

@@ -86,7 +86,7 @@ impl<'a> Lexer<'a> {
         token
     }
 
-    /// What C's `strtod` reads, which takes hexadecimal, `inf` and `nan` as well.
+    /// Reads a number like C's `strtod`, which also accepts hexadecimal, `inf` and `nan`.
     fn number(&mut self) -> Token<'a> {
         let rest = &self.bytes[self.at..];
         let (sign, digits) = match rest {
@@ -182,7 +182,7 @@ fn starts_non_finite(bytes: &[u8]) -> bool {
     starts_with_word(bytes, b"inf") || starts_with_word(bytes, b"nan")
 }
 
-/// How far a decimal number goes.
+/// Returns the length of the leading decimal number.
 fn decimal_len(bytes: &[u8]) -> usize {
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
     let mut len = digits(0);
@@ -198,7 +198,7 @@ fn decimal_len(bytes: &[u8]) -> usize {
     len
 }
 
-/// Adds `\uXXXX`, or a pair of surrogates, as UTF-8; how long it was.
+/// Appends a `\uXXXX` escape or a surrogate pair as UTF-8, and returns the bytes consumed.
 fn unescape_unicode(bytes: &[u8], text: &mut Vec<u8>) -> Option<usize> {
     let unit = |at: usize| {
         let digits = bytes.get(at..at + 4)?;
@@ -207,7 +207,7 @@ fn unescape_unicode(bytes: &[u8], text: &mut Vec<u8>) -> Option<usize> {
     };
     let first = unit(2)?;
     let (code, len) = if first & 0xf800 == 0xd800 {
-        // A second half must not come first, and the second half must follow.
+        // A high surrogate must come first, and a low one must follow.
         if first & 0x400 != 0 || bytes.get(6..8) != Some(b"\\u") {
             return None;
         }

@@ -28,7 +28,7 @@ fn trimmed(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-/// The integer of a number as C's conversion has it: the least one for what has none.
+/// Truncates to an integer. NaN and values out of range give `i64::MIN`, like C's cast on x86-64.
 pub(crate) fn truncated(number: f64) -> i64 {
     let fits = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&number);
     if fits { number as i64 } else { i64::MIN }

@@ -74,7 +74,7 @@ impl<'a, E: Errors> Format<'a, E> {
         }
     }
 
-    /// Bytes to skip before an item of this size at this place.
+    /// Returns the padding before an item of this size at this offset.
     pub(crate) fn padding(&self, at: usize, option: u8, size: usize) -> usize {
         if size == 0 || option == b'c' {
             return 0;

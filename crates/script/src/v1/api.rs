@@ -1,7 +1,6 @@
-//! The functions of `redis` that need no host.
+//! The functions and constants of `redis` that need no host.
 //!
-//! For: replies, digests, switches and constants. Leaves to others: `call`, `pcall`, `log` and `acl_check_cmd`, which
-//! `run` makes for each run around its host.
+//! `run` creates `call`, `pcall`, `log` and `acl_check_cmd` for each run, bound to its host.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -89,7 +88,7 @@ fn status_reply(lua: &Lua, args: &Arguments) -> Result<Table> {
     Ok(table)
 }
 
-/// Every command that changes something is replicated here, whatever a script asks for.
+/// Only checks its argument: every write is replicated.
 fn set_repl(lua: &Lua, args: &Arguments) -> Result<()> {
     let [value] = args.values() else {
         return Err(raise::reply("ERR redis.set_repl() requires one argument."));

@@ -1,6 +1,4 @@
-//! The arguments of a library function, read as Lua's own C functions read theirs.
-//!
-//! For: coercions between strings and numbers, defaults, and errors to the letter.
+//! The arguments of a library function, with the coercions, defaults and exact error texts of Lua's own C functions.
 
 use mlua::{Error, FromLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
 
@@ -94,7 +92,7 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
     }
 }
 
-/// The number that a value is.
+/// Returns the value if it is a number.
 pub(crate) fn number_of(value: &Value) -> Option<f64> {
     match value {
         Value::Integer(number) => Some(*number as f64),
@@ -103,7 +101,7 @@ pub(crate) fn number_of(value: &Value) -> Option<f64> {
     }
 }
 
-/// The number that a value is or reads as.
+/// Returns the value if it is a number, or a string that converts to one.
 pub(crate) fn coerced_number(lua: &Lua, value: &Value) -> Option<f64> {
     number_of(value).or_else(|| match value {
         Value::String(_) => lua.coerce_number(value.clone()).ok().flatten(),

@@ -1,7 +1,6 @@
-//! Between replies and values of Lua, by Redis' rules.
+//! Conversion between RESP and Lua values, by Redis' rules.
 //!
-//! For: what `redis.call` gives back, and what a script's result is to the client.
-//! Invariant: whatever a script returns, cycles included, its reply is finite and counted.
+//! Invariant: the reply for any result is finite, cycles included, and is charged to the budget.
 
 use std::vec::IntoIter;
 
@@ -17,12 +16,11 @@ use crate::v1::tables::{Key, sorted};
 /// How deep a script's reply may be nested.
 const DEPTH_MAX: usize = 200;
 
-/// Steps that a value costs on its way in or out, and a table of a result, whose kind has to be found out: what they
-/// take in time, in instructions of Lua.
+/// The steps for converting a value, and for classifying a table in a result. They match the time in Lua instructions.
 const VALUE_STEPS: usize = 20;
 const TABLE_STEPS: usize = 200;
 
-/// What a script sees of a reply.
+/// Converts a command's reply to a Lua value.
 pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> mlua::Result<mlua::Value> {
     raise::charge(meter, VALUE_STEPS)?;
     let single = |name: &str, value: mlua::Value| {
@@ -89,7 +87,7 @@ pub(crate) fn to_lua(lua: &Lua, meter: &Meter, reply: &Answer, resp3: bool) -> m
 /// Writes a script's result.
 ///
 /// # Errors
-/// The run has ended while its result was written: what is in the reply is to be dropped.
+/// The run was aborted meanwhile. The caller must drop the partial reply.
 pub(crate) fn to_reply(
     lua: &Lua,
     meter: &Meter,
@@ -99,7 +97,7 @@ pub(crate) fn to_reply(
 ) -> mlua::Result<()> {
     meter.begin_copies();
     let mut writer = Writer { meter, resp3, reply };
-    // Tables that are open wait in a list and not on the stack, whose size is the thread's.
+    // Open tables are kept in a list, so that nesting cannot overflow the thread's stack.
     let mut open = Vec::new();
     writer.begin(value, &mut open)?;
     while let Some(table) = open.last_mut() {
@@ -111,8 +109,7 @@ pub(crate) fn to_reply(
     Ok(())
 }
 
-/// A table of which a part is written. Its elements are taken one at a time: there may be few references into Lua at
-/// once.
+/// A partly written table. Its elements are fetched one at a time, because `mlua` limits the live references into Lua.
 enum Open {
     Array { table: Table, at: usize, len: usize },
     Map { table: Table, keys: IntoIter<Key>, value: Option<mlua::Value> },
@@ -168,7 +165,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes what a table stands for, or its head: then the elements follow.
+    /// Writes a table with a special meaning, or an aggregate's header, whose elements the caller then writes.
     fn table(&mut self, table: &Table) -> mlua::Result<Option<Open>> {
         raise::charge(self.meter, TABLE_STEPS)?;
         use mlua::Value::{String, Table};
@@ -206,7 +203,7 @@ impl Writer<'_> {
     }
 }
 
-/// Format of three characters and text, if it is such a table.
+/// Returns the three-character format and the text of a `verbatim_string` table.
 fn verbatim(value: &mlua::Value) -> mlua::Result<Option<(String, Vec<u8>)>> {
     let mlua::Value::Table(table) = value else { return Ok(None) };
     let (format, text): (mlua::Value, mlua::Value) = (table.raw_get("format")?, table.raw_get("string")?);
@@ -220,18 +217,18 @@ fn verbatim(value: &mlua::Value) -> mlua::Result<Option<(String, Vec<u8>)>> {
     Ok(Some((format!("{ascii:<3}"), text.as_bytes().to_vec())))
 }
 
-/// The arguments of a command, numbers as Redis 7.2 writes them: in full or in the shortest form; nothing if one is
-/// neither string nor number. Each counts before it is copied: the same string may be there thousands of times, and
-/// copies are out of reach of Lua's memory limit. So the budget bounds their sum: 8 bytes are a step.
+/// Copies a command's arguments, with numbers as Redis 7.2 writes them. Returns `None` if one is neither a string nor a
+/// number. Each is charged before it is copied, at 8 bytes per step: one string may be passed thousands of times, and
+/// Lua's memory limit does not cover the copies.
 ///
 /// # Errors
-/// The run has ended.
+/// The run was aborted.
 pub(crate) fn command_arguments(meter: &Meter, values: &[mlua::Value]) -> mlua::Result<Option<Vec<Vec<u8>>>> {
     meter.begin_copies();
     let mut arguments = Vec::with_capacity(values.len());
     for value in values {
         arguments.push(match number_of(value) {
-            // There is no negative zero among integers, as which Redis writes what is one.
+            // Redis formats whole numbers as integers, so -0 becomes 0.
             Some(0.0) => b"0".to_vec(),
             Some(number) => format_double(number).to_vec(),
             None => match counted_bytes(meter, value)? {

@@ -1,8 +1,8 @@
-//! The limit of the Lua heap during one run, and what the heap counts as against the cluster's memory ceiling.
+//! The limit of the Lua heap during one run, and its accounted size under the cluster's memory ceiling.
 //!
-//! The heap's true size is the same on every node only on a fresh machine. So commands are told at least a fixed
-//! allowance, and a run on a used machine is given up before a fresh one could pass that allowance. Either way a command
-//! sees the same number on every node.
+//! The true heap size is the same on every node only on a fresh machine. Commands are therefore given at least a fixed
+//! allowance, and a run on a used machine is abandoned before a fresh one could exceed that allowance. Either way, a
+//! command sees the same number on every node.
 
 use mlua::Lua;
 
@@ -14,16 +14,16 @@ const GRANULE_BYTES: usize = 1 << 20;
 /// A run on a used machine is not worth trying with less.
 const USED_BYTES_MIN: usize = 64 << 10;
 
-/// What a machine has run before.
+/// Whether a machine has run other scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum History {
-    /// Anything: the run only counts if it stays clear of all limits.
+    /// It has: the run is valid only if it stays well below all limits.
     Used,
-    /// Nothing: the run is the same on every node.
+    /// It has not: the run is the same on every node.
     Fresh,
 }
 
-/// The account of one run's heap.
+/// The heap accounting of one run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Heap {
     limits: Limits,
@@ -38,12 +38,12 @@ impl Heap {
         Heap { limits, history, base_bytes: lua.used_memory() }
     }
 
-    /// Whether a used machine would be given up at once, so close to the ceiling.
+    /// Whether the ceiling is so close that a run on a used machine would be abandoned at once.
     pub(crate) fn needs_fresh_machine(&self) -> bool {
         self.history == History::Used && self.bytes_max(0) < USED_BYTES_MIN
     }
 
-    /// Limits the heap, now that commands retain this much memory; false if it is larger already.
+    /// Sets the heap limit, given the memory that commands retain. Returns false if the heap already exceeds it.
     pub(crate) fn limit(&self, lua: &Lua, retained_bytes: usize) -> bool {
         let limit = self.base_bytes + self.bytes_max(retained_bytes);
         let fits = lua.used_memory() <= limit;
@@ -71,7 +71,7 @@ impl Heap {
         self.limits.free_bytes.saturating_sub(retained_bytes)
     }
 
-    /// What the heap counts as for a command, with a quarter more for the allocator's size classes.
+    /// Returns the heap's accounted size for a command, plus a quarter for the allocator's size classes.
     pub(crate) fn counted_bytes(&self, lua: &Lua) -> usize {
         let allowance = self.limits.memory_bytes_max.min(self.limits.free_bytes / 8);
         let used = lua.used_memory().saturating_sub(self.base_bytes);
@@ -82,7 +82,7 @@ impl Heap {
         bytes + bytes / 4
     }
 
-    /// Which limit a run has reached whose heap is full.
+    /// Returns the limit that a run with a full heap has reached.
     pub(crate) fn abort_reason(&self, retained_bytes: usize) -> Abort {
         let is_ceiling = self.free_bytes(retained_bytes) / 2 < self.limits.memory_bytes_max;
         if is_ceiling { Abort::Ceiling } else { Abort::Memory }

@@ -1,7 +1,4 @@
-//! `cjson`: JSON as Redis' library writes and reads it.
-//!
-//! For: the library's functions, and its switches, which hold for one script only.
-//! Leaves to others: nothing. Invariant: objects are written in the order of their keys (`tables`).
+//! `cjson`, compatible with Redis' library. Its options last for one run, and object keys are sorted (see `tables`).
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -17,7 +14,7 @@ use crate::v1::tables::{Key, sorted};
 
 mod decode;
 
-/// Steps for a library with switches of its own.
+/// The steps for `cjson.new()`.
 const NEW_STEPS: usize = 2000;
 
 pub(crate) type SharedJsonOptions = Rc<Cell<JsonOptions>>;
@@ -157,7 +154,7 @@ fn encode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arguments) -> 
     lua.create_string(writer.out)
 }
 
-/// A table of which a part is written.
+/// A partly written table.
 enum Open {
     Array { table: Table, at: usize, len: usize },
     Object { table: Table, keys: std::vec::IntoIter<Key>, first: bool },
@@ -180,7 +177,7 @@ impl Writer<'_> {
         Err(raise::text(self.lua, format!("Cannot serialise {name}: {why}")))
     }
 
-    /// Writes a value. Tables that are open wait in a list and not on the stack, which a script could exhaust.
+    /// Writes a value. Open tables are kept in a list, so that a script cannot overflow the stack.
     fn value(&mut self, value: &Value) -> Result<()> {
         let mut open = Vec::new();
         self.begin(value, &mut open)?;
@@ -268,7 +265,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// How long the table is as an array; nothing if it is an object, as an empty table is.
+    /// Returns the table's length as an array, or `None` if it is an object. An empty table is an object.
     fn array_length(&self, keys: &[Key], table: &Table) -> Result<Option<usize>> {
         let mut most = 0.0_f64;
         for key in keys {

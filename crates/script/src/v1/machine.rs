@@ -1,8 +1,7 @@
-//! A Lua state with everything that scripts reach, and the functions that were compiled in it.
+//! A Lua state with the sandbox and a cache of compiled functions. Each thread creates one and reuses it.
 //!
-//! For: being made once per thread and used by one run after the other. Leaves to others: the runs (`run`).
-//! Invariants: the collector rests while a script runs, so that what is alive, and what it weighs, follows from the
-//! script alone; compiled functions hold no state between calls.
+//! Invariants: the garbage collector is stopped during a run, so that the heap's growth depends only on the script.
+//! Compiled functions hold no state between calls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -21,22 +20,22 @@ use crate::v1::raise;
 use crate::v1::raise::CommandErrors;
 use crate::v1::sandbox::{self, Sandbox, compile_error};
 
-/// The instructions between two looks at the budget.
+/// The instructions between two checks of the budget.
 const STEPS_PER_CHECK: u32 = 1000;
-/// Compiled functions that a machine keeps, and the bytes of their code.
+/// The cache's limits: compiled functions, and bytes of source code.
 const FUNCTIONS_MAX: usize = 2000;
 const CODE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Garbage that a machine gathers before it is collected, between two runs.
+/// The garbage that triggers a collection between two runs.
 const GARBAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// What the libraries share with the run under way.
+/// The state that the libraries share with the current run.
 pub(crate) struct Shared {
     pub(crate) meter: SharedMeter,
     pub(crate) rng: Rc<Rand48>,
     pub(crate) json_options: SharedJsonOptions,
     pub(crate) resp3: SharedProtocol,
     pub(crate) registered: SharedRegistered,
-    /// The errors that commands have answered in this run.
+    /// The error replies of this run's commands.
     pub(crate) command_errors: CommandErrors,
     /// Whether its result is one of them.
     pub(crate) error_propagated: Cell<bool>,
@@ -53,7 +52,7 @@ pub(crate) struct Machine {
     clean_bytes: usize,
 }
 
-/// Which world a piece of code lives in.
+/// Whether code is a script or a library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Script,
@@ -82,8 +81,8 @@ impl Machine {
         machine
     }
 
-    /// Begins to count instructions. Anew for each run: where a count stands between two looks would otherwise depend
-    /// on what ran before, which is not the same on every node, and `os.clock` shows it.
+    /// Restarts the instruction hook for a run. Otherwise its phase would depend on earlier runs, which differ between
+    /// nodes, and `os.clock` would show that.
     pub(crate) fn count_instructions(&self) {
         let meter = self.shared.meter.clone();
         let hook = move |_: &Lua, _: &mlua::debug::Debug| {
@@ -95,10 +94,10 @@ impl Machine {
             .expect("a hook that counts can be set");
     }
 
-    /// The function of a piece of code, compiled once.
+    /// Compiles code, or returns the cached function.
     ///
     /// # Errors
-    /// What the compiler has to say.
+    /// The compiler's message.
     pub(crate) fn function(&mut self, kind: Kind, sha: &str, code: &[u8]) -> Result<Function, String> {
         let name = match kind {
             Kind::Script => format!("s{sha}"),
@@ -109,7 +108,7 @@ impl Machine {
             Kind::Library => ("@user_function", &self.sandbox.library_globals),
         };
         if let Some(function) = self.functions.get(&name) {
-            // A run may have given it others.
+            // An earlier run may have changed its environment.
             function.set_environment(environment.clone()).map_err(|error| compile_error(&error))?;
             return Ok(function.clone());
         }
@@ -128,7 +127,7 @@ impl Machine {
         Ok(function)
     }
 
-    /// After a run: frees its garbage once there is enough of it.
+    /// Collects garbage after a run, if there is enough of it.
     pub(crate) fn collect_if_needed(&mut self) {
         if self.lua.used_memory() > self.clean_bytes + GARBAGE_BYTES_MAX {
             self.collect();

@@ -1,8 +1,7 @@
-//! `string.find`, `match`, `gmatch` and `gsub` over our own matcher.
+//! `string.find`, `match`, `gmatch` and `gsub` on our own matcher, with Lua's arguments, results and errors.
 //!
-//! For: replacing Lua's versions, with the same arguments, results and errors. `gmatch`, and `gsub` with a function or a
-//! table, are loops in the sandbox's prelude around `native.seek`, as a function of a script must not be called from
-//! Rust: its errors would lose their shape.
+//! `gmatch`, and `gsub` with a function or a table, are loops around `native.seek` in the prelude. Rust must not call a
+//! script's function, because its errors would be wrapped on the way out.
 
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
@@ -74,7 +73,7 @@ fn find(lua: &Lua, meter: &Meter, args: &Arguments, is_find: bool) -> Result<Mul
     Ok(results.into_iter().collect())
 }
 
-/// The place that a start counted from 1, or from the end if negative, stands for.
+/// Converts a Lua start index (from 1, or from the end if negative) to an offset.
 fn start_of(init: i64, len: usize) -> usize {
     let from_end = if init < 0 { init + len as i64 + 1 } else { init };
     usize::try_from(from_end - 1).unwrap_or(0).min(len)

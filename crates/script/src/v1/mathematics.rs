@@ -1,4 +1,5 @@
-//! `math` where C's would differ between nodes: random numbers, and functions that each C library rounds its own way.
+//! The functions of `math` whose C versions differ between nodes: random numbers, and those that C libraries round
+//! differently.
 
 use std::rc::Rc;
 

@@ -1,8 +1,7 @@
-//! How much a script may do: instructions and memory, counted the same on every node.
+//! The step and copy counters of a run, shared by the instruction hook, the libraries and the pattern matcher.
 //!
-//! For: [`Limits`], and the counter that the hook, the libraries and the matcher share.
-//! Leaves to others: raising the error (`raise`), and what happens near a bound (`run`).
-//! Invariant: once a bound is passed the meter stays `ended` until the next run, so that no `pcall` goes on.
+//! `raise` turns an exceeded limit into an error. The meter then stays aborted until the next run, so that no `pcall`
+//! can continue.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,7 +9,7 @@ use std::rc::Rc;
 use crate::{Abort, Limits};
 
 impl Limits {
-    /// The bounds below which a run on a used machine needs no second opinion.
+    /// Returns the reduced limits within which a run on a used machine need not be repeated on a fresh one.
     pub(crate) fn with_margin(self) -> Limits {
         let (steps_max, memory_bytes_max) = (self.steps_max / 10 * 9, self.memory_bytes_max / 4 * 3);
         Limits { steps_max, memory_bytes_max, ..self }
@@ -50,7 +49,8 @@ impl Meter {
         self.copied_bytes.set(0);
     }
 
-    /// Counts bytes that are about to be copied out of the reach of Lua's memory limit; false once there are too many.
+    /// Counts bytes that are about to be copied outside Lua's memory limit. Returns false if they exceed the copy
+    /// limit.
     pub(crate) fn copy(&self, bytes: usize) -> bool {
         self.copied_bytes.set(self.copied_bytes.get().saturating_add(bytes));
         if self.copied_bytes.get() > self.copied_bytes_max.get() {
@@ -64,7 +64,7 @@ impl Meter {
         self.copied_bytes.get()
     }
 
-    /// Counts steps; false once there are too many.
+    /// Counts steps. Returns false once the run is aborted.
     pub(crate) fn charge(&self, steps: usize) -> bool {
         let total = self.steps.get().saturating_add(steps as u64);
         self.steps.set(total);
@@ -74,7 +74,7 @@ impl Meter {
         self.aborted.get().is_none()
     }
 
-    /// What a command costs by itself.
+    /// Returns the base cost of a command.
     pub(crate) fn command_steps(&self) -> usize {
         self.command_steps.get()
     }

@@ -44,10 +44,10 @@ fn with_machine<R>(work: impl FnOnce(&mut Machine) -> R) -> R {
     MACHINE.with_borrow_mut(|slot| work(slot.get_or_insert_with(Machine::new)))
 }
 
-/// Whether a script compiles; it is kept for its first run.
+/// Checks that a script compiles, and caches it for its first run.
 ///
 /// # Errors
-/// What the compiler has to say.
+/// The compiler's message.
 pub(crate) fn check_script(sha: &str, code: &[u8]) -> Result<(), String> {
     with_machine(|machine| machine.function(Kind::Script, sha, code).map(drop))
 }

@@ -1,32 +1,31 @@
-//! Lua's patterns, matched in counted steps.
+//! A matcher for Lua patterns that counts its steps, for `string.find`, `match`, `gmatch` and `gsub`.
 //!
-//! For: what `string.find`, `match`, `gmatch` and `gsub` share. Nothing can interrupt the matcher of Lua's own library:
-//! one pattern of 28 characters runs it for 23 seconds. Leaves to others: arguments and results (`matching`).
-//! Invariants: every comparison of a character counts one step; recursion is bounded by [`DEPTH_MAX`].
+//! Lua's own matcher cannot be interrupted: a pattern of 28 characters can run for 23 seconds. Here every character
+//! comparison counts as one step, and [`DEPTH_MAX`] bounds the recursion.
 
 use crate::v1::meter::Meter;
 
 /// Most captures of a pattern.
 pub(crate) const CAPTURES_MAX: usize = 32;
-/// Most repetitions and captures inside each other's continuation.
+/// The deepest recursion through repetitions and captures.
 const DEPTH_MAX: usize = 200;
 const ESCAPE: u8 = b'%';
 
-/// Why a match was given up.
+/// The reason why matching failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MatchError {
-    /// The pattern makes no sense, in Lua's words.
+    /// The pattern is malformed; holds Lua's message.
     Pattern(&'static str),
     /// The run has no steps left.
     Steps,
 }
 
-/// What a capture holds.
+/// The value of a capture.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Capture {
-    /// Bytes of the subject from here to there.
+    /// A byte range of the subject.
     Span(usize, usize),
-    /// `()`: a place, counted from 0.
+    /// `()`: an offset, counted from 0.
     Position(usize),
 }
 
@@ -37,7 +36,7 @@ enum CaptureState {
     Closed(usize),
 }
 
-/// A match under way.
+/// The state of a match in progress.
 pub(crate) struct Matcher<'a> {
     subject: &'a [u8],
     pattern: &'a [u8],
@@ -53,7 +52,7 @@ impl<'a> Matcher<'a> {
         Matcher { subject, pattern, meter, captures: Vec::new(), depth: 0 }
     }
 
-    /// Matches the pattern from its place `p` on, at the subject's place `s`; the end of the match.
+    /// Matches the pattern from offset `p` against the subject at offset `s`, and returns the end of the match.
     pub(crate) fn at(&mut self, s: usize, p: usize) -> Found {
         self.captures.clear();
         self.depth = 0;
@@ -95,7 +94,7 @@ impl<'a> Matcher<'a> {
         found
     }
 
-    /// One item after the other, for as long as there is no choice.
+    /// Matches items in a loop until one needs backtracking.
     fn run_items(&mut self, mut s: usize, mut p: usize) -> Found {
         loop {
             self.step()?;
@@ -154,7 +153,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// As many as there are, then fewer.
+    /// Matches a greedy repetition (`*`, `+`).
     fn max_expand(&mut self, s: usize, p: usize, end: usize) -> Found {
         let mut count = 0;
         while self.single(s + count, p, end)? {
@@ -171,7 +170,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// None, then more.
+    /// Matches a lazy repetition (`-`).
     fn min_expand(&mut self, mut s: usize, p: usize, end: usize) -> Found {
         loop {
             if let Some(found) = self.run(s, end + 1)? {
@@ -316,7 +315,7 @@ impl<'a> Matcher<'a> {
 
 const MISSING_BRACKET: MatchError = MatchError::Pattern("malformed pattern (missing ']')");
 
-/// Whether a character is of a class such as `%d`; of another character, whether it is that one.
+/// Whether a character is in a class such as `%d`. A `class` that names none matches itself.
 fn in_class(byte: u8, class: u8) -> bool {
     let inside = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),

@@ -5,8 +5,8 @@
 //!                                                             └─► end of the script ──► error reply
 //! ```
 //!
-//! For: carrying a string or an error table through Lua's unwinding. Leaves to others: catching (`sandbox`, `run`).
-//! Invariant: a script sees strings and tables only, as in Redis; never the carrier.
+//! `Raised` carries a string or an error table through Lua's unwinding; `sandbox` and `run` catch it. As in Redis, a
+//! script sees only strings and tables, never the wrapper.
 
 use std::cell::RefCell;
 use std::ffi::c_void;
@@ -18,16 +18,16 @@ use crate::Abort;
 use crate::v1::machine::Shared;
 use crate::v1::meter::Meter;
 
-/// What a library function raises.
+/// An error raised by a library function.
 #[derive(Debug, Clone)]
 pub(crate) enum Raised {
-    /// A string, with the place of the caller before it.
+    /// A string, prefixed with the caller's location.
     Text(Vec<u8>),
     /// A table with the field `err`.
     Reply(Vec<u8>),
-    /// The same, where it is what a command has answered.
+    /// Like `Reply`, for the error reply of a command.
     CommandError(Vec<u8>),
-    /// The run has ended; nothing catches it.
+    /// The run was aborted; nothing catches this.
     Ended,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Raised {
 
 impl std::error::Error for Raised {}
 
-/// An error string, with the place of the calling Lua function before it as C functions put it there.
+/// Returns an error string, prefixed with the calling Lua function's location, as C functions do.
 pub(crate) fn text(lua: &Lua, message: impl AsRef<[u8]>) -> Error {
     let mut out = location(lua, 1).into_bytes();
     out.extend_from_slice(message.as_ref());
@@ -56,13 +56,13 @@ pub(crate) fn reply(message: impl Into<Vec<u8>>) -> Error {
     Error::external(Raised::Reply(message.into()))
 }
 
-/// The error that a command has answered, as `redis.call` raises it.
+/// Returns a command's error reply, as `redis.call` raises it.
 pub(crate) fn command_error(message: impl Into<Vec<u8>>) -> Error {
     Error::external(Raised::CommandError(message.into()))
 }
 
-/// The tables in which a script has got the errors of its commands. Redis marks them with a field. Here they are known by
-/// where they lie: that takes no memory of Lua, and no script can see it.
+/// The tables in which a script has received its commands' errors. Redis marks them with a field. Here they are
+/// identified by address, which takes no Lua memory and is invisible to scripts.
 #[derive(Debug, Default)]
 pub(crate) struct CommandErrors(RefCell<Vec<*const c_void>>);
 
@@ -75,13 +75,13 @@ impl CommandErrors {
         self.0.borrow_mut().push(table.to_pointer());
     }
 
-    /// Whether a value is one of them. Nothing is freed while a script runs, so no other table has come to its place.
+    /// Whether a value is one of these tables. Nothing is freed during a run, so no address is reused.
     pub(crate) fn contains(&self, value: &Value) -> bool {
         value.as_table().is_some_and(|table| self.0.borrow().contains(&table.to_pointer()))
     }
 }
 
-/// The end of the run.
+/// Returns the error that unwinds an aborted run.
 pub(crate) fn aborted() -> Error {
     Error::external(Raised::Ended)
 }
@@ -96,7 +96,7 @@ pub(crate) fn copy(meter: &Meter, bytes: usize) -> mlua::Result<()> {
     if meter.copy(bytes) { Ok(()) } else { Err(aborted()) }
 }
 
-/// `user_script:1: `, or nothing where the caller is no Lua function.
+/// Returns a prefix such as `user_script:1: `, or an empty string if the caller is not a Lua function.
 fn location(lua: &Lua, level: usize) -> String {
     let found = lua.inspect_stack(level, |frame| {
         let line = frame.current_line()?;
@@ -124,13 +124,13 @@ pub(crate) fn script_location(lua: &Lua) -> Option<(String, usize)> {
 /// Steps that catching an error of a library function costs.
 const CAUGHT_STEPS: usize = 500;
 
-/// What Lua says when an allocation fails. A handler in the script gets this text and no other sign.
+/// Lua's message for a failed allocation. It is the only sign of one that a script's handler gets.
 const OUT_OF_MEMORY: &[u8] = b"not enough memory";
 
-/// Turns a caught error into what a script may see.
+/// Converts a caught error to the value that the script sees.
 ///
 /// # Errors
-/// The run has ended: then the catch does not count.
+/// The run was aborted, which cannot be caught.
 pub(crate) fn unwrap_caught(lua: &Lua, shared: &Shared, caught: Value) -> mlua::Result<Value> {
     let meter = &shared.meter;
     if let Value::String(text) = &caught
@@ -167,7 +167,7 @@ pub(crate) fn error_table(lua: &Lua, message: &[u8]) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// What we raised, under the wrappings that it got on its way.
+/// Extracts our error from `mlua`'s wrappers.
 pub(crate) fn raised(error: &Error) -> Option<Raised> {
     match error {
         Error::CallbackError { cause, .. } => raised(cause),
@@ -186,7 +186,7 @@ pub(crate) fn is_out_of_memory(error: &Error) -> bool {
     }
 }
 
-/// Errors of Lua's own come with a traceback below them.
+/// Strips `mlua`'s prefix and the traceback from an error of Lua's own.
 pub(crate) fn first_line(text: &str) -> &str {
     let text = text.strip_prefix("runtime error: ").unwrap_or(text);
     text.split("\nstack traceback:").next().unwrap_or(text)

@@ -1,13 +1,12 @@
-//! One run of a script: its world set up, called, and its result or error made a reply.
+//! One run of a script: setting up its globals, calling it, and turning its result or error into a reply.
 //!
 //! ```text
-//!  used machine, lower bounds ──ended──► fresh machine, the bounds; answers so far are given again ──► the verdict
-//!          └──── not ended ────────────────────────────────────────────────────────────────────────► the verdict
+//!  used machine, reduced limits ──aborted──► fresh machine, full limits, replies replayed ──► result
+//!          └──── not aborted ───────────────────────────────────────────────────────────────► result
 //! ```
 //!
-//! How much memory a run takes depends a little on what a machine has run before: strings that are there already take
-//! none. So a run that comes near a bound is decided on a fresh machine, where nothing came before it. The commands
-//! that it ran are not run again: their answers were kept.
+//! A run's memory use depends slightly on earlier runs, because strings that are already interned take none. A run that
+//! comes near a limit is therefore repeated on a fresh machine, with the recorded replies of its commands.
 //!
 //! Invariant: the host sees each command of a run once, in order.
 
@@ -25,20 +24,20 @@ use crate::v1::heap::{Heap, History};
 use crate::v1::machine::{Kind, Machine, Shared};
 use crate::v1::raise;
 
-/// What is run.
+/// The script or function to run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Job<'a> {
     pub(crate) kind: Kind,
     /// SHA-1 of the code.
     pub(crate) sha: &'a str,
     pub(crate) code: &'a [u8],
-    /// The function of a library; of a script, its digest.
+    /// The function's name, or the script's SHA-1.
     pub(crate) name: &'a str,
     pub(crate) keys: &'a [&'a [u8]],
     pub(crate) args: &'a [&'a [u8]],
 }
 
-/// What the host has answered in this run, across machines.
+/// The host and its recorded replies, which a second attempt replays.
 pub(crate) struct Transcript<'h> {
     host: RefCell<&'h mut dyn Host>,
     seed: u64,
@@ -49,7 +48,7 @@ pub(crate) struct Transcript<'h> {
 /// A command that has run.
 struct RecordedCall {
     reply: Answer,
-    /// The steps that it has cost by itself.
+    /// The command's own cost in steps.
     steps: usize,
     /// [`Host::retained_bytes`] after it.
     retained_bytes: usize,
@@ -62,7 +61,7 @@ impl<'h> Transcript<'h> {
     }
 }
 
-/// How far one machine got with the conversation.
+/// The position of one attempt in the transcript.
 #[derive(Debug)]
 struct Progress {
     replies: Cell<usize>,
@@ -99,7 +98,7 @@ pub(crate) fn run(
     let progress =
         Progress { replies: Cell::new(0), log_lines: Cell::new(0), heap, retained_bytes: Cell::new(0) };
     let result = call(machine, job, &function, transcript, &progress, reply);
-    // The limit must not strike where nothing expects it.
+    // Lift the memory limit, because code outside a run does not expect allocations to fail.
     let _ = machine.lua.set_memory_limit(0);
     shared.registered.replace(None);
     shared.command_errors.clear();
@@ -128,7 +127,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Forgets the last run, and sets the bounds of this one.
+/// Resets the state of the last run, and sets the limits of this one.
 pub(crate) fn begin(machine: &Machine, seed: u64, limits: Limits, history: History) -> Heap {
     let shared = &machine.shared;
     shared.meter.begin(if history == History::Used { limits.with_margin() } else { limits });
@@ -253,7 +252,7 @@ fn strings(lua: &mlua::Lua, list: &[&[u8]]) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// The error reply for what the handler has described.
+/// Builds the error reply from the error handler's table.
 fn error_text(name: &str, described: &Value) -> mlua::Result<Vec<u8>> {
     let Value::Table(described) = described else {
         return Ok(format!("ERR Error running script {name}, execution failure").into_bytes());
@@ -269,7 +268,7 @@ fn error_text(name: &str, described: &Value) -> mlua::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Bytes by which a command lets the data grow in a step: `SETBIT key 4294967295 1` fills 512 MB.
+/// The growth of the data that counts as one step: `SETBIT key 4294967295 1` fills 512 MB.
 const ADDED_BYTES_PER_STEP: usize = 256;
 
 /// `redis.call` and `redis.pcall`.
@@ -301,7 +300,7 @@ fn command(
         raise::charge(&shared.meter, kept.steps)?;
     } else {
         let mut host = transcript.host.borrow_mut();
-        // What is too much is not begun.
+        // A command that exceeds the budget is not started.
         let steps = host.steps(&arguments);
         raise::charge(&shared.meter, steps)?;
         let before_bytes = host.stored_bytes();

@@ -1,7 +1,6 @@
-//! What scripts can reach: the libraries, made safe, and the prelude that ties them together.
+//! The sandbox, built once per machine: the restricted libraries, and the Lua prelude that ties them together.
 //!
-//! For: building the world of a machine once. Leaves to others: what changes from run to run (`run`).
-//! Invariant: files, other code, addresses, time and chance are out of reach.
+//! Scripts cannot reach files, other code, addresses, the clock or true randomness.
 
 use std::rc::Rc;
 
@@ -22,12 +21,12 @@ const KEEP: [&str; 10] =
 /// How many steps pass for a second of `os.clock`.
 const STEPS_PER_SECOND: f64 = 100_000_000.0;
 
-/// Steps for a byte of code: some code takes the compiler a hundred times as long as other code.
+/// The steps per byte of source. The worst case takes the compiler a hundred times as long as the best.
 const COMPILE_STEPS: usize = 100;
-/// More of a chunk's name than any error shows.
+/// The chunk name is cut to this length, which is more than any error message shows.
 const NAME_BYTES_MAX: usize = 200;
 
-/// What the prelude hands back.
+/// The tables and functions that the prelude returns.
 pub(crate) struct Sandbox {
     /// All globals; scripts see them through `globals`.
     pub(crate) visible: Table,
@@ -35,7 +34,7 @@ pub(crate) struct Sandbox {
     pub(crate) globals: Table,
     /// The environment of libraries.
     pub(crate) library_globals: Table,
-    /// The functions of `redis`, behind what scripts see.
+    /// The real `redis` table, behind the proxy that scripts see.
     pub(crate) redis: Table,
     /// The functions of `redis` while a library is loaded.
     pub(crate) loading: Table,
@@ -43,7 +42,7 @@ pub(crate) struct Sandbox {
     pub(crate) reset: Function,
     pub(crate) run: Function,
     pub(crate) run_function: Function,
-    /// Turns whatever ends a script into a table with message and place.
+    /// The error handler: converts an uncaught error to a table with its message and location.
     pub(crate) handler: Function,
 }
 
@@ -96,13 +95,13 @@ pub(crate) fn build(lua: &Lua, shared: &Rc<Shared>) -> Result<Sandbox> {
     })
 }
 
-/// `loadstring`: a function, or nil and why not.
+/// `loadstring`: returns a function, or nil and an error message.
 fn compile(lua: &Lua, meter: &Meter, args: Arguments) -> Result<(Value, Option<LuaString>)> {
     let code = args.string(lua, "loadstring", 1)?;
     let code = code.as_bytes();
     raise::charge(meter, code.len().saturating_mul(COMPILE_STEPS))?;
     let mut name = args.get(2).and_then(coerced_bytes).unwrap_or_else(|| code.to_vec());
-    // Each error looks for the end of its first line.
+    // Every error message scans the name for its first line end.
     name.truncate(NAME_BYTES_MAX);
     let environment: Table = lua.named_registry_value("globals")?;
     let chunk = lua.load(&*code).set_name(String::from_utf8_lossy(&name)).set_mode(ChunkMode::Text);
@@ -112,7 +111,7 @@ fn compile(lua: &Lua, meter: &Meter, args: Arguments) -> Result<(Value, Option<L
     }
 }
 
-/// What Lua's compiler has to say.
+/// Returns the compiler's message.
 pub(crate) fn compile_error(error: &mlua::Error) -> String {
     match error {
         mlua::Error::SyntaxError { message, .. } => raise::first_line(message).to_owned(),
@@ -120,7 +119,7 @@ pub(crate) fn compile_error(error: &mlua::Error) -> String {
     }
 }
 
-/// What ends a script, as `{err, source, line}`; the place is that of the innermost function of the script.
+/// Converts an uncaught error to `{err, source, line}`, with the location of the script's innermost function.
 fn describe(lua: &Lua, shared: &Shared, caught: Value) -> Result<Table> {
     let caught = raise::unwrap_caught(lua, shared, caught).unwrap_or(Value::Nil);
     shared.error_propagated.set(shared.command_errors.contains(&caught));

@@ -1,5 +1,4 @@
-//! `struct`: packing and unpacking of binary data, as lua_struct has it, on a little-endian machine of 64 bits whatever
-//! machine this is.
+//! `struct`: packing and unpacking of binary data as in lua_struct, with little-endian 64-bit defaults on every CPU.
 
 use mlua::{Lua, MultiValue, Result, Table, Value};
 

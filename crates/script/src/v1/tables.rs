@@ -1,7 +1,7 @@
-//! Tables in an order that is the same everywhere, and the functions of `table` and `string` whose cost must count.
+//! Deterministic table iteration, and metered versions of `table` and `string` functions.
 //!
-//! Lua keeps keys in the order of their hashes, which for tables and functions are addresses, and which depends on what
-//! was removed before. Scripts see numbers first, then strings by their bytes, then booleans.
+//! Lua's key order depends on hashes, which are addresses for tables and functions, and on earlier removals. Scripts
+//! instead see numbers first, then strings by their bytes, then booleans.
 
 use std::cmp::Ordering;
 
@@ -57,13 +57,13 @@ fn with_location(lua: &Lua, error: mlua::Error) -> mlua::Error {
     }
 }
 
-/// A key of a table. It refers to no object of Lua but where it has to: there may be 8000 such references at a time.
+/// A table key, copied out of Lua where possible, because only 8000 references into Lua may exist at a time.
 #[derive(Debug, Clone)]
 pub(crate) enum Key {
     Number(f64),
     Bytes(Vec<u8>),
     Boolean(bool),
-    /// A table, a function, a thread or a pointer; of those that have no order there is one at most.
+    /// A table, function, thread or pointer. A table may have at most one key that has no order.
     Other(Value),
 }
 
@@ -140,7 +140,7 @@ fn order(a: &Key, b: &Key) -> Ordering {
     }
 }
 
-/// Refuses a string that is too long before it is made.
+/// Aborts the run before it creates a string that is too long, and otherwise charges for the string.
 fn check_length(meter: &Meter, len: usize) -> Result<()> {
     if len > STRING_BYTES_MAX {
         meter.abort(Abort::Memory);
@@ -180,7 +180,7 @@ fn concat(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<LuaString> {
     lua.create_string(out)
 }
 
-/// Refuses a table that scripts share.
+/// Rejects a read-only table.
 fn check_writable(lua: &Lua, table: &Table) -> Result<()> {
     match table.metatable() {
         Some(meta) if meta.raw_get::<Option<bool>>("readonly")? == Some(true) => {
@@ -226,8 +226,8 @@ fn remove(lua: &Lua, meter: &Meter, args: &Arguments) -> Result<Option<Value>> {
     Ok(Some(removed))
 }
 
-/// Sorts a list of numbers or one of strings; false if it is neither. Lua's own sort takes the square of their number for
-/// some lists, in C, where nothing looks at the budget; unless it asks a function of the script, whose steps count.
+/// Sorts a list of only numbers or only strings; returns false for any other. Lua's own sort is quadratic for some
+/// inputs, and runs in C without checking the budget unless it calls a script's comparator.
 fn sort(lua: &Lua, meter: &Meter, list: &Table) -> Result<bool> {
     let len = list.raw_len();
     raise::charge(meter, len * 16)?;
@@ -236,7 +236,7 @@ fn sort(lua: &Lua, meter: &Meter, list: &Table) -> Result<bool> {
     for i in 1..=len {
         match list.raw_get::<Value>(i)? {
             Value::String(string) => {
-                // Before it is copied: the list may name one long string many times.
+                // Charge before copying: the list may hold one long string many times.
                 raise::charge(meter, string.as_bytes().len() / 8)?;
                 raise::copy(meter, size_of::<Vec<u8>>() + string.as_bytes().len())?;
                 strings.push(string.as_bytes().to_vec());

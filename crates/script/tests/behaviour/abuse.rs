@@ -1,8 +1,8 @@
-//! Scripts that nobody would write: every library function with arguments that do not fit, in every position.
+//! Generated scripts that call every library function with invalid arguments in every position.
 //!
-//! Each seed is a script. It must end with a reply, within its bounds, and do the same on a used machine as on a fresh
-//! one. `QUORATE_LONG=1` runs many more of them; `QUORATE_SEED=N` one of them, and shows it. A crash of the whole
-//! process leaves the seed in `abuse.seed` below the folder for temporary files of the target directory.
+//! Each seed yields one script. It must end with a reply within its limits, and behave alike on a used and a fresh
+//! machine. `QUORATE_LONG=1` runs many more; `QUORATE_SEED=N` runs and prints one. If the process crashes, the seed is
+//! in `abuse.seed` in `CARGO_TARGET_TMPDIR`.
 
 use std::fmt::Write as _;
 use std::panic;
@@ -15,7 +15,7 @@ use super::{Echo, V2, run_within};
 
 /// Small, so that many scripts meet them.
 const BOUNDS: Limits = Limits { steps_max: 200_000, memory_bytes_max: 16 * 1024 * 1024, ..Limits::RUN };
-/// Steps are counted, not timed, but so few must not take long; a test machine may stand still for a while.
+/// Detects a hang. It is generous, because a test machine may stall.
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 const NUMBERS: &[&str] = &[
@@ -215,7 +215,7 @@ const OTHERS: &[&str] = &[
     "wrapped",
     "function() return 'x' end",
 ];
-/// What the scripts have to work with.
+/// The values and functions that every script defines first.
 const PRELUDE: &str = "\
 local deep = {} for i = 1, 300 do deep = {deep} end
 local cycle = {} cycle[1], cycle.me = cycle, cycle
@@ -374,7 +374,7 @@ fn functions(runtime: Runtime) -> Vec<String> {
     names
 }
 
-/// What a script says and asks, in a word each.
+/// Runs a script, and returns its reply, its commands and its log lines.
 fn behaviour(runtime: Runtime, code: &str) -> (String, Vec<Vec<Vec<u8>>>, Vec<String>) {
     let mut host = Echo::default();
     let reply =

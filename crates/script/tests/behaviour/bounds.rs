@@ -1,4 +1,4 @@
-//! Scripts that never end, or want everything.
+//! The limits of runtime V1: endless and memory-hungry scripts.
 
 use quorate_script::Limits;
 
@@ -58,7 +58,7 @@ fn tonumber_with_a_base_reads_at_most_1024_digits() {
     ]);
 }
 
-/// Neither hangs on how the keys of a table are spread, nor on how often it is filled to the brim.
+/// The time depends neither on the keys' hash distribution nor on how often the table fills up.
 #[test]
 fn adversarial_keys_do_not_slow_tables_down() {
     for code in [
@@ -69,10 +69,10 @@ fn adversarial_keys_do_not_slow_tables_down() {
         // Lua as released looks at none of the digits.
         "local t, z = {}, ('z'):rep(117) for i = 1e5, 1.5e5 do
            local n = i .. '' t['abc' .. n:sub(1, 3) .. 'x' .. n:sub(4) .. z] = i end return 1",
-        // One comes and one goes, in a full table.
+        // Alternating removals and insertions in a full table.
         "local t = {} for i = 1, 65535 do t[i + 0.5] = 1 end
          for i = 1, 20000 do t[i + 0.5] = nil t[i - 0.5 + 1e6] = 1 end return 1",
-        // A list in an order that quicksort does not like.
+        // A worst case for quicksort.
         "local t, n = {}, 20000 for i = 1, n do t[i] = i * 2 <= n and i or n - i end table.sort(t)
          for i = 2, n do assert(t[i - 1] <= t[i]) end return 1",
     ] {
@@ -83,7 +83,7 @@ fn adversarial_keys_do_not_slow_tables_down() {
     assert_eq!(run_large(&format!("local a {} return f()", function.repeat(10))), ":1");
 }
 
-/// The functions that spread keys are known, and so are keys that collide by the thousand: each search passes them all.
+/// The hash functions are public, so thousands of colliding keys can be computed. Each lookup traverses them all.
 #[test]
 fn keys_that_were_chosen_to_collide_count() {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -124,7 +124,7 @@ fn greedy_scripts_end() {
     check(&[("return #('x'):rep(1000000)", ":1000000")]);
 }
 
-/// Copies of what is one string to Lua are out of reach of its memory limit: these would ask for 420 GB.
+/// Lua's memory limit does not cover copies of a string. These scripts would allocate 420 GB.
 #[test]
 fn a_string_counts_as_often_as_it_is_copied_and_before() {
     let fill = "local s, t = ('x'):rep(6e7), {} for i = 1, 7000 do t[i] = s end";
@@ -139,7 +139,7 @@ fn a_string_counts_as_often_as_it_is_copied_and_before() {
     }
 }
 
-/// A few words fill half a gigabyte: a loop of them, and of what removes it, would run for hours.
+/// One short command can fill 512 MB. A loop that fills and removes it would run for hours.
 #[test]
 fn data_growth_counts_as_steps() {
     let host = &mut Echo::default();
@@ -166,7 +166,7 @@ fn deep_recursion_is_an_error_of_the_script() {
     ]);
 }
 
-/// Without checks of overflow the one loop began at the other end of all numbers.
+/// Without overflow checks, the loop index would wrap around.
 #[test]
 fn table_insert_handles_extreme_positions() {
     check(&[
@@ -177,7 +177,7 @@ fn table_insert_handles_extreme_positions() {
     assert_eq!(run("table.insert({1, 2}, -9.3e18, 5)"), STEPS);
 }
 
-/// Lua's own function overflows an int here, and an optimised build of it breaks the stack of the whole process.
+/// Lua's own `unpack` overflows an int here, which corrupts the process's stack in an optimised build.
 #[test]
 fn unpack_of_a_huge_range_is_a_script_error() {
     for borders in
@@ -197,8 +197,8 @@ fn unpack_of_a_huge_range_is_a_script_error() {
     ]);
 }
 
-/// Each failure of a handler calls it again while the call that failed is still on the stack: two hundred calls with
-/// buffers of 8 KiB ended the process.
+/// A failing handler is called again on top of the failed frames. 200 calls with 8 KiB buffers would overflow the
+/// stack.
 #[test]
 fn a_handler_that_fails_does_not_fill_the_stack() {
     check(&[
@@ -215,7 +215,7 @@ fn a_handler_that_fails_does_not_fill_the_stack() {
             "return select(2, xpcall(function() error({}) end, function(e) return e.x.y end))",
             "$23 error in error handling",
         ),
-        // Asked about its own failure, it may have an answer.
+        // A handler may succeed when it is called for its own error.
         (
             "local n = 0 return select(2, xpcall(error, function(e) n = n + 1 if n == 1 then error({5}) end return e[1] end))",
             ":5",

@@ -1,4 +1,4 @@
-//! Commands, and what goes in and out.
+//! `redis.call`, and the conversion of arguments, replies and errors.
 
 use super::{Echo, check, run, run_on};
 

@@ -1,12 +1,11 @@
-//! What scripts count, to the step, and what their objects weigh. `os.clock` shows the steps, and both decide where a script
-//! is ended: nodes of two versions that run the same script must come to the same. So these numbers stay, and whoever has
-//! to change them needs a feature level for it.
+//! The exact step counts and object sizes of runtime V1. Both decide where a script is aborted, and `os.clock` shows
+//! the steps, so nodes of different versions must agree on them. Changing one needs a feature level.
 
 use quorate_script::Limits;
 
 use super::{Echo, run_within};
 
-/// After the code the clock, and how often it is asked until it goes on: it shows whole thousands of instructions.
+/// Reads the clock, and counts the reads until it advances, because it moves in steps of 1000 instructions.
 const MEASURE: &str = "local clock, asked = os.clock(), 0 while os.clock() == clock do asked = asked + 1 end
  return string.format('%.0f + %d', clock * 1e8, asked)";
 
@@ -37,7 +36,7 @@ fn object_sizes_are_frozen() {
     }
 }
 
-/// Of objects that a script makes one after the other, the numbers of some that a small table keeps in one place.
+/// Returns the allocation numbers of objects that collide in a small table.
 fn colliding_objects() -> String {
     let is_one = |n: &u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32 & 127 == 0;
     (0..10_000).filter(is_one).map(|n| n.to_string()).collect::<Vec<_>>().join(" ")

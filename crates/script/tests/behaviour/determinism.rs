@@ -13,7 +13,7 @@ fn run(code: &str) -> [String; 2] {
     RUNTIMES.map(|runtime| run_within(Limits { runtime, ..LIMITS }, &mut Echo::default(), code, &[], &[]))
 }
 
-/// Scripts that would show what others have left behind, or where things lie in memory.
+/// Scripts that would reveal state left by earlier runs, or memory addresses.
 const SCRIPTS: [&str; 14] = [
     "return tostring({}) .. tostring(function() end)",
     "local t = {} for i = 1, 50 do t['k' .. i * 7 % 50] = i end local o = {} for k in pairs(t) do o[#o+1] = k end return table.concat(o, ',')",
@@ -31,7 +31,7 @@ const SCRIPTS: [&str; 14] = [
     "local co = coroutine.create(function() coroutine.yield(tostring({})) end) return {coroutine.resume(co)}",
 ];
 
-/// What a script gives on a machine that nobody used.
+/// Runs a script on a fresh machine.
 fn fresh(code: &'static str) -> [String; 2] {
     thread::spawn(move || run(code)).join().expect("scripts do not panic")
 }
@@ -43,7 +43,7 @@ fn each_script_is_the_same_on_every_fresh_machine() {
     }
 }
 
-/// Instructions are counted by the thousand, and what is left of a thousand must not be left to the next script.
+/// Instructions are counted in thousands, and the remainder must not carry over to the next script.
 #[test]
 fn the_clock_does_not_show_how_much_ran_before() {
     let clock = "for i = 1, 700 do end return tostring(os.clock())";

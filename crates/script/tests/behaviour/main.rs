@@ -1,6 +1,7 @@
-//! What scripts see, from outside the crate: each file one topic.
+//! Black-box tests of script behaviour, one topic per file.
 //!
-//! `bounds`, `counts` and `world` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2. The others test both.
+//! `bounds`, `counts` and `sandbox` pin runtime V1. `garbage`, `globals`, `growth` and `limits` test V2. The others
+//! test both.
 
 mod abuse;
 mod bounds;
@@ -19,7 +20,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_resp::{Protocol, ProtocolError, Reply, Value};
 use quorate_script::{Abort, Call, Host, Limits, LogLevel, Runtime, eval, sha1_hex};
 
-/// A host with a few commands of its own, which notes what it was asked.
+/// A fake host that records the commands it receives.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct Echo {
     pub(crate) commands: Vec<Vec<Vec<u8>>>,

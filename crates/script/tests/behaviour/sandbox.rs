@@ -95,7 +95,7 @@ fn tables_are_walked_in_one_order() {
     assert_eq!(run("return tostring({})"), "$21 table: 0x000000000020");
 }
 
-/// There may be few references into Lua at a time, and tables have more elements.
+/// These tables have more elements than `mlua` allows live references into Lua.
 #[test]
 fn large_tables_are_walked_written_and_returned() {
     let fill = "local t = {} for i = 1, 20000 do t['k' .. i] = 'v' .. i end ";

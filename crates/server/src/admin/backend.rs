@@ -1,10 +1,7 @@
-//! The seam between the admin HTTP API and the node behind it.
+//! The interface between the admin HTTP API and the node. Tests implement it with a fake.
 //!
-//! The API knows HTTP, JSON and tokens; the node knows the cluster. Everything between them is a value
-//! of [`quorate::admin`]. Tests put a fake behind this trait.
-//!
-//! Invariant: every method returns within the API's time limit or is dropped by it, so a future of this
-//! trait must be safe to drop at any await; dropping one never undoes a change under way.
+//! Invariant: the API drops a future that exceeds its timeout, so every future of this trait must be cancel-safe.
+//! Dropping one never undoes a change in progress.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,44 +13,43 @@ use futures_util::stream::BoxStream;
 use quorate::admin::{Backup, Call, ClusterStatus, Done, NodeReport, Refusal, RefusalKind};
 use quorate_commands::Users;
 
-/// A node, as its administrators see it.
+/// The node operations that the admin API calls.
 pub trait AdminBackend: Send + Sync + 'static {
-    /// The cluster as this node sees it, with what it could ask of the others in a bounded time.
+    /// Returns the cluster status, including the reports of the peers that respond in time.
     fn status(&self) -> BoxFuture<'_, ClusterStatus>;
 
-    /// Carries out one call, here or on the leader.
+    /// Runs an operation, on this node or on the leader.
     ///
     /// # Errors
-    /// A refusal says that nothing changed, except [`Timeout`](quorate::admin::RefusalKind::Timeout),
-    /// after which the status tells.
+    /// Nothing changed, except after [`Timeout`](quorate::admin::RefusalKind::Timeout), when the outcome is unknown.
     fn call(&self, call: Call) -> BoxFuture<'_, Result<Done, Refusal>>;
 
-    /// Makes a backup on this node, of everything that was acknowledged before the call.
+    /// Creates a backup on this node that includes every write acknowledged before the call.
     ///
     /// # Errors
     /// As for [`Self::call`].
     fn backup(&self) -> BoxFuture<'_, Result<Backup, Refusal>>;
 
-    /// A backup's file from an offset on.
+    /// Streams a backup file from `offset`.
     ///
     /// # Errors
-    /// This node has none of that name, or has it no more.
+    /// This node has no such backup.
     fn read_backup(&self, id: &str, offset: u64) -> Result<BackupPart, Refusal>;
 
-    /// What this node tells of itself; no other node is asked.
+    /// Returns this node's own status, without contacting peers.
     fn report(&self) -> BoxFuture<'_, NodeReport>;
 
     /// The metrics of this node in the Prometheus text format.
     fn metrics_text(&self) -> String;
 
-    /// Whether the process works at all; `false` asks the supervisor for a restart. Must not depend on
-    /// other nodes, or a partition would restart healthy ones.
+    /// Liveness: `false` asks the supervisor for a restart. Must not depend on other nodes, or a partition would
+    /// restart healthy ones.
     fn live(&self) -> bool;
 
-    /// Whether clients are served.
+    /// Readiness: whether the node serves clients.
     ///
     /// # Errors
-    /// Why not, in one line for a person.
+    /// A one-line, human-readable reason.
     fn ready(&self) -> Result<(), String>;
 
     /// The replicated settings by name, as `CONFIG GET *` shows them; secrets are masked.
@@ -79,11 +75,11 @@ pub trait AdminBackend: Send + Sync + 'static {
     }
 }
 
-/// A backup's file from an offset to its end.
+/// A backup file from an offset to its end.
 pub struct BackupPart {
-    /// How much there is.
+    /// The remaining length.
     pub bytes: u64,
-    /// It. The disk is read as it is taken.
+    /// The content, read lazily from disk.
     pub chunks: BoxStream<'static, io::Result<Bytes>>,
 }
 

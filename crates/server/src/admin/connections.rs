@@ -1,9 +1,8 @@
-//! The listener of the admin API: accepts, bounds, serves and stops connections.
+//! The accept loop of the admin API.
 //!
-//! `axum::serve` bounds neither the time for a request's head nor the number of connections, so the few
-//! lines around hyper are our own.
+//! It uses hyper directly, because `axum::serve` has neither a header timeout nor a connection limit.
 //!
-//! Invariant: when [`run`] returns, no connection of it is open.
+//! Invariant: when [`run`] returns, all of its connections are closed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,10 +27,10 @@ use super::owner::Connection;
 use crate::multi_listener::MultiListener;
 use crate::resp::tls::TlsAcceptor;
 
-/// The pause after a failed accept, which is mostly a lack of file descriptors.
+/// Accept usually fails for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Serves the API on a listener, over TLS if there is any, until `shutdown` is cancelled and its requests are answered.
+/// Serves the API, optionally over TLS, until `shutdown` is cancelled and in-flight requests have finished.
 pub async fn run(
     listener: TcpListener,
     tls: Option<Arc<Server>>,
@@ -42,7 +41,7 @@ pub async fn run(
     run_port(listener.into(), tls, router, limits, shutdown).await;
 }
 
-/// The same at all addresses of a port.
+/// Like [`run`], on all addresses of a port.
 pub(crate) async fn run_port(
     listener: MultiListener,
     tls: Option<Arc<Server>>,

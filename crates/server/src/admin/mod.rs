@@ -1,19 +1,16 @@
-//! The admin HTTP API: status, membership, operation, settings, health and metrics over HTTP and JSON.
+//! The admin HTTP API: status, membership, operations, settings, health and metrics.
 //!
-//! It knows HTTP, JSON and tokens; what a call does is the node's, behind [`AdminBackend`]. This is the
-//! only place that knows axum.
-//!
-//! Invariants:
-//! - Every error is a [`Problem`], also those that no handler made.
-//! - Every route is described in `/openapi.json`, because a route is its description.
-//! - Bodies, request time, connections and their lifetime are bounded, see [`Limits`].
-//!
-//! [`run`] is called by the node's composition in [`crate::serve`] as a task of its own, off the path of
-//! client requests.
+//! This module handles HTTP, JSON and authentication, and calls the node through [`AdminBackend`]. [`crate::serve`]
+//! runs it as a task of its own, off the path of client requests.
 //!
 //! ```text
-//! connection ─► problem::ensure ─► audit ─► time limit ─► access ─► input ─► routes ─► AdminBackend
+//! connection ─► problem::ensure ─► audit ─► timeout ─► access ─► input ─► routes ─► AdminBackend
 //! ```
+//!
+//! Invariants:
+//! - Every error response is a [`Problem`], including those from axum.
+//! - Every route is described in `/openapi.json`, because routes are registered through their descriptions.
+//! - Body size, request time, and the number and lifetime of connections are bounded; see [`Limits`].
 
 mod access;
 mod audit;
@@ -48,7 +45,7 @@ pub use self::problem::{PROBLEM_JSON, Problem, ProblemKind};
 pub use self::schema::{AddNode, Nodes, Replacement, TakeSnapshot, Transfer};
 use crate::Secrets;
 
-/// Who may use the API, and its bounds.
+/// Access control and limits of the API.
 #[derive(Debug, Clone, Default)]
 pub struct AdminOptions {
     /// The admin token. Without one, the API serves only `localhost` and IP addresses as hosts.
@@ -59,26 +56,26 @@ pub struct AdminOptions {
     pub open: bool,
     /// Whether `/metrics` needs no token.
     pub metrics_open: bool,
-    /// The bounds.
+    /// The limits.
     pub limits: Limits,
 }
 
-/// The bounds of the API.
+/// Size limits and timeouts of the API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of a request's body; 413 beyond.
+    /// Maximum size of a request body (413 beyond it).
     pub body_bytes_max: usize,
-    /// From a request's head to its response; 504 beyond.
+    /// Time from a request's headers to its response (504 beyond it).
     pub request_timeout: Duration,
-    /// The same where all data is written first: a backup.
+    /// The request timeout for creating a backup, which writes all data first.
     pub backup_timeout: Duration,
-    /// For a request's head to arrive, and for an idle connection to send the next; closed beyond.
+    /// Time for a request's headers to arrive. It also closes idle connections.
     pub header_timeout: Duration,
-    /// How long a connection may live, so that one that never reads its response frees its place.
+    /// Maximum lifetime of a connection, so that a client that never reads cannot hold one forever.
     pub connection_lifetime_max: Duration,
-    /// Connections at a time; further ones wait in the system's queue.
+    /// Maximum concurrent connections. Others wait in the listen backlog.
     pub connections_max: usize,
-    /// For requests under way when the node stops.
+    /// Time for in-flight requests to finish at shutdown.
     pub shutdown_timeout: Duration,
 }
 
@@ -96,7 +93,7 @@ impl Default for Limits {
     }
 }
 
-/// The whole API as a service, without a socket.
+/// Builds the API as a service, without a socket.
 pub fn router(backend: SharedBackend, options: &AdminOptions) -> Router {
     let mut described =
         OpenApiRouter::with_openapi(openapi::base_document()).merge(routes::all()).merge(document_route());

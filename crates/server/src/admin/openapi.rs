@@ -1,4 +1,4 @@
-//! The OpenAPI document, made from the routes themselves.
+//! The parts of the OpenAPI document that all routes share.
 
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{
@@ -9,7 +9,7 @@ use utoipa::{PartialSchema, ToSchema};
 
 use super::problem::{PROBLEM_JSON, Problem, ProblemKind};
 
-/// What holds for every route; the routes are merged into it.
+/// Returns the base document, into which the routes are merged.
 pub(super) fn base_document() -> OpenApi {
     let info = InfoBuilder::new()
         .title("Quorate admin API")
@@ -51,7 +51,7 @@ pub(super) fn base_document() -> OpenApi {
         .build()
 }
 
-/// Says of every operation how it answers when it fails.
+/// Adds the error response to every operation.
 pub(super) fn add_problems(document: &mut OpenApi) {
     let problem = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name()))).build();
     let response = ResponseBuilder::new()

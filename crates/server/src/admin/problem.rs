@@ -1,9 +1,9 @@
-//! Errors as `application/problem+json` (RFC 9457), of this API and of axum.
+//! Error responses as `application/problem+json` (RFC 9457).
 //!
-//! Handlers return a [`Problem`]; what axum itself answers (no route, wrong method, unreadable body, too
-//! large) is turned into one by [`ensure`], the outermost layer. So a client needs one way to read errors.
+//! Handlers return a [`Problem`]. The outermost layer, [`ensure`], converts axum's own errors (no route, wrong method,
+//! unreadable or oversized body).
 //!
-//! Invariant: no response of the API with a status of 400 or above has another content type.
+//! Invariant: every response with a status of 400 or above has this content type.
 
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 /// The content type of every error.
 pub const PROBLEM_JSON: &str = "application/problem+json";
-/// How much of a text that axum wrote becomes the detail, in bytes.
+/// Maximum length of an axum error text that is used as the detail.
 const DETAIL_BYTES_MAX: usize = 4096;
 
 /// An error response (RFC 9457), with a machine-readable `kind` and a human-readable `detail`.
@@ -177,7 +177,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Turns an error that is not a problem yet into one; keeps its status and headers such as `Allow`.
+/// Converts any other error response to a [`Problem`], keeping its status and headers such as `Allow`.
 pub(super) async fn ensure(response: Response) -> Response {
     let status = response.status();
     let is_problem = response.headers().get(CONTENT_TYPE).is_some_and(|t| t == PROBLEM_JSON);

@@ -1,6 +1,4 @@
-//! The handlers: each turns a request into one call on the backend, and its answer into JSON.
-//!
-//! The attributes above them are the OpenAPI document; there is no other description of a route.
+//! The route handlers. Each makes one backend call. Their attributes and doc comments generate the OpenAPI document.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +21,7 @@ use super::schema::{
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
-/// Where backups are made.
+/// The route that creates backups.
 pub(super) const BACKUPS: &str = "/v1/backups";
 /// The route whose body may hold secrets.
 pub(super) const SETTINGS: &str = "/v1/settings";
@@ -57,7 +55,7 @@ async fn change(backend: &SharedBackend, call: Call) -> JsonResult<Done> {
     Ok(Json(backend.call(call).await?))
 }
 
-/// A body that may be missing, or null.
+/// Returns the body, or the default if it is missing or null.
 fn body_or_default<T: Default>(body: Option<Json<Option<Object<T>>>>) -> T {
     body.and_then(|Json(body)| body).map(|Object(body)| body).unwrap_or_default()
 }
@@ -297,7 +295,7 @@ async fn readyz(State(backend): State<SharedBackend>) -> Result<&'static str, Pr
     responses((status = 200, description = "The metrics.",
         body = String, content_type = "application/openmetrics-text")))]
 async fn metrics(State(backend): State<SharedBackend>) -> impl IntoResponse {
-    // What prometheus-client encodes is OpenMetrics, which Prometheus tells apart by the content type.
+    // prometheus-client encodes OpenMetrics, which Prometheus detects by the content type.
     ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], backend.metrics_text())
 }
 

@@ -1,7 +1,7 @@
-//! The shapes of the API's bodies: what requests hold, and what responses look like in the OpenAPI document.
+//! Request and response schemas of the admin API.
 //!
-//! Requests are types of this module. Responses are the values of [`quorate::admin`], which know nothing
-//! of OpenAPI; [`doc`] mirrors them, and a test holds the mirror against what is really sent.
+//! Responses are the types of [`quorate::admin`], which do not depend on OpenAPI. [`doc`] mirrors them, and a test
+//! checks the mirror against real responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// A JSON object. Without it serde takes a list of the members' values as well, which no document tells of.
+/// Accepts only a JSON object. serde would also accept an array of the field values, which is undocumented.
 pub(super) struct Object<T>(pub(super) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
@@ -179,8 +179,8 @@ pub(super) fn change_texts(changes: SettingChanges) -> BTreeMap<String, String> 
     changes.into_iter().map(|(name, value)| (name, value.into_text())).collect()
 }
 
-/// Mirrors of the values that the node answers with, for the OpenAPI document alone.
-#[expect(dead_code, reason = "only their schemas are used, and in tests that they can be read")]
+/// Mirrors of the response types, used only for the OpenAPI document.
+#[expect(dead_code, reason = "only their schemas are used, except in tests")]
 pub(super) mod doc {
     use super::*;
 

@@ -1,4 +1,4 @@
-//! The API against a fake node: what each route calls, and that every error is a problem.
+//! Tests of the API against a fake node: the call that each route makes, and the error responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -31,7 +31,7 @@ mod document;
 
 const TOKEN: &str = "0123456789abcdef";
 
-/// Remembers calls; answers `Ok`, unless told to refuse, to hang or not to be ready.
+/// Records calls and succeeds, unless configured to reject, hang or be unhealthy.
 #[derive(Default)]
 struct Fake {
     calls: Mutex<Vec<Value>>,
@@ -69,7 +69,7 @@ impl AdminBackend for Fake {
         async { Ok(Backup { id: "00-aa".into(), index: 9, time_ms: 8, bytes: 7 }) }.boxed()
     }
     fn read_backup(&self, id: &str, offset: u64) -> Result<BackupPart, Refusal> {
-        // The document's test asks for the fourth.
+        // The OpenAPI test requests the id 4.
         if id != "00-aa" && id != "4" {
             return Err(Refusal { kind: RefusalKind::NotFound, detail: format!("there is no {id}") });
         }
@@ -393,7 +393,7 @@ async fn cross_site_requests_are_rejected() {
     }
     assert_eq!(fake.calls.lock().expect("calls").len(), 1);
 
-    // With a token any host name will do, for the attacker's page does not have it.
+    // With a token any host name is allowed, because a foreign page does not have the token.
     let (_, closed) =
         api(Fake::default(), AdminOptions { token: Some(Secret::new(TOKEN).into()), ..Default::default() });
     let bearer = format!("Authorization: Bearer {TOKEN}");
@@ -527,7 +527,7 @@ async fn listening(limits: Limits) -> (std::net::SocketAddr, CancellationToken, 
 async fn read_all(mut stream: TcpStream) -> String {
     let mut text = Vec::new();
     let read = stream.read_to_end(&mut text);
-    // A connection that was never accepted is reset when its listener goes, which is closed as well.
+    // A connection that was never accepted is reset when the listener closes.
     let _ = tokio::time::timeout(Duration::from_secs(10), read).await.expect("closed in time");
     String::from_utf8(text).expect("text")
 }
@@ -538,7 +538,7 @@ async fn connections_are_served_bounded_and_stopped() {
         Limits { header_timeout: Duration::from_millis(200), connections_max: 1, ..Limits::default() };
     let (address, shutdown, server) = listening(limits).await;
 
-    // One that never finishes its head holds the only place until its time is over.
+    // A client that never finishes its headers holds the only connection until the timeout.
     let mut slow = TcpStream::connect(address).await.expect("connects");
     slow.write_all(b"GET /livez HT").await.expect("writes");
     let mut waiting = TcpStream::connect(address).await.expect("waits in the queue");

@@ -1,26 +1,23 @@
-//! Bind addresses of a port, with sense: one `host:port` or a list of them.
-//!
-//! Leaves to others: how a list is written, and the sockets (`quorate`).
+//! The validated list of a port's bind addresses. `quorate` defines the list syntax and binds the sockets.
 
 use quorate::BindAddress;
 
 use super::{HostPort, OptionsError};
 
-/// The addresses at which a port listens; none where it is not served.
+/// The addresses on which a port listens; empty if it is disabled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Binds<'a>(Vec<(HostPort<'a>, bool)>);
 
 impl<'a> Binds<'a> {
-    /// Reads addresses, set apart by spaces or commas; one with a `-` before it may be missing.
+    /// Parses addresses separated by spaces or commas. A `-` prefix marks an address as optional.
     ///
     /// # Errors
-    /// With a sentence that says what is wrong, for a person.
+    /// An address is invalid.
     pub fn parse(text: &'a str) -> Result<Self, OptionsError> {
         let one = |BindAddress { address, may_be_missing }| Ok((HostPort::parse(address)?, may_be_missing));
         BindAddress::list(text).map(one).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Each of them.
     pub(super) fn all(&self) -> impl Iterator<Item = &HostPort<'a>> {
         self.0.iter().map(|(address, _)| address)
     }
@@ -48,7 +45,7 @@ impl<'a> Binds<'a> {
         addresses.join(" ")
     }
 
-    /// The hosts alone, as Redis' `bind` has them.
+    /// Returns the hosts in the syntax of Redis' `bind`.
     pub(crate) fn hosts(&self) -> String {
         let host = |(address, may_be_missing): &(HostPort<'_>, bool)| {
             format!("{}{}", if *may_be_missing { "-" } else { "" }, address.host)

@@ -1,4 +1,4 @@
-//! Which options are refused and what a node announces.
+//! Tests of option validation and of advertised addresses.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What the options say about TLS: which ports speak it, with which files, and what the nodes demand of each other.
+//! Derives and validates the TLS configuration of each port.
 
 use std::path::PathBuf;
 
@@ -7,22 +7,22 @@ use quorate_tls::{ClientCertificates, Files, PeersOptions, Protocols, ServerOpti
 use super::{Binds, OptionsError, PeerTls, ServeOptions, TlsAuthClients};
 
 impl ServeOptions {
-    /// Where clients connect that use TLS, if anywhere.
+    /// Returns the bind addresses of the TLS client port, if enabled.
     pub(crate) fn tls_bind(&self) -> Option<String> {
         on_same_hosts(&self.tls_port, &self.resp_bind)
     }
 
-    /// Where clients connect that ask Sentinels and use TLS, if anywhere.
+    /// Returns the bind addresses of the TLS Sentinel port, if enabled.
     pub(crate) fn sentinel_tls_bind(&self) -> Option<String> {
         on_same_hosts(&self.sentinel_tls_port, &self.sentinel_bind)
     }
 
-    /// Whether there is a Sentinel port, of whichever kind.
+    /// Returns whether a plaintext or TLS Sentinel port is enabled.
     pub(super) fn has_sentinel(&self) -> bool {
         !self.sentinel_bind.is_empty() || !self.sentinel_tls_port.is_empty()
     }
 
-    /// What the ports of clients speak TLS with; `None` if none of them does.
+    /// Returns the TLS options of the client and Sentinel ports; `None` if neither uses TLS.
     pub(crate) fn client_tls(&self) -> Result<Option<ServerOptions>, OptionsError> {
         if self.tls_port.is_empty() && self.sentinel_tls_port.is_empty() {
             return Ok(None);
@@ -41,7 +41,7 @@ impl ServeOptions {
         self.server_tls("tls-port", "clients", clients).map(Some)
     }
 
-    /// What the admin API speaks TLS with, if it does. Its clients show their token.
+    /// Returns the admin API's TLS options, if enabled. It uses no client certificates.
     pub(crate) fn admin_server_tls(&self) -> Result<Option<ServerOptions>, OptionsError> {
         let made = self.admin_tls.then(|| self.server_tls("admin-tls", "admin API", ClientCertificates::No));
         made.transpose()
@@ -62,7 +62,7 @@ impl ServeOptions {
         Ok(ServerOptions { name, files, clients, protocols })
     }
 
-    /// What the nodes speak TLS with, if they do.
+    /// Returns the TLS options between nodes, if enabled.
     pub(crate) fn peers_tls(&self) -> Result<Option<PeersOptions>, OptionsError> {
         if self.peer_tls == PeerTls::No {
             return Ok(None);
@@ -96,7 +96,7 @@ impl ServeOptions {
         self.check_peers_tls()
     }
 
-    /// Without a secret a certificate is all that a node shows: its holder is a node.
+    /// Without a shared secret, a certificate alone authenticates a node.
     fn check_peers_tls(&self) -> Result<(), OptionsError> {
         let Some(peers) = self.peers_tls()?.filter(|_| self.secret_file.is_none()) else { return Ok(()) };
         if peers.both {
@@ -119,7 +119,7 @@ impl ServeOptions {
     }
 }
 
-/// A port that is given alone, at the hosts of another; what is given with a host stays.
+/// Combines a bare port with the hosts of `plain`. A `host:port` is returned unchanged.
 fn on_same_hosts(port: &str, plain: &str) -> Option<String> {
     if port.contains(':') {
         return Some(port.to_owned());

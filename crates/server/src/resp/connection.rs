@@ -1,17 +1,15 @@
-//! One connection: its bytes in, its replies out.
+//! The event loop of one client connection.
 //!
 //! ```text
-//!   ┌► write what the socket takes ──► decode ──► execute (reading ahead, writing on) ─┐
-//!   └────────────────◄──────────────── nothing to do: wait ◄──────────────────────────┘
+//!   ┌► write what the socket accepts ──► decode ──► execute (still reading and writing) ─┐
+//!   └────────────────◄──────────────── nothing to do: wait ◄─────────────────────────────┘
 //! ```
 //!
-//! Mail that comes in between is written behind the replies, when no request is under way; or at once while one waits
-//! (`BLPOP`), as all replies before its own have been written then.
+//! Push messages are written after the replies, between requests. A blocked client (`BLPOP`) gets them at once, because
+//! all of its earlier replies have been written.
 //!
-//! A client that sends much without reading replies must not be waited for, as it may be waiting for us: while
-//! its socket takes no replies, requests are still read and executed, up to [`OUTPUT_BYTES_MAX`] of replies.
-//!
-//! Leaves to others: who may connect (`listener`), what requests mean (`Session`).
+//! A client may send a whole pipeline before it reads, so waiting for it to read could deadlock. Requests are therefore
+//! still read and executed while the socket is full, up to [`OUTPUT_BYTES_MAX`] of replies.
 
 use std::collections::VecDeque;
 use std::future::{self, poll_fn};
@@ -37,40 +35,40 @@ use super::input::Input;
 use super::latch::Latch;
 use super::output::{Output, Writer};
 
-/// Bytes of unwritten replies and mail beyond which a connection reads and executes nothing more, and takes no more
-/// mail. Large, because clients send whole pipelines before they read: Redis has no bound at all.
+/// Unwritten output above which a connection stops reading, executing and taking push messages. Large, because clients
+/// send whole pipelines before they read; Redis has no such limit.
 pub const OUTPUT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Bytes of unwritten replies of all connections together beyond which those whose clients do not read stop.
+/// Unwritten output of all connections, above which every connection with unwritten output stops.
 const OUTPUT_BYTES_TOTAL_MAX: usize = 1024 * 1024 * 1024;
 
-/// Bytes that are read while requests are executed. While one waits more is read, up to what one request may have, so
-/// that a client's end is noticed behind whatever it has sent.
+/// Input that is read ahead while requests execute. For a blocked client the limit is the maximum request size instead,
+/// so that a disconnect behind pipelined requests is noticed.
 pub const READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes of replies, beyond those that are never counted, that a client that has to authenticate may leave unread.
+/// Unread output allowed for an unauthenticated client, in addition to the uncounted allowance.
 const UNAUTHENTICATED_OUTPUT_BYTES_MAX: usize = 1024;
 
-/// How long a client that has to authenticate may take.
+/// How long a client may take to authenticate.
 pub const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Bytes that are read at a time while a request waits.
+/// Read size while the client is blocked.
 const BLOCKED_READ_BYTES: usize = 4096;
 
-/// How often an active connection looks at its timeouts, and an idle one.
+/// How often an active and an idle connection check their timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long the last replies of a connection may take to be written.
+/// Time allowed for writing the last replies.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a closed connection is read on, so that unread input does not make the system drop our last words.
+/// How long input is discarded after closing. Unread input would cause a reset, which can drop the last replies.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// When connections end by themselves.
+/// Shutdown signals for connections.
 #[derive(Debug, Clone)]
 pub(super) struct Stop {
-    /// Finish what has been asked, then close.
+    /// Finish the received requests, then close.
     pub(super) drain: CancellationToken,
     /// Close at once.
     pub(super) now: CancellationToken,
@@ -85,12 +83,11 @@ pub(super) async fn serve<B: Backend>(
 ) {
     let mut connection = Connection::new(session, reader, writer);
     if connection.run(stop).await {
-        // Boxed, so that a connection at work has no room for it.
+        // Boxed, to keep the future of a running connection small.
         Box::pin(connection.linger()).await;
     }
 }
 
-/// A connection at work.
 struct Connection<B: Backend, R, W> {
     session: Session<B>,
     client: Arc<ConnectedClient>,
@@ -102,7 +99,7 @@ struct Connection<B: Backend, R, W> {
     requests: VecDeque<Request>,
     /// The client has sent its last byte.
     input_ended: bool,
-    /// Reads that have not been finished for want of room.
+    /// Read commands are unfinished because the output limit was reached.
     unfinished: bool,
     /// Since when the output exceeds the soft limit.
     over_soft_limit: Option<Instant>,
@@ -114,15 +111,15 @@ struct Connection<B: Backend, R, W> {
 /// Why a connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// The client has closed it, or the socket failed: there is nobody to talk to.
+    /// The client disconnected or the socket failed.
     Disconnected,
-    /// Somebody wants it closed at once.
+    /// Close immediately.
     Killed,
-    /// All replies are to be written first.
+    /// Close after writing all replies.
     AfterReplies,
 }
 
-/// What the wait was for.
+/// The result of `Connection::wait`.
 enum Event {
     Progress,
     Tick,
@@ -149,7 +146,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         }
     }
 
-    /// Serves the client until one side ends; whether it may still send what nobody reads.
+    /// Serves the client until one side closes. Returns whether the client may still send input, so that lingering is
+    /// needed.
     async fn run(&mut self, stop: Stop) -> bool {
         let client = Arc::clone(&self.client);
         let killed = pin!(async move {
@@ -194,7 +192,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 },
             }
         };
-        // Those who want to tell it something are to know that nobody listens.
+        // Tell publishers that this client no longer receives push messages.
         self.client.close_push_queue();
         let mut flushed = false;
         if end == End::AfterReplies {
@@ -209,8 +207,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         flushed && !self.input_ended
     }
 
-    /// Queues what has come for the client besides replies, while there is room. What it does not read stays in its
-    /// mailbox then, whose bound ends it.
+    /// Moves push messages to the output while it has space. Otherwise they stay in the push queue, whose limit
+    /// disconnects the client.
     fn take_pushes(&mut self) -> Result<(), End> {
         if !self.client.has_pushes() || !self.has_output_space() {
             return Ok(());
@@ -219,8 +217,8 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         self.take_output()
     }
 
-    /// Writes what the socket takes without waiting. A client that has to authenticate gets replies when all that it
-    /// has sent is answered, as from Redis: the bound on what it leaves unread holds however much the system takes.
+    /// Writes what the socket accepts without blocking. As in Redis, an unauthenticated client gets replies only after
+    /// all of its input is processed, so that its output limit does not depend on the size of the socket buffers.
     fn write_ready(&mut self) -> Result<(), End> {
         if !self.input.bytes.is_empty() && self.session.must_authenticate() {
             return Ok(());
@@ -234,11 +232,11 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 None => break,
             }
         }
-        // A client that wants no replies has got its elements when there are none left to write.
+        // Even with replies switched off, pending deliveries are complete once nothing is left to write.
         ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
-    /// Decodes and executes what has arrived; false if there was nothing to do, or no room for replies.
+    /// Decodes and executes the buffered input. Returns false if there is none, or the output is full.
     async fn process_input(&mut self, killed: &mut Latch<'_>, drain: &mut Latch<'_>) -> Result<bool, End> {
         if !self.has_output_space() {
             return Ok(false);
@@ -275,7 +273,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                         ack_deliveries(client, &*backend, output, writer)?;
                     }
                     () = client.early_pushes_ready(), if has_output_space(output, context) => {
-                        // What the wait has ended with may have come first.
+                        // If the blocking command has finished meanwhile, its reply may have to come first.
                         if let Some(flow) = execute.as_mut().now_or_never() {
                             break flow;
                         }
@@ -290,7 +288,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                     read = read_ahead(reader, input, client, &tunables), if !*input_ended => {
                         let read = read.map_err(|_| End::Disconnected)?;
                         if client.is_between_replies() && input.bytes.len() >= tunables.request_bytes_max {
-                            // As Redis, which keeps all that comes behind a request that waits, up to this.
+                            // Like Redis, buffer the input behind a blocked command only up to this limit.
                             client.note_input_limit_exceeded();
                             return Err(End::Killed);
                         }
@@ -298,7 +296,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                             *input_ended = true;
                             client.input_ended.store(true, Relaxed);
                             if client.is_blocked() {
-                                // It is not going to take what it waits for.
+                                // A blocked client that closed its side will not read the reply.
                                 return Err(End::Disconnected);
                             }
                         }
@@ -326,7 +324,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         if self.unfinished {
             return None;
         }
-        // After an AUTH other limits hold, so before it one request is taken at a time.
+        // `AUTH` changes the limits, so decode one request at a time until then.
         let requests_max = if self.session.must_authenticate() { 1 } else { GROUP_REQUESTS_MAX };
         self.session.refresh();
         self.decoder.set_limits(self.session.limits());
@@ -340,7 +338,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         None
     }
 
-    /// Queues the session's replies, unless there are more than the client may leave unread.
+    /// Queues the session's replies, and enforces the output limits.
     fn take_output(&mut self) -> Result<(), End> {
         for piece in self.session.take_output() {
             self.output.push(piece);
@@ -361,7 +359,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         track_soft_limit(&mut self.over_soft_limit, &self.client, self.session.tunables(), &self.output);
     }
 
-    /// Waits for the socket or the clock.
+    /// Waits for the socket, a push message or the timer.
     async fn wait(&mut self, tick: Pin<&mut Sleep>) -> Event {
         let has_space = self.has_output_space();
         let reading = !self.input_ended && has_space;
@@ -403,7 +401,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer)
     }
 
-    /// Looks at the timeouts, and gives back memory.
+    /// Checks the timeouts, and releases unused buffers.
     fn check_timeouts(&mut self) -> Option<End> {
         let now = Instant::now();
         self.session.refresh();
@@ -426,7 +424,7 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         over_soft_limit.or((unauthenticated || too_long_idle).then_some(End::Killed))
     }
 
-    /// Shows others what the buffers hold.
+    /// Publishes the buffer sizes for `CLIENT LIST` and `INFO`.
     fn publish_buffer_sizes(&self) {
         let (input, free) = self.input.sizes();
         self.client.input_bytes.store(input, Relaxed);
@@ -445,20 +443,20 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
         publish_output_size(&self.client, server_context(&self.session), &self.output);
     }
 
-    /// Writes the last replies and closes our side; whether that was done in time.
+    /// Writes the last replies and shuts down the write side. Returns whether that succeeded in time.
     async fn flush_and_shutdown(&mut self) -> bool {
         let rest = async {
             while !self.output.is_empty() {
                 self.output.write_some(&mut self.writer).await?;
             }
-            // What has not reached anybody goes back with the session.
+            // Undelivered elements are returned when the session is dropped.
             let _gone = ack_deliveries(&self.client, &**self.session.backend(), &self.output, &self.writer);
             self.writer.shutdown().await
         };
         matches!(tokio::time::timeout(FINAL_WRITE_TIMEOUT, rest).await, Ok(Ok(())))
     }
 
-    /// Reads and drops what the client has sent meanwhile. For all others it is gone already.
+    /// Unregisters the client, then discards its input for a short time.
     async fn linger(self) {
         let Connection { session, mut reader, writer: _open, mut input, .. } = self;
         drop(session);
@@ -468,13 +466,13 @@ impl<B: Backend, R: AsyncRead + Unpin, W: Writer> Connection<B, R, W> {
                 input.bytes.clear();
             }
         };
-        // The time is up or the client has closed, which is the same to us.
+        // A timeout and a close are equivalent here.
         let _ended = tokio::time::timeout(LINGER_TIMEOUT, drop_input).await;
     }
 }
 
-/// Reads while requests are executed, as much as may be read. Whether one waits changes only by what the same task does
-/// before it comes here.
+/// Reads ahead while requests execute, up to the limit. Only this task changes whether the client is blocked, and it
+/// does so before polling this future.
 async fn read_ahead(
     reader: &mut (impl AsyncRead + Unpin),
     input: &mut Input,
@@ -490,7 +488,7 @@ async fn read_ahead(
         if !is_blocked {
             return pin!(reader.read_buf(input.for_read())).poll(context);
         }
-        // It may wait for days: until something comes it holds no room for it.
+        // A client may block for days, so hold no input buffer until data arrives.
         input.release();
         let mut some = [MaybeUninit::uninit(); BLOCKED_READ_BYTES];
         let mut some = ReadBuf::uninit(&mut some);
@@ -501,15 +499,15 @@ async fn read_ahead(
     .await
 }
 
-/// Resolves when the node is about to stop and the client waits for something that only this node knows of. A client that
-/// waits in the log is let go there, with what it has been given.
+/// Resolves when the node drains while the client is blocked locally. A client that is blocked in the replicated state
+/// is released through the log instead, with any element it was given.
 async fn drained_while_blocked(client: &ConnectedClient, drain: &mut Latch<'_>) {
-    // Whether it waits changes only by what the same task does before it comes here.
+    // Only this task changes whether the client is blocked, and it does so before polling this future.
     poll_fn(|context| if client.is_blocked_locally() { drain.poll_unpin(context) } else { Poll::Pending })
         .await;
 }
 
-/// Once all is written, the client has got what it was given.
+/// Acknowledges the client's pending deliveries once all output is written.
 fn ack_deliveries(
     client: &ConnectedClient,
     backend: &impl Backend,
@@ -525,7 +523,7 @@ fn ack_deliveries(
     Ok(())
 }
 
-/// Shows others what a client has left unread.
+/// Publishes the size of the client's unwritten output.
 fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output: &Output) {
     let bytes = output.bytes();
     let before = client.output_bytes.swap(bytes, Relaxed);
@@ -533,7 +531,7 @@ fn publish_output_size(client: &ConnectedClient, context: &ServerContext, output
     context.change_output_bytes(before, bytes);
 }
 
-/// Ends a connection whose client leaves more unread than it may.
+/// Enforces the hard limit of `client-output-buffer-limit`.
 fn check_output(client: &ConnectedClient, tunables: &Tunables, output: &Output) -> Result<(), End> {
     let bytes = output.bytes();
     if tunables.output_limits.are_exceeded(client, bytes) {
@@ -548,7 +546,7 @@ fn over_output_limit(client: &ConnectedClient) -> End {
     End::Killed
 }
 
-/// Notes since when a client has left more unread than it may for long.
+/// Records since when the output has exceeded the soft limit.
 fn track_soft_limit(
     since: &mut Option<Instant>,
     client: &ConnectedClient,
@@ -564,13 +562,13 @@ fn track_soft_limit(
     }
 }
 
-/// For how long a client may leave more unread than the soft limit.
+/// Returns how long the output may exceed the soft limit.
 fn soft_limit_duration(client: &ConnectedClient, tunables: &Tunables) -> Duration {
     let seconds = tunables.output_limits.of(client).soft_seconds;
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).min(u64::from(u32::MAX)))
 }
 
-/// Resolves when a client that is over the soft limit has been so for too long.
+/// Resolves when the output has exceeded the soft limit for too long.
 async fn soft_limit_expired(since: Option<Instant>, client: &ConnectedClient, tunables: &Tunables) {
     match since {
         Some(since) => tokio::time::sleep_until((since + soft_limit_duration(client, tunables)).into()).await,
@@ -578,7 +576,7 @@ async fn soft_limit_expired(since: Option<Instant>, client: &ConnectedClient, tu
     }
 }
 
-/// Whether more may be queued for the client: replies and mail.
+/// Returns whether more replies and push messages may be queued.
 fn has_output_space(output: &Output, context: &ServerContext) -> bool {
     output.is_empty()
         || (output.bytes() < OUTPUT_BYTES_MAX && context.output_bytes() < OUTPUT_BYTES_TOTAL_MAX)

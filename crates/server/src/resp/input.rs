@@ -1,29 +1,26 @@
-//! The bytes that a client has sent and that are not yet requests.
+//! A connection's input buffer (Redis' query buffer).
 //!
-//! For: room to read into, large enough for few reads and given back when it is not needed.
-//! Leaves to others: decoding. Invariant: a buffer that has grown shrinks again within [`SHRINK_DELAY`] of its
-//! last large use, and one that is idle for [`RELEASE_DELAY`] is given back, as in Redis.
+//! As in Redis, a grown buffer shrinks [`SHRINK_DELAY`] after its last large use, and an idle one is freed after
+//! [`RELEASE_DELAY`].
 
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
-/// Bytes of room for a read; Redis' size.
+/// Read size, the same as in Redis.
 const READ_BYTES: usize = 16 * 1024;
-/// Less room than this is made larger before a read.
+/// With less spare capacity, the buffer grows before a read.
 const SPARE_BYTES_MIN: usize = 8 * 1024;
-/// A buffer beyond this is large.
+/// A buffer above this size counts as large.
 const LARGE_BYTES: usize = 32 * 1024;
-/// How long a large buffer is kept without need.
 const SHRINK_DELAY: Duration = Duration::from_millis(500);
-/// How long a buffer is kept for an idle client.
 const RELEASE_DELAY: Duration = Duration::from_secs(2);
 
 /// The input buffer of a connection.
 #[derive(Debug)]
 pub(super) struct Input {
     pub(super) bytes: BytesMut,
-    /// Bytes that are allocated, those that requests share included.
+    /// Allocated bytes, including those shared with decoded requests.
     allocated: usize,
     /// When the buffer was last read into, and last needed its size.
     used: Instant,
@@ -36,7 +33,7 @@ impl Input {
         Input { bytes: BytesMut::new(), allocated: 0, used: now, large_use: now }
     }
 
-    /// The buffer with room for a read.
+    /// Returns the buffer, with spare capacity for a read.
     pub(super) fn for_read(&mut self) -> &mut BytesMut {
         if self.bytes.capacity() - self.bytes.len() < SPARE_BYTES_MIN {
             self.bytes.reserve(READ_BYTES);
@@ -45,7 +42,6 @@ impl Input {
         &mut self.bytes
     }
 
-    /// Notes that bytes were read.
     pub(super) fn record_read(&mut self, now: Instant) {
         self.used = now;
         self.allocated = self.allocated.max(self.bytes.capacity());
@@ -54,9 +50,9 @@ impl Input {
         }
     }
 
-    /// Gives back what is not needed. The part of a request that has arrived stays in the buffer.
+    /// Shrinks or frees the buffer if it is empty and its delay has passed.
     pub(super) fn shrink(&mut self, now: Instant) {
-        // Decoding may have made room of its own.
+        // The decoder may have grown the buffer.
         self.allocated = self.allocated.max(self.bytes.capacity());
         if !self.bytes.is_empty() || self.allocated == 0 {
             return;
@@ -69,7 +65,7 @@ impl Input {
         }
     }
 
-    /// Gives the room back, if nothing is in it.
+    /// Frees the buffer if it is empty.
     pub(super) fn release(&mut self) {
         if self.bytes.is_empty() && (self.allocated > 0 || self.bytes.capacity() > 0) {
             self.bytes = BytesMut::new();
@@ -77,17 +73,15 @@ impl Input {
         }
     }
 
-    /// Whether the buffer is larger than it usually has to be.
     pub(super) fn is_large(&self) -> bool {
         self.allocated > LARGE_BYTES
     }
 
-    /// Whether it holds memory.
     pub(super) fn is_released(&self) -> bool {
         self.allocated == 0
     }
 
-    /// Bytes that are there, and bytes of room besides.
+    /// Returns the used and the spare bytes.
     pub(super) fn sizes(&self) -> (usize, usize) {
         let len = self.bytes.len();
         (len, self.allocated.max(self.bytes.capacity()).saturating_sub(len))

@@ -1,7 +1,7 @@
-//! What a connection waits for beside each request, and what happens once at most: that it is to end.
+//! A cheaply polled wrapper for a one-time event, such as the shutdown signal that a connection checks on every
+//! request.
 //!
-//! To poll a cancellation token takes two locks, which all connections on all threads share. So it is polled only when it
-//! has asked for that.
+//! Polling a cancellation token takes two locks that all connections share. A latch polls it only after a wake-up.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
 
-/// Ready from the end of a future on, however often it is polled.
+/// A future that is ready forever once the inner future has completed.
 pub(super) struct Latch<'a> {
-    /// None once it has ended.
+    /// `None` once it has completed.
     future: Option<Pin<&'a mut (dyn Future<Output = ()> + Send)>>,
     latch_waker: Arc<LatchWaker>,
 }
 
-/// The future's waker.
+/// The inner future's waker.
 struct LatchWaker {
     is_woken: AtomicBool,
     task: AtomicWaker,
@@ -49,7 +49,7 @@ impl Future for Latch<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        // First, so that a bell that rings after the look finds the task.
+        // Register first, so that a wake-up after the check reaches the task.
         self.latch_waker.task.register(context.waker());
         if self.is_set() { Poll::Ready(()) } else { Poll::Pending }
     }

@@ -1,8 +1,7 @@
-//! Accepting connections: who may connect, and how many.
+//! The accept loops and admission control of the client ports.
 //!
-//! For: binding addresses and the accept loops. Leaves to others: a connection's life (`connection`).
-//! Invariants: a refused client is told why, in Redis' words; an accept that fails is tried again, after a
-//! pause where the system is out of file descriptors.
+//! Invariants: a rejected client gets Redis' error message. A failed accept is retried, with a backoff if the system is
+//! out of resources.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -27,15 +26,14 @@ use super::unix::UnixSocket;
 use crate::descriptors::{ConnectionLimit, ConnectionPermit};
 use crate::multi_listener::{self, MultiListener};
 
-/// How often settings are taken over and rates sampled.
+/// How often settings are refreshed and rates sampled.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while nothing is asked.
+/// The same without traffic.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a client with TLS that is refused may take to read why.
+/// Time allowed for writing the rejection to a TLS client.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause after an accept that failed.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
@@ -51,21 +49,20 @@ const PROTECTED: &str = "-DENIED Redis is running in protected mode because prot
     the '--protected-mode no' option. 4) Setup a an authentication password for the default user. NOTE: You only \
     need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
-/// How a listener behaves, beside the settings that are replicated.
+/// The node-local options of a listener.
 #[derive(Debug, Clone)]
 pub struct ListenerOptions {
-    /// Whether clients from other hosts are refused while there is no password; the replicated setting
-    /// `protected-mode` has to agree.
+    /// Whether to reject remote clients while no password is set. The cluster setting `protected-mode` must be on too.
     pub protected_mode: bool,
-    /// Connections that may wait to be accepted.
+    /// The listen backlog.
     pub backlog: i32,
     /// The path of a Unix socket to listen on as well; a stale socket file is replaced.
     pub unix_socket: Option<PathBuf>,
-    /// Addresses for clients that use TLS, and what it is spoken with.
+    /// Addresses and configuration for TLS clients.
     pub tls: Option<(Vec<SocketAddr>, Arc<Server>)>,
-    /// How long open requests may take once the listener is to stop.
+    /// How long a graceful shutdown waits for in-flight requests.
     pub drain_max: Duration,
-    /// The connections that there may be, on this and on other ports.
+    /// The connection limit, shared with other ports.
     pub connection_limit: ConnectionLimit,
 }
 
@@ -116,7 +113,7 @@ impl Listener {
         Ok(Listener { sockets, tls, unix, options, critical_tasks: CriticalTasks::default() })
     }
 
-    /// Serves clients of these sockets, and with TLS those of others.
+    /// Creates a listener from bound sockets.
     pub(crate) fn from_sockets(
         plain: MultiListener,
         secure: Option<(MultiListener, Arc<Server>)>,
@@ -133,23 +130,23 @@ impl Listener {
         }
     }
 
-    /// Tells the owner of `essential` if a task of this ends that clients cannot do without.
+    /// Runs the listener's loops as critical tasks: if one ends, the owner of `tasks` is notified.
     #[must_use]
     pub fn owned_by(self, tasks: &CriticalTasks) -> Listener {
         Listener { critical_tasks: tasks.clone(), ..self }
     }
 
-    /// The addresses that are bound, with the ports that the system chose where 0 was asked for.
+    /// Returns the bound plaintext addresses.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.sockets.iter().filter_map(|socket| socket.local_addr().ok()).collect()
     }
 
-    /// The addresses that are bound for clients that use TLS.
+    /// Returns the bound TLS addresses.
     pub fn tls_addresses(&self) -> Vec<SocketAddr> {
         self.tls.iter().filter_map(|socket| socket.local_addr().ok()).collect()
     }
 
-    /// Serves clients until `shutdown`; then open requests are finished, for a bounded time.
+    /// Serves clients until `shutdown`, then waits a bounded time for in-flight requests.
     pub async fn serve<B: Backend>(self, backend: Arc<B>, shutdown: CancellationToken) {
         let Listener { sockets, tls, unix, options, critical_tasks: essential } = self;
         let connections = TaskTracker::new();
@@ -181,7 +178,7 @@ impl Listener {
         running.close();
         connections.close();
         running.wait().await;
-        // Nobody is to hold up the stop by waiting for what others may do.
+        // Release blocked clients, so that they do not delay the shutdown.
         backend.dismiss();
         if tokio::time::timeout(options.drain_max, connections.wait()).await.is_err() {
             tracing::warn!(
@@ -215,7 +212,7 @@ impl<B> Clone for Shared<B> {
 }
 
 impl<B: Backend> Shared<B> {
-    /// A place for one more connection, before it is known whose it is.
+    /// Takes a connection permit, or counts a rejection.
     fn acquire_permit(&self) -> Option<ConnectionPermit> {
         let permit = self.connection_limit.try_acquire();
         if permit.is_none() {
@@ -224,7 +221,7 @@ impl<B: Backend> Shared<B> {
         permit
     }
 
-    /// Whether a client may connect; the reason if not.
+    /// Admits a client, or returns the error to send it.
     fn admit(&self, tunables: &Tunables, local: bool) -> Result<(), &'static str> {
         let context = self.backend.front();
         let rejection = if context.clients.len() >= context.clients_max(tunables) {
@@ -256,7 +253,7 @@ impl<B: Backend> Shared<B> {
         let tunables = self.backend.front().tunables();
         let local = is_local(peer.ip());
         if let Err(reason) = self.admit(&tunables, local) {
-            // The client may be gone already; it is refused all the same.
+            // The write is best effort.
             let _written = stream.try_write(reason.as_bytes());
             return;
         }
@@ -273,7 +270,7 @@ impl<B: Backend> Shared<B> {
         });
     }
 
-    /// Takes a client that has to shake hands first, which nobody waits for.
+    /// Spawns a TLS connection. The handshake runs in its task, so it does not delay accepting.
     fn spawn_tls(&self, stream: TcpStream, peer: SocketAddr, acceptor: &TlsAcceptor) {
         let Some(permit) = self.acquire_permit() else { return };
         let Some(handshake) = acceptor.permit() else {
@@ -300,7 +297,7 @@ impl<B: Backend> Shared<B> {
                 stream.write_all(reason.as_bytes()).await?;
                 stream.shutdown().await
             };
-            // The client may be gone already; it is refused all the same.
+            // The write is best effort.
             let _written = tokio::time::timeout(REJECTION_TIMEOUT, refuse).await;
             return;
         }
@@ -366,8 +363,7 @@ async fn accept_unix<B: Backend>(socket: UnixSocket, shared: Shared<B>) {
     }
 }
 
-/// An accept fails because the client has gone already, or because the system is short of something, which
-/// trying at once would only make worse.
+/// Backs off unless the client aborted: other errors mean a resource shortage, which an immediate retry would worsen.
 async fn back_off(error: &io::Error) {
     if error.kind() != io::ErrorKind::ConnectionAborted {
         tracing::warn!(%error, "cannot accept a client connection");
@@ -375,7 +371,7 @@ async fn back_off(error: &io::Error) {
     }
 }
 
-/// Brings messages to clients. Not on the runtime of consensus, which has better to do.
+/// Delivers Pub/Sub messages to clients, off the consensus runtime.
 async fn deliver_messages<B: Backend>(shared: Shared<B>) {
     tokio::select! {
         () = shared.stop.drain.cancelled() => {}
@@ -383,7 +379,7 @@ async fn deliver_messages<B: Backend>(shared: Shared<B>) {
     }
 }
 
-/// Takes over changed settings and samples rates.
+/// Refreshes changed settings and samples rates.
 async fn tick<B: Backend>(shared: Shared<B>) {
     let context = shared.backend.front();
     let mut pause = REFRESH_INTERVAL;
@@ -406,7 +402,7 @@ async fn tick<B: Backend>(shared: Shared<B>) {
 fn configure_socket(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {
     stream.set_nodelay(true)?;
     if let Some(every) = tunables.keepalive {
-        // As Redis: a dead peer is found after twice the time, with three probes in the second half.
+        // As in Redis, a dead peer is detected after twice the interval, with three probes in the second half.
         let between = (every / 3).max(Duration::from_secs(1));
         let keepalive = TcpKeepalive::new().with_time(every).with_interval(between).with_retries(3);
         SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
@@ -414,7 +410,6 @@ fn configure_socket(stream: &TcpStream, tunables: &Tunables) -> io::Result<()> {
     Ok(())
 }
 
-/// A client as others see it.
 fn origin(stream: &TcpStream, peer: SocketAddr) -> ClientOrigin {
     let laddr = stream.local_addr().map(format_address).unwrap_or_default();
     ClientOrigin {
@@ -430,7 +425,7 @@ fn is_local(address: IpAddr) -> bool {
     address.to_canonical().is_loopback()
 }
 
-/// An address as Redis shows it: IPv6 without brackets would be ambiguous, so with them.
+/// Formats an address as Redis does: IPv6 in brackets.
 fn format_address(address: SocketAddr) -> String {
     SocketAddr::new(address.ip().to_canonical(), address.port()).to_string()
 }

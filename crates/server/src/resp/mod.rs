@@ -1,23 +1,17 @@
-//! The RESP listener: sockets of Redis clients, and a session for each.
+//! The RESP listener: client sockets, each with a task and a `quorate::session::Session`.
 //!
 //! ```text
 //!  accept ──► admitted? ──► one task per connection:   read ──► decode ──► Session::execute ──► write
-//!                                                        ▲                      │ under way       │
-//!                                                        └── up to a bound ◄────┴────────────────┘
+//!                                                        ▲                      │ in progress     │
+//!                                                        └── up to a limit ◄────┴─────────────────┘
 //! ```
 //!
-//! For: everything about sockets and bytes. Leaves to others: what requests mean (`quorate::session`), the
-//! protocol (`quorate-resp`), which addresses to bind and when to stop (`serve`).
-//!
 //! Invariants:
-//! - Replies leave in the order of the requests, one write for all that are ready.
-//! - A connection holds bounded memory whatever its client does: input by the limit on one request and
-//!   [`READ_AHEAD_BYTES_MAX`], output by [`OUTPUT_BYTES_MAX`] and what one call of `execute` makes, mail that does not
-//!   go there by the bound on its mailbox, which ends the connection.
+//! - Replies are written in request order, with one write for all that are ready.
+//! - A connection's memory is bounded: input by the request size limit and [`READ_AHEAD_BYTES_MAX`], output by
+//!   [`OUTPUT_BYTES_MAX`] plus the replies of one `execute`, and push messages by the limit of the push queue.
 //! - An idle connection holds no buffers.
 //! - No client can make the listener stop accepting.
-//!
-//! Called by: `serve`, once for each set of addresses.
 
 mod connection;
 mod input;

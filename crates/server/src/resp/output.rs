@@ -1,7 +1,6 @@
-//! The replies that wait to be written, in order.
+//! A connection's output queue, written with vectored I/O and without copies.
 //!
-//! For: writing them with few system calls and without copies. Leaves to others: the bound on them.
-//! Invariant: no piece is empty; `bytes` is the sum of what is left of the pieces.
+//! Invariants: no chunk is empty; `bytes` is the sum of their remaining lengths.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,21 +12,20 @@ use socket2::SockRef;
 use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio::net::{TcpStream, tcp, unix};
 
-/// Pieces that go into one system call.
+/// Chunks per `writev`.
 const CHUNKS_MAX: usize = 16;
 
-/// Where replies go.
+/// The write side of a connection.
 pub(super) trait Writer: AsyncWrite + Unpin {
-    /// Whether what it has taken may stay with it until a flush. Sockets pass everything on at once, and their
-    /// connections pay nothing for those that do not.
+    /// Whether the writer buffers data until it is flushed. A constant, so plain sockets pay nothing for it.
     const NEEDS_FLUSH: bool;
 
-    /// Whether the client is known to have closed its end, whatever has been read by now.
+    /// Returns whether the client is known to have closed its side, even if that has not been read yet.
     fn is_closed(&self) -> bool {
         false
     }
 
-    /// Whether what was written last has met nobody.
+    /// Returns whether the socket has a pending error, so that the last write was not received.
     fn has_failed(&self) -> bool {
         false
     }
@@ -53,7 +51,7 @@ impl Writer for unix::WriteHalf<'_> {
     }
 }
 
-/// Asks the system itself: the runtime may not have heard of the end yet.
+/// Asks the kernel directly, because the runtime may not have seen the close yet.
 fn is_closed(socket: &SockRef<'_>) -> bool {
     match socket.peek(&mut [MaybeUninit::uninit()]) {
         Ok(read) => read == 0,
@@ -61,7 +59,7 @@ fn is_closed(socket: &SockRef<'_>) -> bool {
     }
 }
 
-/// A record that the socket does not take as a whole is kept.
+/// TLS buffers a record that the socket does not accept completely.
 impl Writer for WriteHalf<Stream<TcpStream>> {
     const NEEDS_FLUSH: bool = true;
 }
@@ -71,7 +69,7 @@ impl Writer for WriteHalf<Stream<TcpStream>> {
 pub(super) struct Output {
     chunks: VecDeque<Bytes>,
     bytes: usize,
-    /// The writer may hold back some of what it has taken.
+    /// The writer may have buffered data.
     needs_flush: bool,
 }
 
@@ -95,8 +93,7 @@ impl Output {
         self.chunks.len()
     }
 
-    /// Writes some of it, or makes the writer do so; gives the bytes that the writer took. May be dropped at any point
-    /// without losing its place.
+    /// Writes some output or flushes the writer, and returns the bytes written. Cancel-safe.
     pub(super) async fn write_some<W: Writer>(&mut self, writer: &mut W) -> io::Result<usize> {
         let written = match self.chunks.len() {
             0 if self.needs_flush => {

@@ -1,4 +1,4 @@
-//! Clients whose connection is no socket of this system: within a program, or in a simulation.
+//! Serves clients over arbitrary streams, for embedding and simulation.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::connection::{self, Stop};
 use super::output::Writer;
 
-/// Serves a client over any stream, as the listener does, until one side ends. With `drain` it finishes what has been
-/// asked first. The writer has to pass on at once what it takes. Who may connect is up to the caller.
+/// Serves a client over any stream until one side closes. After `drain` it finishes the received requests and closes.
+/// The writer must not buffer. Admission control is up to the caller.
 pub async fn serve_stream<B: Backend>(
     backend: Arc<B>,
     origin: ClientOrigin,
@@ -26,7 +26,7 @@ pub async fn serve_stream<B: Backend>(
     connection::serve(session, reader, Unbuffered(writer), stop).await;
 }
 
-/// A writer that holds nothing back.
+/// A writer that needs no flush.
 struct Unbuffered<W>(W);
 
 impl<W: AsyncWrite + Unpin> Writer for Unbuffered<W> {

@@ -1,9 +1,7 @@
-//! Clients that use TLS, from the accept to a stream like any other.
+//! TLS handshakes of client connections, bounded in duration and number.
 //!
-//! For: the handshake, bounded in time and number. Leaves to others: certificates (`quorate_tls`), and everything
-//! behind the handshake, which is the same for all clients.
-//! Invariants: no handshake holds up the accepting of others; a client that speaks plainly is told so in plain words;
-//! refused clients cost the log one line in [`LOG_INTERVAL`].
+//! Invariants: a handshake never delays accepting; a plaintext client gets a plaintext error; failures are logged at
+//! most once per [`LOG_INTERVAL`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,11 +14,10 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Handshakes under way at a time; further clients are closed.
+/// Maximum concurrent handshakes. Further connections are closed.
 const HANDSHAKES_MAX: usize = 1024;
-/// How long a client may take for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two lines about refused clients.
+/// Minimum time between two log lines about failed handshakes.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reply of a TLS port, including the admin port, to a plaintext client.
@@ -28,7 +25,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Do not reword: the command line of every released version recognises a TLS port by exactly these bytes.
 pub const TLS_ONLY: &[u8] = b"-ERR this port takes connections with TLS only\r\n";
 
-/// Accepts the clients of a port that speaks TLS.
+/// Performs the handshakes of one TLS port.
 #[derive(Debug, Clone)]
 pub(crate) struct TlsAcceptor {
     server: Arc<Server>,
@@ -37,12 +34,12 @@ pub(crate) struct TlsAcceptor {
     logged: Arc<Mutex<LogLimiter>>,
 }
 
-/// What the log says of refused clients.
+/// Rate limiting of the log lines about failed handshakes.
 #[derive(Debug, Default)]
 struct LogLimiter {
     /// When the last line was written.
     at: Option<Instant>,
-    /// Refusals since then.
+    /// Failures since then.
     suppressed: u64,
 }
 
@@ -50,7 +47,7 @@ struct LogLimiter {
 pub(crate) struct Permit(OwnedSemaphorePermit);
 
 impl TlsAcceptor {
-    /// For the port that figures and log lines call `port`.
+    /// Creates an acceptor. `port` names the port in metrics and log lines.
     pub(crate) fn new(server: Arc<Server>, port: &'static str) -> TlsAcceptor {
         server.register_port(port);
         TlsAcceptor {
@@ -66,7 +63,7 @@ impl TlsAcceptor {
         Arc::clone(&self.permits).try_acquire_owned().ok().map(Permit)
     }
 
-    /// Shakes hands; `None` if that fails, and then the log says why.
+    /// Performs the handshake. Returns `None` if it fails, and logs the reason.
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,
@@ -88,11 +85,11 @@ impl TlsAcceptor {
     async fn handshake(&self, stream: TcpStream) -> io::Result<Option<Stream<TcpStream>>> {
         let mut first = [0];
         match stream.peek(&mut first).await? {
-            // A check of a balancer that only connects.
+            // A load balancer's health check, which only connects.
             0 => return Ok(None),
             _ if first[0] != FIRST_BYTE => {
                 let _told = stream.try_write(TLS_ONLY);
-                // What it has sent is taken, so that the system does not drop our words with it.
+                // Consume the input: closing with unread data would reset the connection and drop the error.
                 let _dropped = stream.try_read(&mut [0; 4096]);
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,

@@ -1,8 +1,7 @@
-//! What one client of the façade is and asks for: the commands of a Sentinel.
+//! The state and commands of one Sentinel client. The `SENTINEL` command itself is in `subcommands`.
 //!
-//! For: turning requests into replies, subscriptions and wishes. Leaves to others: `SENTINEL` (`lookup`), sockets
-//! (`connection`). Invariants: every request has a reply, a proper error at the least; what a client keeps is bounded
-//! by [`SUBSCRIPTIONS_MAX`] and the limits on a request.
+//! Invariants: every request gets a reply; a client's memory is bounded by [`SUBSCRIPTIONS_MAX`] and the request
+//! limits.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +28,7 @@ const BAD_NAME: &str = "ERR Client names cannot contain spaces, newlines or spec
 /// Longest name of a client, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
-/// The commands: name, least number of arguments with the name, and the most.
+/// Each command's name, and its minimum and maximum arity (including the name).
 const COMMANDS: [(&str, usize, usize); 17] = [
     ("acl", 2, 3),
     ("auth", 2, 3),
@@ -50,12 +49,12 @@ const COMMANDS: [(&str, usize, usize); 17] = [
     ("unsubscribe", 1, usize::MAX),
 ];
 
-/// What follows from a request beside its reply.
+/// What the connection must do after a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Continue,
     Close,
-    /// The leadership is to be handed over.
+    /// Transfer leadership.
     Failover,
 }
 
@@ -64,7 +63,7 @@ pub(super) struct Client {
     shared: Arc<Shared>,
     peer: Arc<ClientInfo>,
     protocol: Protocol,
-    /// The answer to a login while the node may know its users as they were once.
+    /// The error for logins while the node's users may be stale.
     pub(super) login_error: Option<&'static str>,
     /// The name of the user that it has authenticated as.
     user: Option<Bytes>,
@@ -89,18 +88,18 @@ impl Client {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
-    /// Whether it has to authenticate before all else.
+    /// Returns whether the client must authenticate first.
     pub(super) fn must_authenticate(&self, tunables: &Tunables) -> bool {
         self.shared.requires_password && !tunables.default_is_open && self.user(tunables).is_none()
     }
 
-    /// The user that it has authenticated as, if that one is still there.
+    /// Returns the authenticated user, if it still exists and is enabled.
     fn user<'t>(&self, tunables: &'t Tunables) -> Option<&'t User> {
         let user = tunables.users.get(self.user.as_ref()?)?;
         Some(&**user).filter(|user| user.is_enabled())
     }
 
-    /// Answers a request.
+    /// Executes a request and writes its reply.
     pub(super) fn execute(&mut self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Action {
         reply.set_protocol(self.protocol);
         let start = reply.len();
@@ -114,7 +113,7 @@ impl Client {
         }
     }
 
-    /// Writes a message, once for each subscription that it fits.
+    /// Writes an event once for each matching subscription.
     pub(super) fn deliver(&self, event: &Event, reply: &mut Reply) {
         reply.set_protocol(self.protocol);
         if self.channels.contains(event.channel.as_bytes()) {
@@ -222,14 +221,14 @@ impl Client {
     }
 
     fn sentinel(&self, args: Args<'_>, tunables: &Tunables, reply: &mut Reply) -> Result<Action, Error> {
-        // Looking up is for everybody, as with Sentinel; moving the leadership is not.
+        // As in Sentinel, lookups are open to everyone, but a failover is not.
         if args.is(1, "failover") {
             self.check_users_current()?;
             let default = tunables.users.default_user();
             let open = tunables.default_is_open.then_some(&**default);
             let user = self.user(tunables).or(open);
             let user = user.ok_or_else(|| Error::text("NOAUTH Authentication required."))?;
-            // What moves the leadership of a Redis is this command on the Redis port.
+            // Require the permission for `FAILOVER` on the Redis port.
             let command = quorate_commands::lookup(b"failover").expect("the command is in the command table");
             let request = Args::new(&[b"failover"]);
             user.check(command, request).map_err(|denied| {
@@ -305,7 +304,7 @@ impl Client {
         reply.count(self.channels.len() + self.patterns.len());
     }
 
-    /// An error while the node may know its users as they were once.
+    /// Fails while the node's users may be stale.
     fn check_users_current(&self) -> Result<(), Error> {
         self.login_error.map_or(Ok(()), |text| Err(Error::text(text)))
     }
@@ -430,7 +429,7 @@ fn valid_name(name: &[u8]) -> Result<String, Error> {
     if fits { Ok(String::from_utf8_lossy(name).into_owned()) } else { Err(Error::text(BAD_NAME)) }
 }
 
-/// `COMMAND`: what there is on this port.
+/// `COMMAND`, for the commands of this port.
 fn command(args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     if args.is(1, "count") && args.len() == 2 {
         reply.count(COMMANDS.len());

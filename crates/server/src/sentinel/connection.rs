@@ -1,9 +1,8 @@
-//! One connection to the façade: requests in, replies and messages out.
+//! The event loop of one Sentinel connection.
 //!
-//! For: the socket of one client. Leaves to others: what requests mean (`client`). Invariants: memory is bounded by
-//! the limits on a request, by [`REPLIES_BYTES`] and by one reply or message beyond that, for nothing is made while the
-//! client does not read; what is beyond is bounded for all clients together. One that falls [`super::EVENTS_MAX`] messages
-//! behind is closed, as in Redis.
+//! Invariants: nothing is executed while the client does not read, so memory is bounded by the request limits,
+//! [`REPLIES_BYTES`] and one further reply. That excess is bounded across all clients. As in Redis, a subscriber that
+//! falls [`super::EVENTS_MAX`] messages behind is disconnected.
 
 use std::future::ready;
 use std::io;
@@ -23,9 +22,7 @@ use super::client::{Action, Client};
 use super::events::Event;
 use super::{ClientInfo, Sentinel};
 
-/// How long a client may take to read what it is sent.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client that has to authenticate may take.
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 4 * 1024;
 /// Bytes of replies that are written before more requests are answered.
@@ -68,7 +65,7 @@ pub(super) async fn serve<B: Backend, S: AsyncRead + AsyncWrite + Unpin>(
         };
         let output = connection.reply.take();
         if !output.is_empty() {
-            // One reply may be long (`CLIENT LIST`), and its client slow to read it: of those there are few at a time.
+            // A long reply (`CLIENT LIST`) may be read slowly, so limit the total size of those in flight.
             let long = u32::try_from(output.len().saturating_sub(REPLIES_BYTES)).unwrap_or(u32::MAX);
             let Ok(_place) = connection.facade.long_replies.try_acquire_many(long) else { return };
             let writing = async {
@@ -94,7 +91,7 @@ fn for_read(input: &mut BytesMut) -> &mut BytesMut {
 }
 
 enum Wakeup {
-    /// The replies so far, and there are more requests.
+    /// The previous replies are written, and more requests are buffered.
     Written,
     Read(io::Result<usize>),
     Event(Result<Event, RecvError>),
@@ -108,7 +105,7 @@ struct Connection<B: Backend> {
     decoder: Decoder,
     input: BytesMut,
     reply: Reply,
-    /// Requests that have arrived may wait until the replies to those before them are written.
+    /// Buffered requests may be waiting for earlier replies to be written.
     has_backlog: bool,
 }
 
@@ -125,7 +122,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Answers requests that have arrived, up to a bound on the replies; false at the end.
+    /// Executes buffered requests until the replies reach their limit. Returns false if the connection must close.
     fn process_input(&mut self) -> bool {
         self.has_backlog = false;
         while !self.has_backlog {
@@ -135,7 +132,7 @@ impl<B: Backend> Connection<B> {
                     if Args::new(&args).is_http() {
                         return false;
                     }
-                    // Before the users are looked at: those of a settled node are as they are.
+                    // Check admission before reading the users: once the node has caught up, they are current.
                     self.client.login_error = self.facade.backend.admission().refusal();
                     let tunables = self.facade.backend.front().tunables();
                     match self.client.execute(Args::new(&args), &tunables, &mut self.reply) {
@@ -155,20 +152,20 @@ impl<B: Backend> Connection<B> {
         true
     }
 
-    /// Passes a message on; false if some were missed.
+    /// Delivers an event. Returns false if the connection must close.
     fn take_event(&mut self, event: Result<Event, RecvError>) -> bool {
         match event {
             Ok(event) => {
                 self.client.deliver(&event, &mut self.reply);
                 true
             }
-            // A client that waits for messages must not miss one without knowing; the others need none.
+            // A subscriber must not miss a message silently. Other clients need none.
             Err(RecvError::Lagged(_)) => !self.client.is_subscribed(),
             Err(RecvError::Closed) => false,
         }
     }
 
-    /// Passes on what was told before the end.
+    /// Delivers the events that were published before the shutdown.
     fn take_last_events(&mut self) -> bool {
         while let Ok(event) = self.events.try_recv() {
             self.client.deliver(&event, &mut self.reply);

@@ -1,8 +1,7 @@
-//! What changed from one view to the next, as Sentinel's messages.
+//! Sentinel's Pub/Sub events, derived from the difference between two views.
 //!
-//! For: the channels that clients subscribe to, `+switch-master` above all. Leaves to others: who is subscribed
-//! (`connection`). Invariants: every message is in the words and the order of Sentinel; a master's new address is told
-//! by `+switch-master`, with all sets' names, after everything that led to it.
+//! Invariants: messages have Sentinel's format and order. `+switch-master` is sent for every master name, after the
+//! events that led to it.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ pub(super) struct Event {
     pub(super) text: Arc<str>,
 }
 
-/// The messages of a change, for each set.
+/// Returns the events for the change from `old` to `new`, for each master name.
 pub(super) fn between(old: &View, new: &View, names: &[String]) -> Vec<Event> {
     let mut changes = Changes { events: Vec::new() };
     for name in names {
@@ -40,7 +39,7 @@ impl Changes {
         self.events.push(Event { channel, text: text.into() });
     }
 
-    /// The master is down, or back.
+    /// Reports a master that went down or came back.
     fn of_health(&mut self, old: &View, new: &View, name: &str) {
         let Some(master) = old.master().or(new.master()) else { return };
         let master = describe_master(name, master);
@@ -76,7 +75,7 @@ impl Changes {
         }
     }
 
-    /// Nodes that came, went, or are not heard of any more.
+    /// Reports nodes that were added, or became unavailable or available.
     fn of_members(&mut self, old: &View, new: &View, name: &str) {
         let Some(master) = new.master() else { return };
         if old.members.is_empty() {

@@ -1,6 +1,4 @@
-//! `INFO` of the façade: the sections that a Sentinel has.
-//!
-//! For: tools that look at a Sentinel's health. Leaves to others: figures of the data (the Redis port's `INFO`).
+//! `INFO` on the Sentinel port, with the sections that Sentinel has.
 
 use std::fmt::Write as _;
 

@@ -1,18 +1,15 @@
-//! The Sentinel façade: a port on which a node looks like the Sentinel of its cluster.
+//! Sentinel emulation: a port on which a node acts as a Redis Sentinel for its own cluster.
 //!
 //! ```text
-//!  facts of the node ──► view ──┬──► lookup, info ──► replies of SENTINEL, INFO, ROLE
-//!     (every 100 ms)            └──► events ────────► subscribers of +switch-master and the like
+//!  node facts ──► view ──┬──► subcommands, info ──► replies of SENTINEL, INFO, ROLE
+//!   (every 100 ms)       └──► events ─────────────► subscribers of +switch-master etc.
 //! ```
 //!
-//! For: clients that find their Redis through Sentinels. Leaves to others: the Redis port, membership and leadership
-//! (`quorate`), passwords (the cluster's settings). Invariants:
-//! - All sets are the one cluster, by any of the configured names; another name is unknown.
-//! - With [`Roles::Any`] the master is the node asked, as long as it serves; with [`Roles::Leader`] it is the leader,
-//!   and `ROLE`, `INFO` and `HELLO` on the Redis port agree.
-//! - Clients, their requests and what waits for them are bounded; none can hold up the node.
-//!
-//! Called by: `serve`, once.
+//! Invariants:
+//! - Every configured master name refers to this one cluster. Other names are unknown.
+//! - With [`Roles::Any`] the master is this node while it serves. With [`Roles::Leader`] it is the leader, and `ROLE`,
+//!   `INFO` and `HELLO` on the Redis port agree.
+//! - The number of clients and their buffers are bounded. No client can stall the node.
 
 mod client;
 mod connection;
@@ -46,50 +43,47 @@ use crate::descriptors::ConnectionLimit;
 use crate::multi_listener::MultiListener;
 use crate::resp::tls::TlsAcceptor;
 
-/// Most clients at a time.
 const CLIENTS_MAX: usize = 4096;
 /// Messages that a subscriber may be behind.
 const EVENTS_MAX: usize = 1024;
-/// Bytes of replies longer than a client's usual share that are on their way to all clients together.
+/// Limit on the reply bytes in flight beyond each client's own allowance, across all clients.
 const LONG_REPLIES_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How often the facts are looked at.
+/// How often the view is refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while no client is connected.
 const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause after an accept that failed.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
-/// How the façade behaves.
 #[derive(Debug, Clone)]
 pub(crate) struct SentinelOptions {
-    /// The names of the sets.
+    /// The master names.
     pub(crate) names: Vec<String>,
     /// Which node is the master.
     pub(crate) roles: Roles,
-    /// Whether clients have to give the cluster's password, where there is one.
+    /// Whether clients must send the cluster's password, if one is set.
     pub(crate) requires_password: bool,
-    /// The connections that there may be, on this and on other ports.
+    /// The connection limit, shared with other ports.
     pub(crate) connection_limit: ConnectionLimit,
 }
 
-/// The sockets of a façade, one of the two at least.
+/// The Sentinel sockets. At least one of the two is bound.
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
     pub(crate) plain: MultiListener,
     pub(crate) tls: Option<(MultiListener, Arc<Server>)>,
 }
 
-/// The façade of one node.
+/// The Sentinel emulation of one node.
 pub(crate) struct Sentinel<B> {
     backend: Arc<B>,
     shared: Arc<Shared>,
     roles: Roles,
     connection_limit: ConnectionLimit,
-    /// Bytes of long replies that may be on their way.
+    /// The remaining budget of [`LONG_REPLIES_BYTES_MAX`].
     long_replies: Semaphore,
-    /// Hands the leadership over, soon.
+    /// Starts a leadership transfer in the background.
     failover: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -104,7 +98,7 @@ struct Shared {
     started: Instant,
 }
 
-/// A client as others see it.
+/// A client's entry in `CLIENT LIST`.
 struct ClientInfo {
     id: u64,
     addr: String,
@@ -160,7 +154,7 @@ impl<B: Backend> Sentinel<B> {
                 accepted = sockets.plain.accept() => Some((accepted, None)),
                 accepted = tls.accept() => Some((accepted, acceptor.clone())),
             };
-            // No client is answered from a view that is older than a tick.
+            // Refresh after an idle period, before a new client can see a stale view.
             if refreshed.elapsed() >= REFRESH_INTERVAL {
                 refreshed = tokio::time::Instant::now();
                 self.refresh(&mut leaderless);
@@ -174,14 +168,14 @@ impl<B: Backend> Sentinel<B> {
                 }
             }
         }
-        // Subscribers still learn of the drain that led here.
+        // Publish the drain that led to this shutdown.
         self.refresh(&mut leaderless);
         end.cancel();
         connections.close();
         connections.wait().await;
     }
 
-    /// Takes a new view, and tells subscribers what has changed.
+    /// Refreshes the view, and publishes the changes to subscribers.
     fn refresh(&self, leaderless: &mut Option<Instant>) {
         let feature_level = self.backend.with_state(|state| {
             self.backend.front().refresh(state);
@@ -209,7 +203,7 @@ impl<B: Backend> Sentinel<B> {
         let new = Arc::new(new);
         *self.shared.view.write() = new.clone();
         for event in events::between(&old, &new, &self.shared.names) {
-            // Nobody may be listening.
+            // There may be no receivers.
             let _heard = self.shared.events.send(event);
         }
     }
@@ -224,7 +218,7 @@ impl<B: Backend> Sentinel<B> {
     ) {
         let is_full = self.shared.clients.lock().len() >= CLIENTS_MAX;
         let Some(connection_permit) = self.connection_limit.try_acquire().filter(|_| !is_full) else {
-            // The client may be gone already; it is refused all the same.
+            // The write is best effort.
             let _written = stream.try_write(TOO_MANY);
             return;
         };
@@ -265,7 +259,6 @@ impl Shared {
         &self.names
     }
 
-    /// The set of this name.
     fn find_master_name(&self, name: &[u8]) -> Option<&String> {
         self.names.iter().find(|known| known.as_bytes() == name)
     }

@@ -1,8 +1,7 @@
-//! `SENTINEL` and its subcommands.
+//! The subcommands of `SENTINEL`, with Redis' reply formats.
 //!
-//! For: their replies, in Redis' fields and words. Leaves to others: what they tell (`view`), who may ask (`client`).
-//! Invariants: what would change a Sentinel's configuration is refused and says where it is configured; a field that
-//! has no meaning here has the value of a Sentinel that is well.
+//! Invariants: a configuration change is rejected with a pointer to the node's settings; a field that has no meaning
+//! here has the value of a healthy Sentinel.
 
 use quorate_commands::{Args, Error, glob};
 use quorate_resp::Reply;
@@ -10,9 +9,9 @@ use quorate_resp::Reply;
 use super::Shared;
 use super::view::{Address, DOWN_TIMEOUT, Member, View};
 
-/// How long Sentinel gives a failover; shown, as ours have no such bound.
+/// Sentinel's default. It is only reported: elections have no such limit.
 const FAILOVER_TIMEOUT_MS: i64 = 180_000;
-/// How often facts are taken anew, in milliseconds.
+/// How often the view is refreshed.
 const REFRESH_MS: i64 = 100;
 
 const HELP: [&str; 34] = [
@@ -69,15 +68,15 @@ const TIMES: [(&str, i64); 13] = [
     ("SCRIPT-RETRY-DELAY", 30_000),
 ];
 
-/// What is more than a reply.
+/// A side effect that the caller must perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SideEffect {
     None,
-    /// Hand the leadership over.
+    /// Transfer leadership.
     Failover,
 }
 
-/// Answers `SENTINEL …`.
+/// Executes `SENTINEL`.
 pub(super) fn execute(shared: &Shared, args: Args<'_>, reply: &mut Reply) -> Result<SideEffect, Error> {
     let view = shared.view();
     let sub = args.at(1).to_ascii_lowercase();
@@ -201,7 +200,7 @@ fn address(address: &Address, reply: &mut Reply) {
     reply.bulk_integer(i64::from(address.port));
 }
 
-/// The fields of an instance, as they are gathered.
+/// The fields that describe one instance.
 struct Fields(Vec<(&'static str, String)>);
 
 impl Fields {
@@ -265,7 +264,7 @@ fn master(view: &View, name: &str, reply: &mut Reply) {
 
 fn replica(view: &View, member: &Member, reply: &mut Reply) {
     let name = format!("{}:{}", member.address.host, member.address.port);
-    // Clients leave out those that are down. One that loads its data is alive, and would send them away.
+    // Clients skip replicas that are down. A loading node is alive but would reject them, so report it as down.
     let flags = if member.accepts_clients { "slave" } else { "s_down,slave,disconnected" };
     let mut fields = Fields::of(&name, &member.address, view.run_id(member.id), flags);
     if !member.accepts_clients {
@@ -298,7 +297,7 @@ fn sentinel(view: &View, member: &Member, address: &Address, reply: &mut Reply) 
     fields.write(reply);
 }
 
-/// Sentinels and voters are the same nodes here, so that one majority stands for both.
+/// Every voter counts as a Sentinel, so one majority serves as both quorum and failover authorization.
 fn check_quorum(view: &View, reply: &mut Reply) -> Result<(), Error> {
     let usable = view.usable();
     if usable >= view.quorum() && view.down.is_none() {
@@ -343,7 +342,7 @@ fn failover(view: &View, reply: &mut Reply) -> Result<SideEffect, Error> {
     Ok(SideEffect::Failover)
 }
 
-/// Only this node's own figures are here; what the others would say is asked of them.
+/// Replies from this node's view, without querying other nodes.
 fn info_cache(shared: &Shared, view: &View, args: Args<'_>, reply: &mut Reply) {
     let asked = args.from(2);
     let names: Vec<&String> =
@@ -379,7 +378,7 @@ fn config(view: &View, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
         ("announce-ip", own.host),
         ("announce-port", own.port.to_string()),
         ("sentinel-user", String::new()),
-        // Whether there is one is not told.
+        // Do not reveal whether a password is set.
         ("sentinel-pass", String::new()),
     ];
     if args.is(2, "get") && args.len() == 4 {

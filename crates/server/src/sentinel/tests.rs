@@ -1,4 +1,4 @@
-//! The façade on a socket, in front of a node that a test moves about.
+//! Tests of the Sentinel port over real sockets, with an in-memory backend.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -16,7 +16,7 @@ use super::view::tests::facts;
 use super::{Sentinel, SentinelOptions, Sockets};
 use crate::{ConnectionLimit, Roles};
 
-/// A façade that serves until it is dropped.
+/// A Sentinel port that serves until it is dropped.
 struct TestServer {
     backend: Arc<InMemoryBackend>,
     address: std::net::SocketAddr,

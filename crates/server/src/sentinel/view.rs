@@ -1,9 +1,7 @@
-//! What the façade knows: the cluster in Sentinel's terms, at one moment.
+//! A snapshot of the cluster in Sentinel's terms: the master, its replicas and the Sentinels.
 //!
-//! For: deciding which node is the master of every set, and which are its replicas and Sentinels.
-//! The Redis Cluster emulation reports the same master.
-//! Leaves to others: telling it (`lookup`), and what changed (`events`). Invariant: a view follows from the node's
-//! facts, its readiness and from how long it has been without a leader, nothing else.
+//! The Redis Cluster emulation reports the same master. Invariant: a view depends only on the node's facts, its
+//! readiness, and how long it has had no leader.
 
 use std::time::Duration;
 
@@ -12,26 +10,25 @@ use quorate::session::{Admission, MemberFacts, NodeFacts};
 
 use crate::{HostPort, Roles};
 
-/// A node that has been without a leader for this long calls the master down, for it cannot serve.
+/// A node that has had no leader for this long cannot serve, and reports the master as down.
 pub(super) const DOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One node of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: u64,
-    /// Where clients reach it.
+    /// Its client address.
     pub(crate) address: Address,
-    /// Where its façade listens, if it has one.
+    /// Its Sentinel address, if any.
     pub(super) sentinel: Option<Address>,
     pub(super) is_voter: bool,
-    /// Whether it was heard of lately.
+    /// Whether it has responded recently.
     pub(crate) alive: bool,
-    /// Whether it takes clients.
     pub(crate) accepts_clients: bool,
     pub(crate) offset: u64,
 }
 
-/// A host and a port, as Sentinel gives them apart.
+/// A host and a port, which Sentinel reports separately.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -56,14 +53,14 @@ pub(crate) struct View {
     /// All members that clients can reach, by id.
     pub(super) members: Vec<Member>,
     pub(super) master: Option<u64>,
-    /// Since when there is no leader, once that is too long.
+    /// How long there has been no leader, if the master counts as down.
     pub(crate) down: Option<Duration>,
     /// The version that the Sentinel port reports; the port sets it from the cluster's feature level.
     pub(super) redis_version: &'static str,
 }
 
 impl View {
-    /// `leaderless` is the time without a leader, `last` the master of the view before.
+    /// Builds a view. `leaderless` is the time without a leader, and `last` the master of the previous view.
     pub(crate) fn of(
         facts: &NodeFacts,
         admission: Admission,
@@ -82,7 +79,7 @@ impl View {
         };
         let master = match roles {
             Roles::Any if serves => Some(facts.node),
-            // Clients that ask a node that does not serve are sent to one that does.
+            // A node that does not serve redirects clients to one that does.
             Roles::Any => leader.filter(|id| *id != facts.node).or_else(|| other().map(|member| member.id)),
             Roles::Leader => leader.or(last),
         };
@@ -158,22 +155,22 @@ impl View {
         others.filter_map(|member| Some((member, member.sentinel.as_ref()?)))
     }
 
-    /// Voters that a majority takes.
+    /// Returns the size of a majority of the voters.
     pub(super) fn quorum(&self) -> usize {
         self.members.iter().filter(|member| member.is_voter).count() / 2 + 1
     }
 
-    /// Voters that are there.
+    /// Returns the number of live voters.
     pub(super) fn usable(&self) -> usize {
         self.members.iter().filter(|member| member.is_voter && member.alive).count()
     }
 
-    /// Forty digits that stand for a node's façade, the same on every node.
+    /// Returns the 40-digit id of a node's Sentinel, the same on every node.
     pub(super) fn sentinel_id(&self, node: u64) -> String {
         format!("{:0>32}{:08x}", self.cluster, node & 0xffff_ffff)
     }
 
-    /// Forty digits that stand for a node as a server, the same on every node.
+    /// Returns the 40-digit run id of a node, the same on every node.
     pub(crate) fn run_id(&self, node: u64) -> String {
         format!("{:08x}{:0>32}", node & 0xffff_ffff, self.cluster)
     }
@@ -196,7 +193,7 @@ fn of_member(facts: &NodeFacts, admission: Admission, member: &MemberFacts) -> O
 pub(crate) mod tests {
     use super::*;
 
-    /// Three nodes, of which the second tells and the first leads.
+    /// Three nodes as seen by node 2, with node 1 as the leader.
     pub(crate) fn facts() -> NodeFacts {
         let member = |id: u64| MemberFacts {
             id,

@@ -1,4 +1,4 @@
-//! Servers that answer, hang, hang up, or say what is no reply.
+//! Tests against servers that reply, hang, disconnect, or send invalid replies.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -6,8 +6,8 @@ use tokio::sync::mpsc;
 
 use super::*;
 
-/// Servers on one port: each connection that is accepted plays the next of these parts, which are replies in turn. `None`
-/// ends it; after the last reply it says nothing. Tells what each connection has sent.
+/// Starts a scripted server. Each accepted connection sends the replies of the next script in turn: `None` closes it,
+/// and after the last reply it hangs. Returns the port and the received requests.
 async fn play(parts: Vec<Vec<Option<&'static str>>>) -> (u16, mpsc::UnboundedReceiver<(usize, String)>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
@@ -54,7 +54,7 @@ async fn a_connection_is_reused_only_with_the_same_credentials() {
     let answers = send(&connections, &target(port, &["secret"]), 2).await;
     assert_eq!(answers, Answers { replies: vec![Ok(()), Err("ERR no".to_owned())], lost: None });
     assert_eq!(connections.idle(), 1);
-    // Who gives none is somebody else.
+    // Different credentials get a different connection.
     assert_eq!(send(&connections, &target(port, &[]), 1).await.replies, [Ok(())]);
     assert_eq!(connections.idle(), 2);
     // The password has been changed there meanwhile.

@@ -1,15 +1,12 @@
-//! Durable appends, and the zeros of a new file, past the page cache.
+//! Direct I/O (`O_DIRECT`, `O_DSYNC`) for durable appends and for zero-filling new files.
 //!
-//! A record that is written through the page cache and then synced is found again by the kernel page by page, tagged,
-//! queued and waited for. Handed to the device directly (`O_DIRECT`, `O_DSYNC`) the same record is one request and one
-//! flush, for about half of the processor time and of the wait (`docs/decisions/0022`). The device takes whole blocks, so
-//! the bytes of the last block, which the next record continues, are kept here. Zeros cost the page cache a copy of each
-//! byte, and the device none.
+//! A buffered write plus fsync makes the kernel find, tag, queue and wait for each dirty page. A direct write is one
+//! request and one flush, at about half the CPU time and latency (`docs/decisions/0022`). Devices take whole blocks, so
+//! the partial last block is cached here for the next append. Direct zero-filling avoids a copy into the page cache.
 //!
-//! What it leaves to others: the end of a file, and file systems without direct writes go the usual way.
+//! The caller falls back to buffered I/O at the end of a file, and on file systems without direct I/O.
 //!
-//! Invariants: what was written before in a block is written again as it was; nothing is reported as written before the
-//! device has it.
+//! Invariants: the earlier bytes of a block are rewritten unchanged; a write returns only once the device has it.
 
 use std::{
     fs,
@@ -23,12 +20,12 @@ use std::{
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
 
-/// What devices and file systems take as a whole: no device in use asks for more.
+/// The alignment of direct I/O. No device in use needs more.
 const BLOCK_BYTES: usize = 4096;
-/// What is larger is written in pieces of this many bytes, so that no large buffer is kept.
+/// Larger writes are split into chunks of this size, which bounds the buffer.
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
 
-/// The way past the page cache of one file.
+/// The direct I/O state of one file.
 #[derive(Default)]
 pub(super) struct DirectIo(Mutex<State>);
 
@@ -37,28 +34,27 @@ enum State {
     #[default]
     Untried,
     Open(Appender),
-    /// The file system does not have it.
     Unsupported,
 }
 
-/// The last block written, of which the next write is the continuation.
+/// A direct I/O descriptor, and the partial block that the next append continues.
 struct Appender {
     file: fs::File,
     /// Length of the file, which a direct write must not change.
     file_bytes: u64,
-    /// Where the block begins that `held` is the front of.
+    /// File offset of `partial_block`.
     block_offset: u64,
     partial_block: Vec<u8>,
-    /// Kept for its memory.
+    /// The aligned write buffer, reused between appends.
     buffer: Vec<u8>,
 }
 
 impl DirectIo {
-    /// Writes the slices at `offset` of `file` durably; what follows them in their last block becomes zeros. `false`: it
-    /// has to be done the usual way, nothing was written.
+    /// Durably writes the slices at `offset` of `file`, and zeroes the rest of their last block. Returns `false` if
+    /// nothing was written and the caller must use buffered I/O.
     ///
     /// # Errors
-    /// The device's. What was written then is not known.
+    /// The device failed. The bytes on disk are unknown.
     pub(super) fn append(&self, file: &fs::File, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<bool> {
         let mut state = self.0.lock();
         if matches!(*state, State::Untried) {
@@ -74,13 +70,13 @@ impl DirectIo {
         }
     }
 
-    /// Gives back descriptor and memory; another append would take them anew.
+    /// Releases the descriptor and the buffers. The next append reacquires them.
     pub(super) fn end(&self) {
         *self.0.lock() = State::Untried;
     }
 }
 
-/// Opens the file once more, past the page cache. Its name may have changed since, so it is found by its descriptor.
+/// Reopens the file with `O_DIRECT`, through its descriptor because it may have been renamed.
 fn open(file: &fs::File, extra_flags: OFlags) -> io::Result<fs::File> {
     fs::OpenOptions::new()
         .write(true)
@@ -88,11 +84,7 @@ fn open(file: &fs::File, extra_flags: OFlags) -> io::Result<fs::File> {
         .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
-/// Writes zeros from `offset` on, as many whole blocks as there are; how many bytes. None where the file system wants it
-/// done the usual way.
-///
-/// # Errors
-/// The device's.
+/// Writes whole blocks of zeros from `offset`. Returns the bytes written, which is 0 without direct I/O.
 pub(super) fn write_zeros(file: &fs::File, offset: u64, bytes: u64) -> io::Result<u64> {
     let bytes = bytes - bytes % BLOCK_BYTES as u64;
     let Ok(direct) = open(file, OFlags::empty()) else { return Ok(0) };
@@ -137,7 +129,7 @@ impl Appender {
             front.resize(before, 0);
             file.read_exact_at(&mut front, block)?;
         }
-        // Direct writes ask for memory that begins at a multiple of the block size.
+        // Direct I/O needs a buffer that is aligned to the block size.
         let buffer = &mut self.buffer;
         buffer.clear();
         buffer.reserve(BLOCK_BYTES + whole.min(CHUNK_BYTES));
@@ -173,7 +165,7 @@ mod tests {
 
     /// A file of `bytes` ones, and what it should hold.
     fn file(bytes: usize) -> (tempfile::NamedTempFile, Vec<u8>) {
-        // Beside the test's program, since the folder of temporary files may be in memory.
+        // Next to the test binary, because the temporary directory may be a tmpfs.
         let program = std::env::current_exe().unwrap();
         let file = tempfile::NamedTempFile::new_in(program.parent().unwrap()).unwrap();
         let content = vec![1; bytes];
@@ -200,7 +192,7 @@ mod tests {
                 break;
             }
             match round % 11 {
-                // Somebody else's write between two of ours.
+                // A buffered write between two direct ones.
                 5 => file.as_file().write_all_at(&bytes, offset as u64).unwrap(),
                 _ => assert!(direct.append(file.as_file(), offset as u64, &slices).unwrap()),
             }

@@ -26,7 +26,7 @@ pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().mode(DIRECTORY_MODE).create(path)
 }
 
-/// Makes a tree private that a library has created with the umask. Errors are ignored: some file systems have no modes.
+/// Makes a tree private after a library created it with the umask. Ignores errors: some file systems have no modes.
 pub(crate) fn restrict_tree(directory: &Path) {
     let _unsupported = fs::set_permissions(directory, fs::Permissions::from_mode(DIRECTORY_MODE));
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {

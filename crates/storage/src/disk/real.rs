@@ -1,7 +1,6 @@
-//! A folder of the operating system as a [`Disk`].
+//! A real directory as a [`Disk`].
 //!
-//! Vectored positional writes and room checks go through `rustix`; the rest is the standard library.
-//! Invariant: a call that returned success has passed everything to the kernel; short writes are continued here.
+//! Invariant: a successful write has passed all bytes to the kernel; short writes are continued here.
 
 use std::{
     fs,
@@ -36,10 +35,10 @@ impl RealDisk {
         Ok(Self { root })
     }
 
-    /// Whether a folder holds nothing, or is not there: a data directory that nobody has begun.
+    /// Returns whether a directory is empty or missing.
     pub fn is_blank(dir: &Path) -> io::Result<bool> {
         match fs::read_dir(dir) {
-            // The root of a file system is never quite empty.
+            // The root of a file system has `lost+found`.
             Ok(mut entries) => {
                 Ok(entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
             }
@@ -48,7 +47,7 @@ impl RealDisk {
         }
     }
 
-    /// A file anywhere, to be read only.
+    /// Opens any file read-only.
     pub(crate) fn open_read_only(path: &Path) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(RealFile::from(fs::File::open(path)?)))
     }
@@ -64,7 +63,7 @@ pub(crate) fn free_bytes_at(path: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Makes a private folder and those above it; each new one is made durable in its parent.
+/// Creates a private directory and its parents, and fsyncs the parent of each new one.
 pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
     make_dir_with_mode(dir, DIRECTORY_MODE)
 }
@@ -75,7 +74,7 @@ fn make_dir_with_mode(dir: &Path, mode: u32) -> io::Result<()> {
     }
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     if let Some(parent) = parent {
-        // It holds no data, and the user who is given the data directory later must be able to pass through it.
+        // A parent holds no data, and must stay traversable if the data directory is later given to another user.
         make_dir_with_mode(parent, 0o755)?;
     }
     match fs::DirBuilder::new().mode(mode).create(dir) {
@@ -149,7 +148,7 @@ impl Disk for RealDisk {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
                 let mut holder = String::new();
-                // The holder's id is a courtesy to the reader of the error; not knowing it is no failure.
+                // The holder's process id only improves the error message.
                 let _ = file.read_to_string(&mut holder);
                 return Err(io::Error::new(io::ErrorKind::WouldBlock, holder.trim().to_owned()));
             }
@@ -171,7 +170,7 @@ impl Disk for RealDisk {
 }
 
 struct RealLock {
-    // Closing the file gives the lock back.
+    // Closing the file releases the lock.
     _file: fs::File,
 }
 
@@ -251,18 +250,18 @@ impl File for RealFile {
 
     fn zero_fill(&self, offset: u64, bytes: u64) -> io::Result<()> {
         if offset == 0 {
-            // What is overwritten later is to stay in its place, where the file system (btrfs) copies it otherwise: then it
-            // needs no more room, and no metadata. Others have no such flag.
+            // Disable copy-on-write (btrfs), so that overwrites need no new space and no metadata update. Other file
+            // systems lack the flag.
             let flags = rustix::fs::ioctl_getflags(&self.file).map(|flags| flags | IFlags::NOCOW);
             let _unchanged = flags.and_then(|flags| rustix::fs::ioctl_setflags(&self.file, flags));
         }
-        // Asking for the blocks first refuses at once when they are missing, before anything is written.
+        // Allocate first, to fail before writing anything if space is missing.
         match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), offset, bytes) {
             Ok(())
             | Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS | rustix::io::Errno::INVAL) => {}
             Err(error) => return Err(error.into()),
         }
-        // Merely allocated extents cost a journal commit per sync, so the zeros are written as well.
+        // Unwritten extents cost a journal commit per fsync, so write the zeros as well.
         let mut written = write_zeros(&self.file, offset, bytes)?;
         let zeros = vec![0; if written < bytes { CHUNK_BYTES } else { 0 }];
         while written < bytes {

@@ -1,11 +1,11 @@
-//! A folder in memory that loses what was not synced: for simulation and crash tests.
+//! A simulated in-memory disk that loses data that was not fsynced, for simulation and crash tests.
 //!
 //! It is harsher than a journalling file system on a device with a volatile cache:
-//! - at a power cut each unsynced sector of a file is kept or lost by itself; so is a change of length;
-//! - unsynced changes of names survive as a prefix of their order, since journals keep that order;
-//! - a failed sync loses the pages concerned: a later sync that succeeds does not bring them to the disk.
+//! - At a power cut, each unsynced sector and each length change is kept or lost independently.
+//! - A prefix of the unsynced directory changes survives, because journals keep their order.
+//! - A failed fsync drops the dirty pages: a later successful fsync does not write them.
 //!
-//! Everything follows from the seed. Power can be cut in the middle of an operation, counted in operations.
+//! The seed determines every outcome. Power can be cut during the n-th operation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,22 +34,22 @@ pub enum Operation {
     Write,
     /// Reading bytes.
     Read,
-    /// Syncing a file, in whatever way.
+    /// Any fsync of a file.
     Sync,
-    /// Syncing what a durable append has written, and no other sync: files are also made ready by threads of their own.
+    /// Only the fsync of a durable append. Background threads also fsync files while preallocating them.
     Append,
-    /// Creating, renaming, removing, syncing a folder.
+    /// Creating, renaming or removing a file, or fsyncing a directory.
     Name,
 }
 
-/// What a disk has done so far.
+/// Operation counts of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Operations that change something: a power cut can be placed at each.
     pub changes: u64,
     /// Successful syncs of files.
     pub file_syncs: u64,
-    /// Successful syncs of folders.
+    /// Successful fsyncs of directories.
     pub dir_syncs: u64,
 }
 
@@ -57,12 +57,12 @@ pub struct Counters {
 struct Inner {
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
-    /// Changes of names since their folder's last sync, in order.
+    /// Directory changes since the last fsync of their directory, in order.
     name_changes: Vec<NameChange>,
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
     random: u64,
-    /// Goes up at each restart; handles of an earlier one are dead.
+    /// Incremented at each restart, which invalidates open files.
     epoch: u64,
     powered_off: bool,
     cut_after: Option<u64>,
@@ -129,7 +129,7 @@ impl SimDisk {
         self.inner.lock().powered_off = true;
     }
 
-    /// Takes back a power cut that was to come, and faults that were to come.
+    /// Cancels scheduled power cuts and faults.
     pub fn clear_faults(&self) {
         let mut inner = self.inner.lock();
         inner.cut_after = None;
@@ -142,12 +142,12 @@ impl SimDisk {
         self.inner.lock().powered_off
     }
 
-    /// Brings the disk back after a power cut (or cuts the power first): what was not synced may be gone, locks are.
+    /// Cuts the power if it is on, then restarts the disk. Unsynced data may be lost, and locks are released.
     pub fn restart(&self) {
         self.inner.lock().restart();
     }
 
-    /// Ends the process that uses the disk, not the disk: nothing is lost, handles are dead, locks are free.
+    /// Simulates a process crash: no data is lost, open files become invalid, and locks are released.
     pub fn restart_process(&self) {
         let mut inner = self.inner.lock();
         inner.epoch += 1;
@@ -155,7 +155,7 @@ impl SimDisk {
         inner.faults.clear();
     }
 
-    /// Lets the operation of that kind fail that comes after `skip` others of its kind.
+    /// Makes one operation of this kind fail, after `skip` successful ones.
     pub fn fail(&self, operation: Operation, skip: u64, error: io::ErrorKind) {
         self.inner.lock().faults.push((operation, skip, error));
     }
@@ -165,7 +165,7 @@ impl SimDisk {
         self.inner.lock().capacity_bytes = bytes;
     }
 
-    /// What the disk has done.
+    /// Returns the operation counts.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.inner.lock().counters
@@ -177,7 +177,7 @@ impl SimDisk {
         self.inner.lock().used_bytes()
     }
 
-    /// Flips the bits of `mask` in one byte, as decay would. False if there is no such byte.
+    /// Flips the bits of `mask` in one byte (bit rot). Returns false if there is no such byte.
     pub fn corrupt(&self, path: &str, offset: usize, mask: u8) -> bool {
         let mut inner = self.inner.lock();
         let Some(inode) = inner.names.get(path).copied() else { return false };
@@ -190,7 +190,7 @@ impl SimDisk {
         true
     }
 
-    /// All files as they are now, as a copy of the running machine's disk has them.
+    /// Returns a disk image: the current content of all files.
     #[must_use]
     pub fn image(&self) -> BTreeMap<String, Vec<u8>> {
         let inner = self.inner.lock();
@@ -198,7 +198,7 @@ impl SimDisk {
         inner.names.iter().map(|(path, inode)| (path.clone(), content(inode))).collect()
     }
 
-    /// Puts an image in the place of everything that is there, durably. Nobody may be using the disk.
+    /// Durably replaces all files with an image. The disk must not be in use.
     pub fn restore_image(&self, image: &BTreeMap<String, Vec<u8>>) {
         let mut inner = self.inner.lock();
         inner.restart();
@@ -219,7 +219,7 @@ impl SimDisk {
         inner.inodes.get(inode).map(|inode| inode.current.clone())
     }
 
-    /// Puts a file there, durably.
+    /// Durably creates a file with this content.
     pub fn put(&self, path: &str, content: &[u8]) {
         let mut inner = self.inner.lock();
         let id = inner.add_inode();
@@ -331,7 +331,7 @@ impl Inner {
 
     fn lose_unsynced(&mut self, inode: &mut Inode) {
         let keeps_length = inode.length_dirty && self.next_random().is_multiple_of(2);
-        // Some cuts lose or keep everything: the extremes find other faults than the mixtures do.
+        // Some power cuts lose or keep everything: the extremes find different bugs than mixtures do.
         let mode = self.next_random() % 4;
         let mut result = inode.durable.clone();
         if keeps_length {

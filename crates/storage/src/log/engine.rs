@@ -1,6 +1,6 @@
-//! The seam between the log's front and its format on disk.
+//! The interface between the log and its disk format.
 //!
-//! An engine stores groups of records and gives entries back. Order, memory, callbacks and poisoning are the front's.
+//! An engine stores commit groups and reads entries. The log handles ordering, caching, callbacks and poisoning.
 
 use std::{ops::Range, sync::Arc};
 
@@ -20,25 +20,25 @@ use crate::{
 /// One change of the log, as an engine stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
-    /// One more entry at the end.
+    /// Appends an entry.
     Entry(Entry),
     /// The vote.
     Vote(Vote),
     /// The committed position.
     Committed(LogId),
-    /// The entries after this position are gone.
+    /// Removes the entries after this position.
     Truncate(Option<LogId>),
-    /// The entries up to this position are gone.
+    /// Removes the entries up to this position.
     Purge(LogId),
 }
 
-/// A durable store of records. One thread writes; readers are elsewhere.
+/// A durable store of records, with a single writer thread.
 pub(crate) trait LogEngine: Send {
-    /// Makes the records durable before it returns, all or none of them after a crash.
+    /// Writes and fsyncs one commit group. After a crash, all of its records are recovered or none.
     ///
     /// # Errors
-    /// [`Error::DiskFull`]: nothing was written and the engine is as before.
-    /// With any other error the state on disk is unknown, and the caller must not write again.
+    /// [`Error::DiskFull`]: nothing was written and the engine is unchanged. After any other error the state on disk is
+    /// unknown, and the caller must not write again.
     fn write(&mut self, group: &[&Record]) -> Result<(), Error>;
     /// The reading side.
     fn reader(&self) -> Arc<dyn LogReader>;
@@ -46,14 +46,14 @@ pub(crate) trait LogEngine: Send {
     fn allocator(&self) -> Arc<dyn Allocator>;
 }
 
-/// Gives entries back, from any thread, while the engine writes.
+/// Reads entries from any thread, concurrently with the writer.
 pub(crate) trait LogReader: Send + Sync {
-    /// Entries of `range`, at least one unless it is empty, ending early at `bytes_max`. All are durable and in the log;
-    /// those that are purged meanwhile may be missing from the front.
+    /// Reads the entries of `range`, which must be durable. Stops at `bytes_max`, but not before the first entry.
+    /// Entries that are purged concurrently may be missing from the front.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error>;
 }
 
-/// What an engine found when it opened.
+/// The state that an engine recovered.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     pub(crate) view: LogView,
@@ -64,7 +64,8 @@ pub(crate) struct Recovery {
     pub(crate) is_new: bool,
 }
 
-/// Opens the engine of `kind`, unless the other one keeps a log here: an empty log beside it would pass for the node's.
+/// Opens the engine of `kind`. Fails if the other engine has a log here: a new empty log would be mistaken for the
+/// node's.
 pub(crate) fn open(
     disk: &Arc<dyn Disk>,
     options: &LogOptions,

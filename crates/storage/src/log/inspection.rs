@@ -1,4 +1,4 @@
-//! A log that is opened only to be read, with either engine.
+//! Read-only access to a log of either engine.
 
 use std::{path::Path, sync::Arc};
 
@@ -9,7 +9,7 @@ use crate::{
     error::Error,
 };
 
-/// What a log holds, and a reader of its entries.
+/// A recovered log and a reader of its entries.
 pub(crate) struct Inspection {
     pub(crate) recovery: Recovery,
     pub(crate) reader: Arc<dyn LogReader>,

@@ -1,19 +1,19 @@
-//! Counters of the log, read by the metrics endpoint while the writer counts.
+//! Counters and the fsync latency histogram of the log.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-/// Buckets of the histogram: bucket `i` holds the syncs below `2^i * 16` microseconds; the last one all slower ones.
+/// Bucket `i` counts fsyncs below `2^i * 16` microseconds. The last bucket counts all slower ones.
 const BUCKETS: usize = 18;
 
 /// Counters since the log was opened. All are monotonic.
 #[derive(Debug, Default)]
 pub struct LogMetrics {
-    /// Successful syncs.
+    /// Successful fsyncs.
     pub syncs: AtomicU64,
-    /// Groups written.
+    /// Commit groups written.
     pub groups: AtomicU64,
     /// Operations in these groups.
     pub operations: AtomicU64,
@@ -21,11 +21,11 @@ pub struct LogMetrics {
     pub entries: AtomicU64,
     /// Bytes of these groups.
     pub bytes: AtomicU64,
-    /// Groups that found no room.
+    /// Commit groups that failed because the disk was full.
     pub disk_full: AtomicU64,
     /// Entries that were read from disk instead of memory.
     pub disk_reads: AtomicU64,
-    /// Time of write and sync per group.
+    /// Latency of the write and fsync of each commit group.
     pub sync_time: SyncHistogram,
 }
 

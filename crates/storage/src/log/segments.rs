@@ -1,14 +1,13 @@
 //! The default engine: a write-ahead log in segment files.
 //!
-//! A segment has its full length, written with zeros, before the first record comes: overwriting needs no metadata, so
-//! that a durable write is one request and one flush of the device. A group is one such write, and never crosses a
-//! segment's end. The bytes are in [`format`], where the log ends in [`recovery`], who makes segments in [`maker`],
-//! where entries lie in [`index`].
+//! Segments are preallocated and zero-filled. Overwriting them needs no metadata update, so a commit group costs one
+//! device request and one flush. A group never spans segments. See [`format`] for the bytes, [`recovery`] for crash
+//! recovery, [`pool`] for preallocation and [`index`] for entry offsets.
 //!
 //! Invariants:
-//! - a group is on disk before the next one is written;
-//! - the last part of each segment is kept for groups without entries: with a full disk, votes and purges still fit;
-//! - a purge repeats vote and committed position, so that the oldest segments can go without losing them.
+//! - A commit group is durable before the next one is written.
+//! - The end of each segment is reserved for groups without entries, so votes and purges fit even on a full disk.
+//! - A purge rewrites the vote and the committed position, so deleting old segments does not lose them.
 
 use std::{
     hash::{BuildHasher, Hasher},
@@ -44,9 +43,9 @@ use crate::{
 };
 
 pub(super) const DIR: &str = "log";
-/// The part of a segment that entries do not use; a small segment keeps an eighth.
+/// Space at the end of a segment that entries may not use. A small segment reserves an eighth of its size.
 const RESERVE_BYTES_MAX: u64 = 64 << 10;
-/// Smaller segments would have no room between header and reserve.
+/// A smaller segment would have no space between its header and its reserve.
 const SEGMENT_BYTES_MIN: u64 = 4096;
 /// Offsets are kept in 32 bits, in units of 8 bytes.
 const SEGMENT_BYTES_MAX: u64 = 16 << 30;
@@ -71,7 +70,7 @@ impl Segments {
         let found = recovery::recover(disk.as_ref())?;
         let segment_bytes =
             options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).next_multiple_of(512);
-        // The standard library's hash keys are drawn from the operating system.
+        // The standard library seeds its hash keys from the operating system.
         let random_seed = || std::hash::RandomState::new().build_hasher().finish();
         let salt_seed = options.salt_seed.unwrap_or_else(random_seed);
         let with_thread = executor.has_threads();
@@ -99,7 +98,7 @@ impl Segments {
         Ok((engine, found.recovery))
     }
 
-    /// Makes sure that the last segment takes `bytes` more.
+    /// Rolls over to a new segment unless the current one has space for `bytes`.
     fn ensure_space(&self, bytes: u64, has_entries: bool) -> Result<(), Error> {
         let reserve = if has_entries { self.reserve_bytes } else { 0 };
         let next = {
@@ -122,7 +121,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Writes the encoded group at the end of the last segment, and syncs it.
+    /// Appends a commit group to the current segment and fsyncs it. Entries and votes become durable here.
     fn write_and_sync(&self, records: &[&Record]) -> Result<EncodedGroup, Error> {
         let (file, path, end, salt) = {
             let index = self.index.read();
@@ -130,9 +129,9 @@ impl Segments {
             (Arc::clone(&last.file), last.path.clone(), last.end, last.salt)
         };
         let encoded = EncodedGroup::encode(records, self.group + 1, salt);
-        // A file system that copies what is overwritten can be full even here, where the bytes have their place. What it
-        // has written then is not known, and does no harm: the next group comes to the same place with the same number,
-        // so that whatever is left behind it is of a group that has been.
+        // A copy-on-write file system can report a full disk even for this overwrite. A partial write is harmless: the
+        // next group reuses this offset and group number, so any leftover records carry a number that is already
+        // complete.
         let append =
             if Mutation::Unsynced.is_on() { <dyn File>::write_at } else { <dyn File>::append_durably };
         append(file.as_ref(), end, &encoded.slices())
@@ -140,7 +139,7 @@ impl Segments {
         Ok(encoded)
     }
 
-    /// Brings the index up to a group that is durable.
+    /// Applies a durable group to the index, and retires the segments that it purges.
     fn update_index(&mut self, records: &[&Record], encoded: &EncodedGroup) -> Result<(), Error> {
         let mut index = self.index.write();
         let start = index.segments.back().map_or(0, |last| last.end);
@@ -221,7 +220,7 @@ impl Allocator for SegmentAllocator {
     }
 }
 
-/// Whether there is a log in segments.
+/// Returns whether the disk has any log segments.
 pub(super) fn exist(disk: &dyn Disk) -> Result<bool, Error> {
     let names = disk.list(DIR).map_err(|error| Error::io("list", DIR, error))?;
     Ok(names.iter().any(|name| segment_number(name).is_some()))

@@ -53,7 +53,7 @@ pub(super) struct SledEngine {
     vote: Option<Vote>,
     /// The purged position in the database; behind that of `view` while a purge is deferred.
     stored_purged: Option<LogId>,
-    /// The lowest index from which a failed write may have changed entries, and the position that it may have purged.
+    /// After a failed write: the lowest index that it may have changed, and the position that it may have purged.
     failed: Option<(u64, Option<LogId>)>,
     has_ballast: bool,
     overdraft_bytes: u64,
@@ -241,7 +241,7 @@ impl SledEngine {
     fn repair(&mut self) -> Result<(), Error> {
         let Some((kept_end, purged)) = self.failed else { return Ok(()) };
         self.store.repair()?;
-        // sled recovers a prefix of its commits, so it is enough to look for the last vote and the last entry.
+        // sled recovers a prefix of its commits, so checking the last vote and the last entry is enough.
         let first = self.view.indexes().start.max(index_after(purged));
         let last = kept_end.checked_sub(1).filter(|last| *last >= first);
         let is_complete = self.store.read(|db| {
@@ -259,7 +259,7 @@ impl SledEngine {
         Ok(())
     }
 
-    /// Notes the removal of all pieces of the entries of `range`.
+    /// Adds the removal of all keys of the entries in `range` to `changes`.
     fn remove_entries(&self, range: Range<u64>, changes: &mut Changes) -> Result<(), Error> {
         self.store.read(|db| {
             db.for_each(&entry_key(range.start), &entry_key(range.end), |key, _| {
@@ -426,7 +426,7 @@ mod fuzzing {
 
     use super::*;
 
-    /// A value of the database, given the right checksum: what is read as an entry or a position is written the same.
+    /// Checks that a value with a corrected checksum round-trips as an entry and as a log id.
     fn value(bytes: &[u8]) -> bool {
         if let Some(id) = decode_log_id(bytes) {
             assert!(bytes.starts_with(&encode_log_id(id)));

@@ -1,4 +1,4 @@
-//! What the writer and its callers share: the queue of operations, and the entries that are kept in memory.
+//! State shared by the log writer and its callers: the operation queue and the in-memory tail.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -8,10 +8,10 @@ use crate::{
     id::{Entry, LogId, Vote},
 };
 
-/// Entries above this are refused, so that every length on disk fits 32 bits with room to spare.
+/// Larger entries are rejected, so that every length on disk fits in 32 bits.
 const ENTRY_BYTES_MAX: u64 = 2 << 30;
 
-/// A queued operation: its records, and whom to tell.
+/// A queued operation and its completion callback.
 pub(super) struct Operation {
     pub(super) records: Vec<Record>,
     pub(super) bytes: usize,
@@ -39,9 +39,9 @@ pub(super) struct State {
     pub(super) overtaking_votes: u64,
     pub(super) poisoned: Option<String>,
     pub(super) closing: bool,
-    /// The writer waits and wants to be woken, or to be run.
+    /// The writer is idle, and must be woken or scheduled.
     pub(super) sleeping: bool,
-    /// Here while nobody writes; the writer takes it out for each group.
+    /// The writer takes the engine out while it writes.
     pub(super) engine: Option<Box<dyn LogEngine>>,
 }
 
@@ -139,8 +139,8 @@ impl State {
         }
     }
 
-    /// Moves the durable end over a group that was written. What a queued truncation removes of it is not part of the log
-    /// any more, and other entries may have come in its place.
+    /// Advances `durable_end` past a written group, except for entries that a queued truncation removes: other entries
+    /// may have replaced those.
     pub(super) fn advance_durable(&mut self, group: &[&Record]) {
         let next = |id: &LogId| id.index.saturating_add(1);
         let queued = self.queue.iter().flat_map(|operation| operation.records.first());
@@ -161,7 +161,7 @@ impl State {
         }
     }
 
-    /// Takes queued operations for one group, in order.
+    /// Takes the queued operations for one commit group, in order.
     pub(super) fn take_group(&mut self, bytes_max: usize) -> Vec<Operation> {
         let mut group = Vec::new();
         let mut bytes = 0;
@@ -175,10 +175,10 @@ impl State {
         group
     }
 
-    /// Takes the operations that need not wait for free space with the first append: all before it, votes, and purges.
+    /// Takes the operations that may overtake an append that waits for free space: all before it, votes, and purges.
     ///
-    /// A purge beyond the durable entries must stay behind the appends that it covers. The durable part of it is purged
-    /// now, since that may free the space which those appends wait for.
+    /// A purge beyond the durable entries must stay behind the appends that it covers. Its durable part is purged now,
+    /// because that may free the space those appends need.
     pub(super) fn take_overtaking(&mut self) -> Vec<Operation> {
         let (mut ahead, mut is_behind, mut covers_durable) = (Vec::new(), false, false);
         for operation in std::mem::take(&mut self.queue) {
@@ -203,8 +203,7 @@ impl State {
         ahead
     }
 
-    /// Takes everything that can no longer succeed once an append failed for lack of room: it and all later appends.
-    /// What remains readable is what is durable.
+    /// After a disk-full failure, takes the group's appends and all queued ones. Only durable entries stay readable.
     pub(super) fn take_failed_appends(&mut self, group: &mut Vec<Operation>) -> Vec<Operation> {
         let mut failed: Vec<Operation> = group.extract_if(.., |operation| operation.is_append).collect();
         let queued = std::mem::take(&mut self.queue);

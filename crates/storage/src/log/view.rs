@@ -1,6 +1,4 @@
-//! What the log holds, as its readers see it: positions, leaders and sizes, without the payloads.
-//!
-//! Kept in memory for the whole log (8 bytes an entry), so that ids and sizes never need the disk.
+//! In-memory metadata of the whole log (8 bytes per entry), so that log ids and sizes never need a disk read.
 
 use std::collections::VecDeque;
 
@@ -114,10 +112,10 @@ impl LogView {
         }
     }
 
-    /// Removes the entries up to `upto`; a position before the first entry changes nothing, and says so with false.
+    /// Removes the entries up to `upto`. Returns false, and changes nothing, if `upto` is before the first entry.
     pub(crate) fn purge(&mut self, upto: LogId) -> bool {
         let next = upto.index.saturating_add(1);
-        // A log that begins with a later entry stays as it is: there is nothing to give up.
+        // A log that begins with a later entry has nothing to purge.
         let is_before = !self.ends.is_empty() && self.purged.is_none() && next < self.first;
         if is_before || self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return false;

@@ -1,6 +1,6 @@
-//! The order of operations, the memory tail, and the writer: see the head of [`super`].
+//! The log writer, which does group commit. See [`super`] for its invariants.
 //!
-//! Locking: `state` is held for a few instructions at a time, never over a disk operation or a callback.
+//! Locking: `state` is held only briefly, never across disk I/O or a callback.
 
 use std::{
     collections::VecDeque,
@@ -26,10 +26,10 @@ use crate::{
     panics::{self, catch_panic},
 };
 
-/// Between two attempts to find room, when appends wait for it.
+/// How often waiting appends are retried while the disk is full.
 const DISK_FULL_RETRY_INTERVAL: Duration = Duration::from_millis(25);
 
-/// What is said to have panicked.
+/// The writer's name in panic errors.
 const WRITER: &str = "the log writer";
 
 struct Shared {
@@ -61,7 +61,7 @@ impl Handle {
             durable_end: recovery.view.indexes().end,
             last_written: recovery.view.last(),
             vote: recovery.vote,
-            // It rode with whatever group came next, so it may be ahead of the last one that was written.
+            // The committed position is saved with any group, so it may be ahead of the last durable entry.
             committed: recovery.committed.filter(|committed| recovery.view.has(*committed)),
             view: recovery.view,
             committed_unsaved: false,
@@ -155,7 +155,7 @@ impl Handle {
         });
     }
 
-    /// Submits an operation of one record, or of none if `change` says that nothing changes.
+    /// Queues a single-record operation. If `change` returns false, only its callback is queued.
     fn submit_record(&self, record: Record, done: Done, change: impl FnOnce(&mut State) -> bool) {
         let mut state = self.shared.state.lock();
         if let Err(error) = state.check_open() {
@@ -241,7 +241,7 @@ impl Handle {
         self.shared.wake.notify_one();
         drop(state);
         let writer = self.writer.lock().take();
-        // A callback may drop the last handle: the writer cannot wait for itself, and ends anyway.
+        // A callback may drop the last handle. The writer cannot join itself, and exits anyway.
         if let Some(writer) = writer
             && writer.thread().id() != thread::current().id()
             && writer.join().is_err()
@@ -257,7 +257,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        // The caller has been told the outcome through its callback.
+        // Each operation's callback has already reported any error.
         let _ = self.close();
     }
 }
@@ -280,7 +280,7 @@ impl Shared {
         }
     }
 
-    /// What the writer thread does, in a simulation.
+    /// Schedules a drain. This replaces the writer thread in simulation.
     fn drain_later(self: &Arc<Self>, mut state: MutexGuard<'_, State>, later: &'static dyn Later) {
         if !std::mem::take(&mut state.sleeping) {
             return;
@@ -292,7 +292,7 @@ impl Shared {
             state.sleeping = true;
             shared.drain(&mut state);
             if !state.queue.is_empty() && !state.closing {
-                // Appends wait for room on the disk.
+                // Appends are waiting for free space.
                 shared.drain_later(state, later);
             }
         }));
@@ -310,16 +310,16 @@ impl Shared {
                 state.sleeping = true;
                 self.wake.wait(&mut state);
             } else {
-                // Appends wait for room on the disk.
+                // Appends are waiting for free space.
                 self.wake.wait_for(&mut state, DISK_FULL_RETRY_INTERVAL);
             }
         }
-        // The engine's files close here, before the caller of `close` gives the directory's lock back.
+        // Close the engine's files before the caller of `close` releases the directory lock.
         state.engine = None;
     }
 
-    /// Writes queued operations until none is left, or until those left must wait for room.
-    /// Does nothing if it is called from a callback of itself: the outer call takes what the callback queued.
+    /// Writes commit groups until the queue is empty or must wait for free space. A reentrant call from a callback does
+    /// nothing: the outer call writes what the callback queued.
     fn drain(&self, state: &mut MutexGuard<'_, State>) {
         let Some(mut engine) = state.engine.take() else { return };
         loop {
@@ -335,7 +335,8 @@ impl Shared {
         state.engine = Some(engine);
     }
 
-    /// Writes one group and tells its callers. False if the rest of the queue must wait.
+    /// Writes and fsyncs one commit group, then runs its callbacks. Returns false if the queue must wait for free
+    /// space.
     fn write_group(
         &self,
         state: &mut MutexGuard<'_, State>,
@@ -343,7 +344,7 @@ impl Shared {
         group: Vec<Operation>,
     ) -> bool {
         if let Some(reason) = state.poisoned.clone() {
-            // Otherwise a log that closes would try to save it for ever.
+            // Otherwise a closing log would retry saving the committed position forever.
             state.committed_unsaved = false;
             self.finish(state, group, Err(Arc::new(Error::Poisoned { reason })));
             return true;
@@ -387,7 +388,7 @@ impl Shared {
         self.options.when_full == WhenFull::Wait && !matches!(self.executor, Executor::Inline)
     }
 
-    /// Nothing of the group was written for lack of room. False if it waits in the queue.
+    /// Handles a group that did not fit on the disk. Returns false if the group now waits in the queue.
     fn on_disk_full(
         &self,
         state: &mut MutexGuard<'_, State>,
@@ -410,7 +411,8 @@ impl Shared {
             return !ahead.is_empty() && self.write_group(state, engine, ahead);
         }
         if !has_appends {
-            // Even the reserve for votes and purges is used up. The view may have moved already: start again from disk.
+            // Even the reserve for votes and purges is used up. The view may be ahead of the disk, so a restart is
+            // needed.
             self.poison(state, group, error);
             return true;
         }
@@ -456,7 +458,7 @@ impl Shared {
     }
 }
 
-/// Tells the callers of operations how they ended.
+/// Runs the operations' callbacks, with the lock released.
 fn run_callbacks(state: &mut MutexGuard<'_, State>, ended: Vec<Operation>, result: &Result<(), Arc<Error>>) {
     let dones = ended.into_iter().filter_map(|operation| operation.done);
     MutexGuard::unlocked(state, || panics::run_all(dones.map(|done| || done(result.clone()))));

@@ -23,7 +23,7 @@ use crate::{
 /// A block may hold this many bytes.
 pub const BLOCK_BYTES_MAX: usize = 16 << 20;
 
-/// The version of snapshot files that this program writes.
+/// The snapshot format version that this binary writes.
 pub const FORMAT_VERSION: u32 = 1;
 pub(super) const HEADER_BYTES: u64 = 32;
 pub(super) const BLOCK_HEADER_BYTES: usize = 8;
@@ -53,7 +53,7 @@ pub(super) fn encode_header() -> Vec<u8> {
     bytes
 }
 
-/// Whether a file of which this is the beginning and the end was never a snapshot, rather than damaged.
+/// Returns whether a file with this head and tail is not a snapshot at all, as opposed to a corrupt one.
 pub(super) fn is_foreign(head: &[u8], tail: &[u8]) -> bool {
     !head.starts_with(MAGIC) && !tail.ends_with(TRAILER_MAGIC)
 }
@@ -101,7 +101,7 @@ pub(super) fn decode_manifest(format: u32, frame: &[u8], file: &str) -> Result<M
     })
 }
 
-/// The name that follows from what the snapshot holds.
+/// Derives a snapshot's id from its content.
 pub(super) fn id_of(manifest: &Manifest, frame: &[u8]) -> SnapshotId {
     let last = manifest.last_log_id.unwrap_or_default();
     let (index, term, check) = (last.index, last.leader.term, crc32c(frame));
@@ -139,7 +139,7 @@ pub(super) fn encode_block_header(data: &[u8]) -> [u8; BLOCK_HEADER_BYTES] {
     header
 }
 
-/// Length and checksum that a block's header promises; `None` if it cannot be one.
+/// Decodes a block's length and checksum. Returns `None` if the header is invalid.
 pub(super) fn decode_block_header(bytes: &[u8]) -> Option<(usize, u32)> {
     let length = usize::try_from(u32_at(bytes, 0)?).ok().filter(|length| *length <= BLOCK_BYTES_MAX)?;
     Some((length, u32_at(bytes, 4)?))

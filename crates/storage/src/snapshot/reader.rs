@@ -30,10 +30,11 @@ impl SnapshotReader {
         Ok(Self { info, path, file, offset: HEADER_BYTES })
     }
 
-    /// Opens a snapshot that lies anywhere, under any name; it is not written to.
+    /// Opens any snapshot file read-only.
     ///
     /// # Errors
-    /// [`Error::Foreign`] if it is none, [`Error::Corrupt`] if its ends are not those of a whole one, [`Error::Version`].
+    /// [`Error::Foreign`] if it is not a snapshot, [`Error::Corrupt`] if its header or trailer is invalid, or
+    /// [`Error::Version`].
     pub fn open_file(path: &std::path::Path) -> Result<Self, Error> {
         let name = path.display().to_string();
         let file = RealDisk::open_read_only(path).map_err(|error| Error::io("open", name.as_str(), error))?;
@@ -62,10 +63,10 @@ impl SnapshotReader {
         Ok(Bytes::from(bytes.map_err(|error| Error::io("read", self.path.as_str(), error))?))
     }
 
-    /// The next block in order, verified; `None` after the last.
+    /// Reads and verifies the next block. Returns `None` after the last.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if it is damaged.
+    /// [`Error::Corrupt`] if the block is corrupt.
     pub fn next_block(&mut self) -> Result<Option<Bytes>, Error> {
         let block = next_block(self.file.as_ref(), &self.path, self.offset)?;
         if let Some(block) = &block {
@@ -74,7 +75,7 @@ impl SnapshotReader {
         Ok(block)
     }
 
-    /// Reads everything and checks every checksum, whatever was read before.
+    /// Verifies every checksum of the file, regardless of the read position.
     pub fn verify(&self) -> Result<(), Error> {
         let found = verify(self.file.as_ref(), &self.path)?;
         if found != self.info {
@@ -88,7 +89,7 @@ impl SnapshotReader {
     }
 }
 
-/// Name, manifest and length of a finished snapshot, from its two ends.
+/// Reads the metadata of a finished snapshot, without verifying its blocks.
 pub(super) fn load_info(disk: &dyn Disk, id: &SnapshotId) -> Result<SnapshotInfo, Error> {
     let path = id.path();
     let file = disk.open(&path).map_err(|error| Error::io("open", path.as_str(), error))?;
@@ -99,7 +100,7 @@ pub(super) fn load_info(disk: &dyn Disk, id: &SnapshotId) -> Result<SnapshotInfo
     Ok(info)
 }
 
-/// What header, manifest and trailer say, and where the manifest begins.
+/// Reads the header, trailer and manifest. Also returns the manifest's offset.
 fn read_metadata(file: &dyn File, path: &str) -> Result<(SnapshotInfo, u64), Error> {
     let io = |error| Error::io("read", path, error);
     let file_bytes = file.len().map_err(io)?;
@@ -147,7 +148,7 @@ pub(super) fn next_block(file: &dyn File, path: &str, offset: u64) -> Result<Opt
     let corrupt = || Error::corrupt(path, offset, "the block has a wrong checksum");
     let header = read_exact_at(file, offset, BLOCK_HEADER_BYTES).map_err(io)?;
     let (length, crc) = format::decode_block_header(&header).ok_or_else(corrupt)?;
-    // The length is not trusted yet: no more than the file has is read.
+    // The length is not verified yet, so bound it by the file's size.
     let left = file.len().map_err(io)?.saturating_sub(offset);
     if length as u64 > left {
         return Err(corrupt());

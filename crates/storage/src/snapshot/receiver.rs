@@ -1,4 +1,4 @@
-//! Receiving a peer's snapshot, by offset, over interruptions of either side.
+//! Resumable download of a peer's snapshot.
 
 use std::{io, sync::Arc};
 
@@ -12,10 +12,10 @@ use crate::{
     error::Error,
 };
 
-/// See [`super::writer`]: syncs on the way keep the last one short.
+/// Periodic fsyncs keep the final one short; see [`super::writer`].
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
-/// A peer's snapshot on its way in. Dropped unfinished, it stays, to be taken up again by the same name.
+/// A snapshot being received. If it is dropped unfinished, the partial file stays for a later resume.
 pub struct SnapshotReceiver {
     store: SnapshotStore,
     id: SnapshotId,
@@ -53,11 +53,11 @@ impl SnapshotReceiver {
         self.offset
     }
 
-    /// Takes bytes at `offset`, which must be [`Self::offset`] or before it (a repeat); returns the next offset. Bytes
-    /// beyond the total are refused.
+    /// Writes bytes at `offset`, which must not be beyond [`Self::offset`], and returns the next offset. Repeated bytes
+    /// are skipped, and bytes beyond the total are rejected.
     ///
     /// # Errors
-    /// [`Error::NotContiguous`] for an offset that leaves a gap: ask for the bytes at [`Self::offset`].
+    /// [`Error::NotContiguous`] if `offset` leaves a gap. Request the bytes at [`Self::offset`] instead.
     pub fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, Error> {
         if offset > self.offset {
             return Err(Error::NotContiguous { expected: self.offset, found: offset });
@@ -78,10 +78,10 @@ impl SnapshotReceiver {
         Ok(self.offset)
     }
 
-    /// Verifies everything, makes it durable, then visible. A damaged one is removed, so that it is fetched anew.
+    /// Verifies, fsyncs and publishes the snapshot. A corrupt one is deleted, so that it is fetched again.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if bytes are missing or wrong, or if it is another snapshot than its name says.
+    /// [`Error::Corrupt`] if bytes are missing or wrong, or if the content does not match the id.
     pub fn finish(mut self) -> Result<SnapshotInfo, Error> {
         if let Some(info) = self.known.take() {
             return Ok(info);
@@ -123,19 +123,18 @@ impl SnapshotReceiver {
         Ok(info)
     }
 
-    /// What is left after a failed sync may be in the kernel's memory alone, however right it reads: it is removed, so
-    /// that it is fetched anew.
+    /// Deletes the file if the fsync fails: its data may read correctly but exist only in the page cache.
     fn sync(&mut self) -> Result<(), Error> {
         self.unsynced_bytes = 0;
         self.file.sync_data().map_err(|error| {
-            // Where no name can be removed, none can be given to the finished snapshot either.
+            // If the file cannot be removed, it cannot be renamed to a finished snapshot either.
             let _ = self.store.shared.disk.remove(&self.path);
             Error::io("sync", self.path.as_str(), error)
         })
     }
 }
 
-/// How much of an interrupted file is right for sure: up to the end of its last whole block.
+/// Returns the length of a partial file's verified prefix, which ends after its last complete block.
 fn verified_prefix_bytes(file: &dyn File) -> io::Result<u64> {
     let file_bytes = file.len()?;
     if file_bytes < HEADER_BYTES {

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{crc::Crc, disk::File, error::Error, id::LogId};
 
-/// Synced each time this many bytes were written: one sync of everything at the end would hold up the log's syncs.
+/// Fsync after this many bytes: one large fsync at the end would stall the log's fsyncs.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
 
-/// A snapshot being written. Dropped unfinished, it leaves nothing.
+/// A snapshot being written. Dropping it unfinished deletes its file.
 pub struct SnapshotWriter {
     store: SnapshotStore,
     path: String,
@@ -46,10 +46,10 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// Adds a block of 1 to [`BLOCK_BYTES_MAX`] bytes. An empty one adds nothing.
+    /// Adds a block of up to [`BLOCK_BYTES_MAX`] bytes. An empty block is skipped.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::TooLarge`], or what the disk fails with; the writer is of no more use then.
+    /// [`Error::DiskFull`], [`Error::TooLarge`] or an I/O error. The writer must not be used afterwards.
     pub fn write_block(&mut self, block: &[u8]) -> Result<(), Error> {
         if block.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What the tests of the log share: opening one, appending and waiting, comparing.
+//! Helpers for the log tests.
 #![allow(dead_code, unreachable_pub, reason = "each test binary uses a part")]
 
 use std::{
@@ -54,7 +54,7 @@ pub fn open(
 /// What an operation reports.
 pub type Outcome = Result<(), Arc<Error>>;
 
-/// A callback, and what waits for its outcome.
+/// Returns a completion callback, and a function that waits for its result.
 pub fn waiter() -> (impl FnOnce(Outcome) + Send + 'static, impl FnOnce() -> Outcome) {
     let (sender, receiver) = mpsc::channel();
     let done = move |result| sender.send(result).expect("the test waits");

@@ -1,7 +1,6 @@
-//! The life of a cluster of fake nodes: real processes and ports, no data.
+//! Lifecycle tests with fake nodes, which have real processes and ports.
 //!
-//! A fake node is this test program run again with one test selected, [`fake_node`], which acts as a node
-//! when the environment says which.
+//! A fake node is this test binary, run with only [`fake_node`] selected and configured through the environment.
 
 use std::ffi::OsString;
 use std::io::{Read, Write};
@@ -14,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// `number resp-port admin-port value-file` of the fake node to be.
+/// The variable that configures a fake node: `resp-port admin-port value-file`.
 const FAKE: &str = "FAKE_NODE";
 const NODES: u16 = 3;
 
@@ -28,7 +27,7 @@ fn fake_node() {
     let (resp, admin) = (listen(resp), listen(admin));
     std::thread::spawn(move || accept_loop(&admin, answer_http));
     std::thread::spawn(move || accept_loop(&resp, move |stream| answer_resp(stream, &file)));
-    // The end of the parent is the end of this.
+    // Exit when the parent does.
     let _ = std::io::stdin().read_to_end(&mut Vec::new());
 }
 
@@ -68,7 +67,7 @@ fn answer_resp(mut stream: TcpStream, file: &Path) {
     }
 }
 
-/// All are ready, and the first leads.
+/// A status in which all nodes are ready and the first is the leader.
 fn status() -> Value {
     let node = |number: u16| {
         json!({
@@ -86,7 +85,7 @@ fn status() -> Value {
             "joint": false, "nodes": nodes })
 }
 
-/// What was told, as JSON.
+/// Captures the JSON events.
 #[derive(Clone, Default)]
 struct Captured(Arc<Mutex<Vec<u8>>>);
 
@@ -127,7 +126,7 @@ impl Captured {
 
 /// A plan on free ports whose nodes run `command`.
 fn plan(dir: &Path, command: impl Fn(u16, u16, u16) -> Vec<OsString>) -> Plan {
-    // Three rows of ports that are free together: found by trying. None is tried twice: the ports of another test look free
+    // Search for three ranges of free ports. No range is tried twice, because the ports of a concurrent test look free
     // until its nodes listen.
     static NEXT: AtomicU16 = AtomicU16::new(20_000);
     for base_port in
@@ -171,7 +170,7 @@ async fn a_cluster_comes_up_survives_kills_and_stops() {
     let witness = captured.clone();
     let end = tokio::spawn(async move {
         witness.wait("leader-killed", 2).await;
-        // The three of the start, and the leader again.
+        // Three initial starts, and the restart of the leader.
         witness.wait("node-started", 4).await;
         stop.send(()).await.expect("the cluster runs");
         stop
@@ -196,7 +195,7 @@ async fn a_cluster_comes_up_survives_kills_and_stops() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_startup_reports_the_cause() {
     let cases = [
-        // Nodes that fail at once are not waited for.
+        // Nodes that exit immediately fail the startup before its timeout.
         (
             "echo the disk is full; exit 3",
             Duration::from_secs(30),

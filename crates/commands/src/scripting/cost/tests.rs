@@ -106,8 +106,8 @@ const FORMS: [&str; 17] = [
     "GROUP g c STREAMS a b > >",
 ];
 
-/// Nodes of two versions run the same script, and must agree on when it has had its budget. So a line of the table stays
-/// as it is for as long as there is the command. `QUORATE_BLESS=1` adds the lines of new ones, and changes none.
+/// Nodes of different versions must agree on when a script exhausts its budget, so a command's cost must never change.
+/// `QUORATE_BLESS=1` adds lines for new commands and changes no existing line.
 #[test]
 fn script_costs_never_change() {
     let mut machine = machine();
@@ -137,7 +137,7 @@ fn script_costs_never_change() {
     let known = fs::read_to_string(&path).unwrap_or_default();
     let known: BTreeSet<String> = known.lines().map(|line| format!("{line}\n")).collect();
     let lost: Vec<&String> = known.difference(&table).collect();
-    assert!(lost.is_empty(), "these cost what they did not: {lost:?}");
+    assert!(lost.is_empty(), "these costs have changed: {lost:?}");
     if std::env::var_os("QUORATE_BLESS").is_some() {
         fs::write(&path, table.iter().map(String::as_str).collect::<String>()).expect("a writable file");
     } else {

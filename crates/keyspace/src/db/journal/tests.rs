@@ -1,4 +1,4 @@
-//! What only this crate can see of a rollback. `quorate-commands` rolls back random scripts of all commands.
+//! Rollback tests that need this crate's internals. `quorate-commands` rolls back random scripts of all commands.
 
 use std::slice;
 

@@ -1,24 +1,18 @@
-//! What became of what this node's clients were given.
+//! Delivery acks: this node's reports on whether popped elements have reached its clients.
 //!
 //! ```text
-//!  apply: given ─► claimed by the session ─┬─ written to a living connection ─► received ─┐
-//!                                          └─ nobody there, or too late ─────► to go back ┴─► the node's next batch
+//! apply: popped ─► claimed by the session ─┬─ written to a live connection ─► received ─┐
+//!                                          └─ client gone, or too late ─────► lost ─────┴─► the node's next batch
 //! ```
 //!
-//! A command that may wait takes nothing for good: what it has taken is a hand-over, open in the replicated state until
-//! this node says what became of it ([`quorate_commands::HandOvers`]). It says so in whatever batch it sends next, or
-//! in one of its own after a moment.
+//! An element popped by a blocking command stays a pending delivery in the replicated state
+//! ([`quorate_commands::HandOvers`]) until this node acks it; a lost one is put back. Acks piggyback on the node's next
+//! batch, or get a batch of their own after a short delay.
 //!
-//! For: which hand-overs of this start of the node are on their way, and what the log is to be told of them. Leaves to
-//! others: writing replies (`quorate-server`), what happens in the state (`machine`, `execution`).
-//!
-//! Invariants: the log is told of each hand-over once. A client is given nothing that may have been taken back already:
-//! others take back what is [`PUT_BACK_TIMEOUT`] old where they do not hear of this node, and this node writes only what is
-//! provably younger than [`DELIVERY_AGE_MAX`], or has it renewed first. Every entry behind a batch of its own was stamped
-//! after it had sealed that batch.
-//!
-//! Called by: the apply task (`give`, `heard`), connections (`is_fresh`, `settle`), the task that seals a batch
-//! (`take`).
+//! Invariants: each delivery is acked once. A client never gets an element that may already have been put back. The
+//! cluster puts back an unreachable node's deliveries after [`PUT_BACK_TIMEOUT`], and this node writes only those that
+//! are provably younger than [`DELIVERY_AGE_MAX`], or renews them first. The proof: every entry that follows one of
+//! this node's batches got its timestamp after that batch was sealed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,43 +27,42 @@ use tokio::time::Instant;
 
 use crate::log::batch::Origin;
 
-/// A silent node's hand-overs are taken back when the youngest is as old as this, in agreed time.
+/// An unreachable node's pending deliveries are put back when the newest is this old, in cluster time.
 pub(crate) const PUT_BACK_TIMEOUT: Duration = Duration::from_secs(3);
-/// A client is given only what is younger than this. The difference is for clocks that run unlike each other.
+/// Only younger deliveries are written to clients. The margin to `PUT_BACK_TIMEOUT` allows for clock drift.
 const DELIVERY_AGE_MAX: Duration = Duration::from_secs(2);
-/// While clients wait here, the last batch of this node that it has applied is no older than this and a round.
+/// While clients are blocked, this node's last applied batch is no older than this plus a round trip.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(750);
-/// How long receipts wait for a batch that is sent anyway.
+/// How long acks wait for a batch to piggyback on.
 const PIGGYBACK_DELAY: Duration = Duration::from_millis(5);
-/// Receipts in one batch.
 const ACKS_PER_BATCH_MAX: usize = 4096;
-/// The first word of the request that only nodes make.
+/// The first argument of the internal request. Part of the log format.
 const NAME: &[u8] = b"hand-overs";
 
-/// The hand-overs since this start of the node.
+/// The pending deliveries of this incarnation, and their unsent acks.
 #[derive(Debug)]
 pub(crate) struct DeliveryAcks {
     origin: Origin,
     inner: Mutex<Inner>,
-    /// Something is to be told.
+    /// Signals a new ack.
     ack_queued: Notify,
 }
 
 #[derive(Debug)]
 struct Inner {
-    /// Given, and not known to be received or lost.
+    /// Deliveries that are not yet known to be received or lost.
     pending: BTreeMap<Ticket, Delivered>,
-    /// What the log is to be told: whose client has got it, and whose has not.
+    /// Unsent acks: the ticket, and whether the client received the element.
     unsent: Vec<(Ticket, bool)>,
-    /// Until when `due` may wait.
+    /// When `unsent` must be sent at the latest.
     send_deadline: Option<Instant>,
-    /// When the last batch of this node that it has applied was sealed.
+    /// When this node's last applied batch was sealed.
     last_sealed: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Delivered {
-    /// It was made after this moment.
+    /// A lower bound on when the delivery was created or renewed.
     created_after: Option<Instant>,
     deadline: Option<Millis>,
 }
@@ -81,29 +74,29 @@ impl DeliveryAcks {
         DeliveryAcks { origin, inner: Mutex::new(inner), ack_queued: Notify::new() }
     }
 
-    /// Whether it is for a client that came since this start of the node.
+    /// Returns whether the delivery belongs to this incarnation.
     pub(crate) fn is_own(&self, hand_over: &PendingDelivery) -> bool {
         (hand_over.node, hand_over.incarnation) == (self.origin.node.0, self.origin.incarnation)
     }
 
-    /// A batch of this node is applied that was sealed then.
+    /// Records that a batch of this node, sealed at `sealed`, is being applied.
     pub(crate) fn on_batch_applied(&self, sealed: Instant) {
         self.inner.lock().last_sealed = Some(sealed);
     }
 
-    /// When the log is to be told that this node is there, so that its clients can be given something.
+    /// Returns when the next keepalive batch is due, which keeps future deliveries provably fresh.
     pub(crate) fn next_keepalive(&self) -> Instant {
         self.inner.lock().last_sealed.map_or_else(Instant::now, |contact| contact + KEEPALIVE_INTERVAL)
     }
 
-    /// A client of this node is being given something.
+    /// Records a new pending delivery to a local client.
     pub(crate) fn add_pending(&self, hand_over: &PendingDelivery) {
         let mut inner = self.inner.lock();
         let given = Delivered { created_after: inner.last_sealed, deadline: hand_over.deadline };
         inner.pending.insert(hand_over.ticket, given);
     }
 
-    /// Whether the client can be told: nobody has taken it back by now, and nobody will in this moment.
+    /// Returns whether the reply may be written: the element has not been put back, and is not about to be.
     pub(crate) fn is_fresh(&self, ticket: Ticket) -> bool {
         let inner = self.inner.lock();
         let is_young =
@@ -111,21 +104,21 @@ impl DeliveryAcks {
         inner.pending.get(&ticket).is_none_or(is_young)
     }
 
-    /// It has been renewed, as was asked for at that moment.
+    /// Records a renewal that was requested at `requested`.
     pub(crate) fn renewed(&self, ticket: Ticket, requested: Instant) {
         if let Some(given) = self.inner.lock().pending.get_mut(&ticket) {
             given.created_after = Some(requested);
         }
     }
 
-    /// The client cannot be told, and waits anew until this deadline.
+    /// Acks a stale delivery as lost, and returns the deadline until which its client blocks again.
     pub(crate) fn give_up(&self, ticket: Ticket) -> Option<Millis> {
         let deadline = self.inner.lock().pending.get(&ticket).and_then(|given| given.deadline);
         self.ack(ticket, false);
         deadline
     }
 
-    /// The client has got it, or nobody will.
+    /// Queues the ack of a delivery, as received or as lost.
     pub(crate) fn ack(&self, ticket: Ticket, is_received: bool) {
         let mut inner = self.inner.lock();
         let is_received = (is_received && !Mutation::ServedTwice.is_on()) || Mutation::HandOverKept.is_on();
@@ -135,7 +128,7 @@ impl DeliveryAcks {
         }
     }
 
-    /// A snapshot has brought hand-overs that nobody here has seen: their replies were in entries that were skipped.
+    /// Acks as lost the unknown deliveries in an installed snapshot: their replies were in skipped entries.
     pub(crate) fn on_snapshot_installed<'a>(&self, hand_overs: impl Iterator<Item = &'a PendingDelivery>) {
         let mut inner = self.inner.lock();
         for hand_over in hand_overs.filter(|hand_over| self.is_own(hand_over)) {
@@ -147,13 +140,13 @@ impl DeliveryAcks {
         self.ack_queued.notify_one();
     }
 
-    /// Whether nothing is on its way.
+    /// Returns whether no delivery is pending and no ack unsent.
     pub(crate) fn is_empty(&self) -> bool {
         let inner = self.inner.lock();
         inner.pending.is_empty() && inner.unsent.is_empty()
     }
 
-    /// Resolves when something has waited long enough for a batch that would take it along.
+    /// Resolves when an ack has waited long enough for a batch to piggyback on.
     pub(crate) async fn send_due(&self) {
         loop {
             let until = self.inner.lock().send_deadline;
@@ -165,7 +158,7 @@ impl DeliveryAcks {
         }
     }
 
-    /// What the next batch takes along.
+    /// Takes the acks for the next batch.
     pub(crate) fn take(&self) -> Option<Request> {
         let mut inner = self.inner.lock();
         if inner.unsent.is_empty() {
@@ -183,14 +176,13 @@ impl DeliveryAcks {
 impl Inner {
     fn queue(&mut self, ticket: Ticket, is_received: bool) {
         self.unsent.push((ticket, is_received));
-        // What is to go back is waited for.
+        // Send a loss at once: other clients may be blocked on the element.
         let until = Instant::now() + if is_received { PIGGYBACK_DELAY } else { Duration::ZERO };
         self.send_deadline = Some(self.send_deadline.map_or(until, |before| before.min(until)));
     }
 }
 
-/// A request that says of tickets whether their clients have got what they were given. One that says nothing is for a
-/// batch that is there for what it takes along.
+/// Builds the request that acks deliveries. An empty one forces a batch, on which acks can piggyback.
 pub(crate) fn request(acks: &[(Ticket, bool)]) -> Request {
     let tickets = |wanted: bool| -> Vec<u8> {
         let tickets = acks.iter().filter(|(_, is_received)| *is_received == wanted);
@@ -199,12 +191,12 @@ pub(crate) fn request(acks: &[(Ticket, bool)]) -> Request {
     Request::from_args([NAME, &tickets(true), &tickets(false), b""])
 }
 
-/// A request that makes a hand-over young again, if it is still open.
+/// Builds the request that resets a delivery's age, if it is still pending.
 pub(crate) fn renewal(ticket: Ticket) -> Request {
     Request::from_args([NAME, b"", b"", &ticket.0.to_le_bytes()])
 }
 
-/// Carries out such a request of a node; false if it is another one.
+/// Applies an ack or renewal request. Returns false for any other request.
 pub(crate) fn apply<D: UnblockSink>(service: &mut Unblocker<'_, D>, origin: Origin, args: &[&[u8]]) -> bool {
     let [NAME, received, lost, renewed] = args else { return false };
     let tickets = |list: &[u8]| -> Vec<Ticket> {
@@ -237,7 +229,7 @@ mod tests {
 
     const ORIGIN: Origin = Origin { node: NodeId(3), incarnation: 2 };
 
-    /// A state in which these tickets were given an element each.
+    /// Returns a state with one pending delivery per ticket.
     fn given(tickets: std::ops::Range<u64>) -> State {
         let mut state = State::new(Seed([3; 16]));
         for (version, line) in tickets.flat_map(|ticket| [(ticket, "RPUSH k x"), (ticket, "BLPOP k 1")]) {
@@ -271,15 +263,15 @@ mod tests {
         receipts.ack(Ticket(9), false);
         let began = Instant::now();
         receipts.send_due().await;
-        assert!(began.elapsed() >= PIGGYBACK_DELAY, "another batch might have taken it along");
+        assert!(began.elapsed() >= PIGGYBACK_DELAY, "the ack waits for a batch to piggyback on");
         receipts.ack(Ticket(2), false);
         let began = Instant::now();
         receipts.send_due().await;
-        assert_eq!(began.elapsed(), Duration::ZERO, "somebody waits for it");
+        assert_eq!(began.elapsed(), Duration::ZERO, "a loss is sent at once");
         assert_eq!(receipts.take(), Some(request(&[(Ticket(1), true), (Ticket(2), false)])));
         assert_eq!(receipts.take(), None);
-        assert!(!receipts.is_empty(), "two are on their way");
-        // Of these, a snapshot says nothing new; the others were given in entries that were skipped.
+        assert!(!receipts.is_empty(), "two deliveries are pending");
+        // Tickets 3 and 4 in the snapshot are known; 5 and 6 were served in skipped entries.
         receipts.ack(Ticket(3), true);
         receipts.on_snapshot_installed(given(3..7).hand_overs.iter());
         let told = [(Ticket(3), true), (Ticket(5), false), (Ticket(6), false)];
@@ -288,7 +280,7 @@ mod tests {
         assert!(receipts.take().is_some() && receipts.is_empty());
     }
 
-    /// Others may have been given it: they take back what is old where they do not hear of this node.
+    /// An old delivery may have been put back and given to another client.
     #[tokio::test(start_paused = true)]
     async fn only_provably_fresh_deliveries_are_written() {
         let (receipts, state) = (DeliveryAcks::new(ORIGIN), given(1..4));

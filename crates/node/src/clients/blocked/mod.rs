@@ -1,21 +1,18 @@
-//! Where the connections of this node wait.
+//! This node's blocked clients (`BLPOP` and the like), and where they are woken.
 //!
 //! ```text
-//!  session ─ Seat ─► batch ─► apply ─┬─ answered at once: the seat goes unused
-//!                                    └─ a waiter: the seat is taken ─► apply ─► Wake::Reply, Lost, Unknown
-//!  session gone ─► abandon ─► a batch that ends the wait
+//! session ─ handle ─► batch ─► apply ─┬─ served at once: the handle is dropped
+//!                                     └─ a waiter: the handle is registered ─► apply ─► Wake::Reply, Lost, Unknown
+//! session gone ─► abandon ─► a batch that unblocks the waiter
 //! ```
 //!
-//! A waiter is replicated ([`quorate_commands::Waiters`]); the connection behind it is known to its own node alone.
-//! This is that node's table of them, and of connections that wait for a stream to read it here ([`readers`]).
+//! A waiter is replicated ([`quorate_commands::Waiters`]), but only its own node knows the connection behind it. The
+//! log decides when a waiter is unblocked, and `session::blocking` writes the reply. Stream reads block locally
+//! ([`readers`]).
 //!
-//! What it leaves to others: when a wait ends (the log), what the client is told of it (`session::blocking`).
-//!
-//! Invariants: a seat that was taken is woken once. A waiter of this start of the node without a seat is abandoned: an
-//! entry that ends its wait is sent until it has been applied, whatever happens to leaders meanwhile. Nothing here is
-//! replicated, and nothing that is replicated depends on it.
-//!
-//! Called by: connection tasks, the apply task, and its own task.
+//! Invariants: a registered client is woken exactly once. A waiter of this incarnation without a client is abandoned: a
+//! request to unblock it is resent until it is applied, across leader changes. No replicated state depends on this
+//! table.
 
 pub(crate) mod delivery_acks;
 mod readers;
@@ -39,50 +36,50 @@ use crate::clients::registry::ConnectedClient;
 use crate::clients::style::Style;
 use crate::log::batch::Origin;
 
-/// Waits that one group ends at most.
+/// The most waiters that one group unblocks.
 const ABANDONED_PER_GROUP_MAX: usize = 1024;
 
-/// The place of a connection that may wait.
+/// The handle through which the node wakes a client whose request may block.
 #[derive(Debug)]
 pub struct BlockedClientHandle {
-    /// Until when, where that is settled because it waited before; the outer nothing: the request says.
+    /// The deadline, if an earlier attempt has fixed it. With `None`, the request's timeout applies.
     pub deadline: Option<Option<Millis>>,
-    /// The connection, which shows the ticket while it waits.
+    /// The connection, which holds the ticket while it is blocked.
     pub client: Arc<ConnectedClient>,
-    /// Tells of the end of the wait. Dropped without a word where the request did not have to wait.
+    /// Reports how the client was unblocked. Dropped unused if the request did not block.
     pub wake: oneshot::Sender<Wake>,
 }
 
-/// How a wait ended.
+/// How a client was unblocked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wake {
     /// With a reply.
     Reply {
         /// The reply.
         reply: Bytes,
-        /// Whether its place among the connection's mail is marked there.
+        /// Whether the reply's position is marked in the connection's push queue.
         is_marked: bool,
     },
-    /// The cluster took this node for dead. Nothing was taken for the client, which may wait anew until this deadline.
+    /// The cluster timed this node out. Nothing was popped for the client, which may block again until this deadline.
     Lost {
         /// The deadline, if there is one.
         deadline: Option<Millis>,
     },
-    /// Nobody knows: the reply was in entries that this node has never seen, or the node stops.
+    /// The outcome is unknown: a snapshot skipped the entry with the reply, or the node is stopping.
     Unknown,
 }
 
-/// A client to be told once the state is unlocked; nothing where its reply goes another way.
+/// A client to wake once the state is unlocked. The `Wake` is `None` if its reply travels with its group.
 type PendingWake = (Arc<ConnectedClient>, oneshot::Sender<Wake>, Option<Wake>);
 
-/// The waiting connections of a node.
+/// The blocked clients of a node.
 #[derive(Debug, Default)]
 pub(crate) struct BlockedClients {
     inner: Mutex<Inner>,
     readers: Arc<Readers>,
-    /// Somebody was abandoned.
+    /// Signals an abandoned waiter, or the first blocked client.
     work: Notify,
-    /// The node stops: connections that come to wait are to leave.
+    /// The node is stopping, so newly blocked clients are abandoned at once.
     closing: AtomicBool,
 }
 
@@ -90,7 +87,7 @@ pub(crate) struct BlockedClients {
 struct Inner {
     blocked: BTreeMap<Ticket, BlockedClient>,
     abandoned: Vec<Ticket>,
-    /// The node has stopped: nobody is woken any more.
+    /// The node has stopped.
     closed: bool,
 }
 
@@ -102,17 +99,17 @@ struct BlockedClient {
 }
 
 impl BlockedClients {
-    /// Ends the wait of a connection that is gone, as soon as that can be.
+    /// Schedules the unblocking of a waiter whose connection is gone.
     pub(crate) fn abandon(&self, ticket: Ticket) {
         self.inner.lock().abandoned.push(ticket);
         self.work.notify_one();
     }
 
-    /// A request waits: its connection takes its seat. A wait without one is abandoned.
+    /// Registers the client of a request that has blocked. A waiter without a client is abandoned.
     pub(crate) fn register(&self, ticket: Ticket, handle: Option<(BlockedClientHandle, Style)>) {
         let Some((seat, style)) = handle else { return self.abandon(ticket) };
         let BlockedClientHandle { client, wake: waker, .. } = seat;
-        // The one that leaves first drops its end and then looks at the ticket; so one of the two sees the other.
+        // A closing session drops its receiver and then reads the ticket, so at least one side sees the other.
         client.ticket.store(ticket.0, Ordering::SeqCst);
         let blocked = BlockedClient { style, client, wake: waker };
         let mut inner = self.inner.lock();
@@ -120,40 +117,37 @@ impl BlockedClients {
             drop(inner);
             return wake(blocked, Wake::Unknown);
         }
-        // When the node stops, it keeps its seat until the log has ended its wait: until then it may be given
-        // something.
+        // During shutdown the client stays registered until the log unblocks it, because it may still be served.
         if blocked.wake.is_closed() || self.is_closing() {
             inner.abandoned.push(ticket);
         }
-        // From the first one on the log is told that this node is there.
+        // The first blocked client starts the keepalives through the log.
         if !inner.abandoned.is_empty() || inner.blocked.is_empty() {
             self.work.notify_one();
         }
         inner.blocked.insert(ticket, blocked);
     }
 
-    /// Some waits could not be ended: to end one twice is harmless.
+    /// Puts back tickets whose unblocking failed. Unblocking twice is harmless.
     pub(crate) fn restore_abandoned(&self, abandoned: Vec<Ticket>) {
         self.inner.lock().abandoned.extend(abandoned);
     }
 
-    /// Resolves once somebody may have been abandoned, or the first connection waits.
+    /// Resolves once a waiter may have been abandoned, or the first client has blocked.
     pub(crate) async fn changed(&self) {
         self.work.notified().await;
     }
 
-    /// Whether any connection waits.
     pub(crate) fn has_blocked(&self) -> bool {
         !self.inner.lock().blocked.is_empty()
     }
 
-    /// The readers among the connections.
     pub(crate) fn readers(&self) -> &Arc<Readers> {
         &self.readers
     }
 
-    /// A snapshot has brought another state: those who do not wait in it were answered in entries that this node has
-    /// not seen, and those who wait in it without a seat are gone.
+    /// Reconciles with an installed snapshot. Clients without a waiter in it were served in skipped entries, and its
+    /// waiters without a client are abandoned.
     pub(crate) fn on_snapshot_installed(&self, own: Origin, waiters: &Waiters, keyspace: &mut Keyspace) {
         let mut inner = self.inner.lock();
         let gone: Vec<_> = inner.blocked.extract_if(.., |ticket, _| waiters.get(*ticket).is_none()).collect();
@@ -170,7 +164,7 @@ impl BlockedClients {
         self.readers.on_snapshot_installed(keyspace);
     }
 
-    /// The node stops: everybody is to leave. Their waits are ended while there is time.
+    /// Starts the shutdown: abandons all waiters, so that they are unblocked while there is still time.
     pub(crate) fn dismiss(&self) {
         self.closing.store(true, Ordering::Release);
         let mut inner = self.inner.lock();
@@ -181,13 +175,13 @@ impl BlockedClients {
         self.readers.wake_all();
     }
 
-    /// Whether nobody sits here, and nobody's wait is still to be ended.
+    /// Returns whether no client is blocked and no abandoned waiter is left.
     pub(crate) fn is_empty(&self) -> bool {
         let inner = self.inner.lock();
         inner.blocked.is_empty() && inner.abandoned.is_empty()
     }
 
-    /// The node has stopped.
+    /// Wakes all remaining clients, because the node has stopped.
     pub(crate) fn close(&self) {
         self.closing.store(true, Ordering::Release);
         let taken = {
@@ -201,12 +195,11 @@ impl BlockedClients {
         self.readers.wake_all();
     }
 
-    /// Whether the node stops.
     pub(crate) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }
 
-    /// Takes the waits that are to be ended, or some of many.
+    /// Takes a bounded number of abandoned tickets.
     pub(crate) fn take_abandoned(&self) -> Vec<Ticket> {
         let mut inner = self.inner.lock();
         let len = inner.abandoned.len().min(ABANDONED_PER_GROUP_MAX);
@@ -216,27 +209,27 @@ impl BlockedClients {
 
 fn wake(blocked: BlockedClient, outcome: Wake) {
     blocked.client.ticket.store(0, Ordering::SeqCst);
-    // A connection that is gone needs no word.
+    // A closed connection needs no wake-up.
     let _gone = blocked.wake.send(outcome);
 }
 
-/// The waits as the apply task uses them during one entry.
+/// Collects the wake-ups and notifications of one entry, for the apply task.
 pub(crate) struct UnblockContext<'a> {
     pub(crate) waits: &'a BlockedClients,
     receipts: &'a DeliveryAcks,
     wakes: Vec<PendingWake>,
-    /// What the next wait to end has been given.
+    /// The pending delivery of the next waiter to be unblocked.
     given: Option<Ticket>,
-    /// What connections of this node are to be told, in order.
+    /// Notifications for local clients, in order.
     pub(crate) effects: Vec<Notification>,
     /// Readers whose streams have changed.
     changed: Vec<Arc<Notify>>,
-    /// Whether anybody here is told anything, so that replies need a place among it.
+    /// Whether any local client takes pushes, so that replies must be ordered among them.
     marks: bool,
 }
 
 impl<'a> UnblockContext<'a> {
-    /// `marks` says whether any connection of this node is told of messages or changed keys.
+    /// `marks` is whether any local client subscribes or tracks keys.
     pub(crate) fn new(
         waits: &'a BlockedClients,
         receipts: &'a DeliveryAcks,
@@ -246,7 +239,7 @@ impl<'a> UnblockContext<'a> {
         UnblockContext { waits, receipts, wakes, given: None, effects, changed, marks }
     }
 
-    /// A request of this node has been given something without having to wait; its reply goes to its sender.
+    /// Records the pending delivery of a local request that did not block. Its reply travels with its group.
     pub(crate) fn served_immediately(
         &mut self,
         hand_over: &PendingDelivery,
@@ -262,8 +255,8 @@ impl<'a> UnblockContext<'a> {
         }
     }
 
-    /// Sends what has been decided; the state is unlocked by now, and the effects are on their way, so that a client
-    /// that wakes finds all that comes before.
+    /// Wakes the clients. The state is unlocked and the notifications are queued by now, so a woken client sees
+    /// everything that precedes its reply.
     pub(crate) fn finish(self) {
         self.changed.iter().for_each(|changed| changed.notify_one());
         for (client, wake, how) in self.wakes {
@@ -271,7 +264,7 @@ impl<'a> UnblockContext<'a> {
                 Some(how) => wake.send(how).is_err(),
                 None => wake.is_closed(),
             };
-            // The one that leaves first closes its end and then looks at what it was given; so one of the two sees it.
+            // A closing session drops its receiver and then reads its pending delivery, so at least one side sees it.
             let given = if is_gone { client.served_ticket.swap(0, Ordering::SeqCst) } else { 0 };
             if given != 0 {
                 self.receipts.ack(Ticket(given), false);

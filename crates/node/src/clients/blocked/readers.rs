@@ -1,10 +1,9 @@
-//! Connections that wait for streams to read them here (`XREAD BLOCK`).
+//! Clients that block locally on streams (`XREAD BLOCK`).
 //!
-//! Such a wait takes nothing from anybody, so nobody else has to know of it: the connection looks at the state after
-//! every change of one of its keys, on its own node.
+//! Such a read consumes nothing, so it is not replicated: the client retries after every change to one of its keys.
 //!
-//! Invariant: a change that is applied after a connection's look wakes it. A connection makes its keys known before it
-//! looks; the apply task takes new keys over with the state locked, so before any change that the look has not seen.
+//! Invariant: a change applied after a client's read wakes it. The client registers its keys before it reads, and the
+//! apply task picks up new keys with the state locked, so before any change that the read has not seen.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,14 +14,14 @@ use quorate_keyspace::{DbIndex, Keyspace};
 use tokio::sync::Notify;
 
 type Key = (DbIndex, Arc<[u8]>);
-/// A key and the reader that waits for it.
+/// A key and the id of a reader blocked on it.
 type Registration = (DbIndex, Arc<[u8]>, u64);
 
-/// Who waits for which keys.
+/// The blocked readers, by key.
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
     inner: Mutex<Inner>,
-    /// Keys came or went since they were last taken over.
+    /// Keys were added or removed since the last sync with the keyspace.
     has_updates: AtomicBool,
 }
 
@@ -30,11 +29,11 @@ pub(crate) struct Readers {
 struct Inner {
     last_id: u64,
     waiting: BTreeMap<Registration, Arc<Notify>>,
-    /// Keys that the keyspace is to be told of: awaited from now on, or no longer.
+    /// Keys that the keyspace must start (`true`) or stop watching.
     updates: Vec<(Key, bool)>,
 }
 
-/// A connection that waits for changes of some keys, for as long as it lives.
+/// A client's registration for changes to some keys. Dropping it unregisters the client.
 #[derive(Debug)]
 pub struct Reader {
     id: u64,
@@ -44,7 +43,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Resolves after a change of one of the keys since the last call, or at once if that was before it.
+    /// Resolves once one of the keys has changed since the last call.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -62,7 +61,7 @@ impl Drop for Reader {
 }
 
 impl Readers {
-    /// Waits for changes of these keys from now on.
+    /// Registers a reader for these keys.
     pub(crate) fn register<'a>(
         self: &Arc<Readers>,
         db: DbIndex,
@@ -83,7 +82,7 @@ impl Readers {
         Reader { id, keys: own, changed, readers: Arc::clone(self) }
     }
 
-    /// Tells the keyspace which keys are awaited. The caller has locked it.
+    /// Updates the keys that the keyspace watches. The caller holds the state lock.
     pub(crate) fn sync_keys(&self, keyspace: &mut Keyspace) {
         if !self.has_updates.swap(false, Ordering::AcqRel) {
             return;
@@ -97,14 +96,14 @@ impl Readers {
         }
     }
 
-    /// A key has changed: adds those who are to look, once the state is unlocked.
+    /// Collects the readers of a changed key, to be woken once the state is unlocked.
     pub(crate) fn changed(&self, db: DbIndex, key: &Arc<[u8]>, to_wake: &mut Vec<Arc<Notify>>) {
         let inner = self.inner.lock();
         let of_key = (db, Arc::clone(key), 0)..=(db, Arc::clone(key), u64::MAX);
         to_wake.extend(inner.waiting.range(of_key).map(|(_, changed)| Arc::clone(changed)));
     }
 
-    /// The keyspace is another one: it knows of nobody, and anything may have changed.
+    /// Registers all keys with a keyspace from a snapshot, and wakes all readers because anything may have changed.
     pub(crate) fn on_snapshot_installed(&self, keyspace: &mut Keyspace) {
         let mut inner = self.inner.lock();
         inner.updates.clear();
@@ -114,7 +113,6 @@ impl Readers {
         }
     }
 
-    /// Everybody is to look around.
     pub(crate) fn wake_all(&self) {
         self.inner.lock().waiting.values().for_each(|changed| changed.notify_one());
     }

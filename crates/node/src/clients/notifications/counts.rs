@@ -1,7 +1,7 @@
-//! What nodes tell the log of their subscriptions: requests that only they make, and what these do.
+//! Internal requests that maintain each node's subscription counts in the replicated state.
 //!
-//! Leaves to others: when the log is told (`crate::requests::upkeep`, and sessions that subscribe).
-//! Invariant: what a request does follows from the log alone, but for what is told on the node that has sent it.
+//! `crate::requests::upkeep` and subscribing sessions send them. Their effect on the state depends on the log alone;
+//! only the notifications differ between nodes.
 
 use bytes::Bytes;
 use quorate_commands::{State, SubscriptionKind};
@@ -15,7 +15,7 @@ const COUNT: &[u8] = b"count";
 const COMPARE: &[u8] = b"compare";
 const FORGET: &[u8] = b"forget";
 
-/// A request that changes how many subscriptions the node that sends it has.
+/// Builds a request that adds deltas to the sending node's counts.
 pub(crate) fn count(changes: &[(SubscriptionKind, Bytes, i64)]) -> Request {
     let mut args = vec![Bytes::from_static(COUNT)];
     for (kind, name, by) in changes {
@@ -24,18 +24,17 @@ pub(crate) fn count(changes: &[(SubscriptionKind, Bytes, i64)]) -> Request {
     Request::from_args(args)
 }
 
-/// A request that shows the node that sends it what the log counts for it.
+/// Builds a request that reports the sending node's logged counts back to it.
 pub(crate) fn compare() -> Request {
     Request::from_args([COMPARE])
 }
 
-/// A request that takes away what a node that is not heard of has.
+/// Builds a request that removes the counts of an unreachable node.
 pub(crate) fn forget(node: NodeId) -> Request {
     Request::from_args([FORGET, node.0.to_string().as_bytes()])
 }
 
-/// Carries out such a request; `own` on the node that has sent it. One of an unknown kind does nothing, on every node
-/// alike.
+/// Applies such a request. An unknown kind is ignored, on every node alike.
 pub(crate) fn apply(
     state: &mut State,
     origin: Origin,

@@ -1,22 +1,18 @@
-//! Messages: what happens at apply and connections of this node are to be told of.
+//! Delivery of Pub/Sub messages, keyspace notifications and tracking invalidations to this node's clients.
 //!
 //! ```text
-//!  apply ──► effects ──► queue ──► who listens? ──► mailboxes of connections
-//!            (in the order of the log)      └─ counts that the log is owed ──► report ──► the log
+//! apply ──► notifications ──► queue ──► subscribers ──► push queues of connections
+//!           (in log order)                   └─ unlogged subscription counts ──► counts ──► the log
 //! ```
 //!
-//! For: `PUBLISH`, keyspace notifications, invalidations for clients' caches, and who is to be told on this node.
-//! Leaves to others: the counts of the whole cluster (`quorate_commands`, in the replicated state), sessions and what
-//! they answer (`session::subscribe`), mailboxes (`clients::mailbox`). See
-//! `docs/decisions/0013-subscriptions-are-counted-in-the-log.md`.
+//! Cluster-wide subscription counts are replicated state (`quorate_commands`); sessions send their own replies
+//! (`session::subscribe`). See `docs/decisions/0013-subscriptions-are-counted-in-the-log.md`.
 //!
 //! Invariants:
-//! - Effects take place in the order in which apply made them: a subscriber gets what was sent after its
-//!   subscription in the log, and nothing of before.
-//! - Apply never waits for subscribers: it leaves its effects in the queue, and looks after them itself only where
-//!   more than [`QUEUE_MAX`] wait.
-//!
-//! Called by: the apply task (`deliver`), `ServerContext::carry_messages` (`work`), sessions (their own subscriptions).
+//! - Notifications are delivered in log order: a subscriber gets exactly the messages that follow its subscription in
+//!   the log.
+//! - The apply task never waits for subscribers. It only queues notifications, and drains the queue itself once more
+//!   than [`QUEUE_MAX`] are waiting.
 
 pub(crate) mod counts;
 pub(crate) mod monitors;
@@ -43,44 +39,44 @@ pub(crate) use self::tracking::{Tracker, Tracking};
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
-/// Effects that wait before apply looks after them itself.
+/// The queue length above which the apply task drains the queue itself.
 const QUEUE_MAX: usize = 64 * 1024;
 
-/// Effects that are looked after before other tasks may run.
+/// Notifications delivered before yielding to other tasks.
 const DELIVERY_BATCH_MAX: usize = 256;
 
-/// A change of who listens to what.
+/// A change to the local subscriptions.
 pub(crate) type SubscribersChange = Box<dyn FnOnce(&mut Subscribers, &OutputLimits) + Send>;
 
-/// What an [`Action`] does.
+/// The closure of an [`Action`].
 type Run = Box<dyn FnOnce(&mut Vec<Notification>) + Send + Sync>;
 
-/// What apply leaves to be done on this node alone.
+/// An event for this node's clients that results from applying an entry.
 pub(crate) enum Notification {
-    /// A client has sent a message.
+    /// A published message.
     Message(Message),
-    /// A key was changed; its subscribers are told on these channels.
+    /// A keyspace event, and the event classes that select its channels.
     Event(Event, EventClasses),
     /// Keys were changed.
     Changed(Changes),
-    /// Keys have made room for what follows. That is nobody's work: its author is told of them as well.
+    /// Keys were evicted for the next command. An eviction has no author, so `NOLOOP` does not suppress it.
     Evicted(Changes),
-    /// What follows is the work of this client, which may not want to be told of it.
+    /// The client that caused the following changes, for `NOLOOP`.
     Author(Option<u64>),
-    /// A client that has waited is answered: what follows is to reach it behind that reply.
+    /// A blocked client was served: the following pushes must reach it after its reply.
     Reply(Arc<ConnectedClient>),
-    /// The subscribers change, at this place among the notices.
+    /// Changes the local subscriptions at this position in the stream.
     Subscribers(SubscribersChange),
-    /// What the log has this node's subscriptions down as.
+    /// This node's subscription counts, as the log has them.
     LoggedCounts(Vec<(SubscriptionKind, Bytes, i64)>),
-    /// What the log counts for this node may differ from what there is.
+    /// The logged counts of this node may be wrong, and must be compared with its subscriptions.
     Recount,
     /// Entries were skipped, so messages may have been missed.
     Gap,
 }
 
 impl Notification {
-    /// The effect of a notice while these classes of events are wanted.
+    /// Converts a notice, given the enabled event classes.
     pub(crate) fn from_notice(notice: PubsubEvent, wanted: EventClasses) -> Notification {
         match notice {
             PubsubEvent::Message(message) => Notification::Message(message),
@@ -89,7 +85,7 @@ impl Notification {
     }
 }
 
-/// What is to be done at apply, at a request's place, on the node that took the request.
+/// A callback that runs when a request is applied, only on the node that received the request.
 pub(crate) struct Action(Option<Run>);
 
 impl Action {
@@ -97,7 +93,7 @@ impl Action {
         Action(Some(Box::new(run)))
     }
 
-    /// Does it, once.
+    /// Runs the callback, at most once.
     pub(crate) fn run(&mut self, effects: &mut Vec<Notification>) {
         if let Some(run) = self.0.take() {
             run(effects);
@@ -111,22 +107,20 @@ impl fmt::Debug for Action {
     }
 }
 
-/// A node's effects under way, and its listeners.
+/// A node's queued notifications and their recipients.
 #[derive(Default)]
 pub(crate) struct Notifications {
-    /// Which clients keep which keys.
     pub(crate) tracking: Tracking,
-    /// Who watches commands.
     pub(crate) monitors: Monitors,
     queue: Mutex<VecDeque<Notification>>,
-    /// Effects that have not taken place.
+    /// Notifications that are queued or being delivered.
     undelivered: AtomicUsize,
     subscribers: Mutex<Subscribers>,
     /// Connections that are subscribed or about to be.
     listeners: AtomicUsize,
     arrived: Notify,
     counts_changed: Notify,
-    /// The log's counts may differ from what there is.
+    /// The logged counts may differ from the local subscriptions.
     needs_recount: AtomicBool,
 }
 
@@ -142,17 +136,17 @@ impl Notifications {
         Notifications { tracking: Tracking::new(clients), monitors, ..Notifications::default() }
     }
 
-    /// Whether any connection here is to be told of messages. Set before a subscription enters the log.
+    /// Returns whether any local connection wants messages. True before its subscription enters the log.
     pub(crate) fn has_listeners(&self) -> bool {
         self.listeners.load(Ordering::Acquire) > 0
     }
 
-    /// A connection is about to subscribe for the first time.
+    /// Counts a connection that is about to subscribe for the first time.
     pub(crate) fn add_listener(&self) {
         self.listeners.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// A connection that has entered is gone, or is subscribed to nothing any more.
+    /// Removes a listener that has disconnected or has no subscriptions left.
     pub(crate) fn remove_listener(&self, client: u64) {
         let owes = {
             let mut subscribers = self.subscribers.lock();
@@ -165,7 +159,7 @@ impl Notifications {
         }
     }
 
-    /// Whether any subscription of a connection is such a one.
+    /// Returns whether any subscription of `client` satisfies the predicate.
     pub(crate) fn any_subscription(
         &self,
         client: u64,
@@ -174,7 +168,7 @@ impl Notifications {
         self.subscribers.lock().any_subscription(client, predicate)
     }
 
-    /// Takes over what apply has left. Never waits for anybody to read.
+    /// Queues an entry's notifications. Never waits for a client to read.
     pub(crate) fn enqueue(
         &self,
         mut notifications: Vec<Notification>,
@@ -200,27 +194,27 @@ impl Notifications {
         }
     }
 
-    /// Waits until there may be work.
+    /// Waits until notifications may be queued.
     pub(crate) async fn arrived(&self) {
         self.arrived.notified().await;
     }
 
-    /// Whether effects have not taken place yet, those that somebody else is at included.
+    /// Returns whether any notification is undelivered, including one that another task is delivering.
     pub(crate) fn has_undelivered(&self) -> bool {
         self.undelivered.load(Ordering::Acquire) > 0
     }
 
-    /// Sees to it that all that apply has left by now has taken place.
+    /// Delivers all notifications queued so far.
     pub(crate) fn catch_up(&self, limits: &OutputLimits) {
-        // The task that is at an effect holds the subscribers until it has taken place.
+        // A task that is delivering a notification holds the subscribers' lock until it is done.
         while self.has_undelivered() && self.deliver_batch(limits) {}
     }
 
-    /// Looks after some effects, in order, on any task; whether there are more.
+    /// Delivers a batch of notifications in order, on any task. Returns whether more are queued.
     pub(crate) fn deliver_batch(&self, limits: &OutputLimits) -> bool {
         let mut subscribers = self.subscribers.lock();
         for _ in 0..DELIVERY_BATCH_MAX {
-            // The task that holds the subscribers takes the next effect, so that the order is kept.
+            // Pop under the subscribers' lock, to preserve the order.
             let Some(effect) = self.queue.lock().pop_front() else { break };
             subscribers.deliver(effect, &self.tracking, limits);
             self.undelivered.fetch_sub(1, Ordering::AcqRel);
@@ -235,32 +229,32 @@ impl Notifications {
         !self.queue.lock().is_empty()
     }
 
-    /// What the log is told of next: changes of counts, as they are to be added.
+    /// Takes up to `max` count deltas to write to the log.
     pub(crate) fn take_unlogged(&self, max: usize) -> Vec<(SubscriptionKind, Bytes, i64)> {
         self.subscribers.lock().take_unlogged(max)
     }
 
-    /// The log could not be told.
+    /// Puts back deltas whose write was rejected.
     pub(crate) fn restore_unlogged(&self, owed: Vec<(SubscriptionKind, Bytes, i64)>) {
         self.subscribers.lock().add_unlogged(owed);
     }
 
-    /// Nobody knows whether the log has been told of some change.
+    /// Schedules a recount, because the outcome of writing a delta is unknown.
     pub(crate) fn request_recount(&self) {
         self.needs_recount.store(true, Ordering::Release);
         self.counts_changed.notify_one();
     }
 
-    /// Whether the log is to be asked what it has; once.
+    /// Returns whether a recount is due, and clears the flag.
     pub(crate) fn take_recount(&self) -> bool {
         self.needs_recount.swap(false, Ordering::AcqRel)
     }
 
-    /// Waits until nothing is left to be done.
+    /// Waits until all notifications are delivered.
     pub(crate) async fn drained(&self) {
         loop {
             {
-                // The task that has taken the last effect holds the subscribers until it is done.
+                // The task that popped the last notification holds this lock until it has delivered it.
                 let _held = self.subscribers.lock();
                 if self.queue.lock().is_empty() {
                     return;
@@ -270,7 +264,7 @@ impl Notifications {
         }
     }
 
-    /// Waits until the log may have to be told something.
+    /// Waits until there may be deltas to log, or a recount is due.
     pub(crate) async fn counts_changed(&self) {
         self.counts_changed.notified().await;
     }

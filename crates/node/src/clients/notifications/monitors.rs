@@ -1,9 +1,7 @@
-//! Who watches the commands of this cluster's clients (`MONITOR`).
+//! Registry of `MONITOR` clients on this node, and of the other nodes that have some.
 //!
-//! For: entering, leaving, and telling, here and on other nodes. Leaves to others: what is told (`session::monitor`),
-//! how it gets to other nodes (`outbox`).
-//! Called by: sessions, and `crate::node::relay`. Invariant: without anybody who watches, a request costs one atomic
-//! load.
+//! `session::monitor` decides which commands are shown, and `outbox` forwards them to other nodes. Without monitors, a
+//! request costs one atomic load.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,10 +19,9 @@ use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 use crate::host::clock::unix_time;
 
-/// For how long a node that has said so counts as one where somebody watches.
+/// How long another node's announcement that it has monitors stays valid.
 const REMOTE_MONITOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The connections that watch, and the nodes that have some.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
     len: AtomicUsize,
@@ -35,7 +32,7 @@ pub(crate) struct Monitors {
 #[derive(Debug, Default)]
 struct Watchers {
     local: BTreeMap<u64, Arc<ConnectedClient>>,
-    /// By the number of the node, until when.
+    /// When each node's announcement expires, by node number.
     remote: BTreeMap<u32, Instant>,
 }
 
@@ -44,12 +41,11 @@ impl Monitors {
         Monitors { clients, ..Monitors::default() }
     }
 
-    /// Whether nobody watches, here or elsewhere.
+    /// Returns whether there is no monitor on any node.
     pub(crate) fn is_empty(&self) -> bool {
         self.len.load(Ordering::Acquire) == 0
     }
 
-    /// Whether anybody watches on this node.
     pub(crate) fn has_local(&self) -> bool {
         !self.is_empty() && !self.watchers.lock().local.is_empty()
     }
@@ -62,7 +58,7 @@ impl Monitors {
         self.change(|watchers| drop(watchers.local.remove(&id)));
     }
 
-    /// Somebody watches on another node, for a while.
+    /// Records, or renews, that another node has monitors.
     pub(crate) fn add_remote(&self, number: u32) {
         self.change(|watchers| {
             let _before = watchers.remote.insert(number, Instant::now() + REMOTE_MONITOR_TIMEOUT);
@@ -75,7 +71,7 @@ impl Monitors {
         self.len.store(watchers.local.len() + watchers.remote.len(), Ordering::Release);
     }
 
-    /// Tells everybody of a command of this node.
+    /// Feeds a command of this node to all monitors.
     pub(crate) fn feed(&self, line: &Bytes, limits: &OutputLimits) {
         self.feed_local(line, limits);
         let now = Instant::now();
@@ -89,21 +85,20 @@ impl Monitors {
         }
     }
 
-    /// Tells those who watch here.
     pub(crate) fn feed_local(&self, line: &Bytes, limits: &OutputLimits) {
         for client in self.watchers.lock().local.values() {
-            // One that is cut off, or is gone, leaves by itself.
+            // A client that is disconnected removes itself.
             let _sent = client.send(line.clone(), limits);
         }
     }
 
-    /// Disconnects those who watch here, as they have missed something.
+    /// Disconnects the local monitors, because they have missed commands.
     pub(crate) fn disconnect_all(&self) {
         self.watchers.lock().local.values().for_each(|client| client.kill());
     }
 }
 
-/// Who has asked for a command.
+/// The issuer of a command.
 pub(crate) enum Issuer<'a> {
     Client(&'a ConnectedClient),
     Script,
@@ -114,7 +109,7 @@ pub(crate) fn may_show(command: &Command) -> bool {
     !command.flags.has(Flag::Admin)
 }
 
-/// What monitors are told of a request.
+/// Formats a request as a `MONITOR` line.
 pub(crate) fn line(db: DbIndex, issuer: Issuer<'_>, command: &Command, args: &[&[u8]]) -> Bytes {
     let now = unix_time();
     let addr = match issuer {
@@ -133,7 +128,7 @@ pub(crate) fn line(db: DbIndex, issuer: Issuer<'_>, command: &Command, args: &[&
     Bytes::from(line)
 }
 
-/// Writes an argument between quotes, with escapes for what is not printable.
+/// Writes a quoted argument, escaping unprintable bytes.
 fn write_quoted(line: &mut String, arg: &[u8]) {
     line.push('"');
     for &byte in arg {

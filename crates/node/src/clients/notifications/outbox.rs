@@ -1,13 +1,11 @@
-//! What clients of other nodes are to be told by this one.
+//! Per-node outboxes for invalidations and `MONITOR` lines that go to clients of other nodes.
 //!
 //! ```text
-//!  tracking, monitors ──► outbox of a node ──► call ──► its clients        one call under way per node, in order
+//! tracking, monitors ──► a node's outbox ──► RPC ──► its clients        one RPC in flight per node, in order
 //! ```
 //!
-//! For: keeping messages until they are sent. Leaves to others: who wants them (`tracking`, `monitors`), the call and
-//! what its answers mean (`crate::node::relay`).
-//! Invariants: an outbox is bounded by [`OUTBOX_BYTES_MAX`]; what does not fit any more is not lost in silence: a
-//! client that keeps keys hears that all may have changed, and a client that watches commands is disconnected.
+//! `crate::node::relay` makes the RPCs. An outbox is bounded by [`OUTBOX_BYTES_MAX`], and an overflow is never silent:
+//! a tracking client gets an invalidation of all keys, and a monitor is disconnected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,24 +16,23 @@ use tokio::sync::Notify;
 
 use crate::clients::registry::ConnectedClient;
 
-/// Bytes that wait for one node.
 const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Bytes that are sent at once.
+/// Bytes per RPC.
 const CALL_BYTES: usize = 1024 * 1024;
 
-/// Something for clients of another node.
+/// A message for clients of another node.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
-    /// Keys have changed, or all may have.
+    /// An invalidation of these keys, or of all keys.
     Invalidation {
-        /// Who keeps them: a client of this node, which wants another one to be told.
+        /// The local tracking client, which redirects its invalidations to client `to`.
         tracker: Arc<ConnectedClient>,
         to: u64,
         keys: Option<Vec<Box<[u8]>>>,
     },
-    /// A command has run: the line for those who watch.
+    /// A `MONITOR` line.
     MonitorLine(Bytes),
-    /// Those who watch have missed some.
+    /// `MONITOR` lines were dropped.
     MonitorGap,
 }
 
@@ -50,7 +47,7 @@ impl Outgoing {
     }
 }
 
-/// What is to be sent to other nodes, by the number of each.
+/// The outboxes, by node number.
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
     outboxes: Mutex<BTreeMap<u32, Outbox>>,
@@ -61,12 +58,11 @@ pub(crate) struct Relay {
 struct Outbox {
     messages: Vec<Outgoing>,
     bytes: usize,
-    /// A call is under way.
     in_flight: bool,
 }
 
 impl Relay {
-    /// Leaves a message for a node's clients.
+    /// Queues a message for a node's clients.
     pub(crate) fn send(&self, number: u32, message: Outgoing) {
         let mut outboxes = self.outboxes.lock();
         let outbox = outboxes.entry(number).or_default();
@@ -80,12 +76,12 @@ impl Relay {
         }
     }
 
-    /// Resolves once there may be messages for a node that none are on their way to.
+    /// Resolves once there may be messages for a node without an RPC in flight.
     pub(crate) async fn arrived(&self) {
         self.arrived.notified().await;
     }
 
-    /// What is to be sent next, to each node that nothing is on its way to.
+    /// Takes the next messages for each node without an RPC in flight.
     pub(crate) fn take(&self) -> Vec<(u32, Vec<Outgoing>)> {
         let mut outboxes = self.outboxes.lock();
         let idle = outboxes.iter_mut().filter(|(_, outbox)| !outbox.in_flight);
@@ -96,7 +92,7 @@ impl Relay {
         .collect()
     }
 
-    /// A call has ended: what comes next, if there is any.
+    /// Takes a node's next messages, if any, after its RPC has completed.
     pub(crate) fn next(&self, number: u32) -> Option<Vec<Outgoing>> {
         let mut outboxes = self.outboxes.lock();
         let outbox = outboxes.get_mut(&number)?;
@@ -122,7 +118,7 @@ impl Outbox {
         taken
     }
 
-    /// Says the same in fewer words.
+    /// Replaces the messages with one full invalidation per tracking client and one monitor gap.
     fn collapse(&mut self) {
         let mut keepers = BTreeMap::new();
         let mut has_missed = false;

@@ -1,9 +1,7 @@
-//! Who listens on this node, and the sending of messages to them.
+//! This node's Pub/Sub subscriptions, and the fan-out of messages to them. `super` handles ordering and locking.
 //!
-//! For: subscriptions of this node's connections, by name and by connection. Leaves to others: order and locking
-//! (`super`), counts over the cluster (the replicated state).
-//! Invariants: both tables say the same; a connection whose mailbox is closed is entered nowhere. What the log counts
-//! for this node, and what it is owed, make together what is here.
+//! Invariants: the tables by name and by connection agree. A connection whose push queue is closed is in neither. The
+//! logged counts of this node plus the unlogged deltas equal its subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,7 +16,7 @@ use super::{Notification, Tracking};
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::ConnectedClient;
 
-/// The connections that listen to a name, by id.
+/// The subscribers of a channel or pattern, by client id.
 type Listeners = BTreeMap<u64, Arc<ConnectedClient>>;
 
 /// This node's subscriptions.
@@ -26,22 +24,22 @@ type Listeners = BTreeMap<u64, Arc<ConnectedClient>>;
 pub(crate) struct Subscribers {
     names: [HashMap<Bytes, Listeners>; 3],
     clients: HashMap<u64, [BTreeSet<Bytes>; 3]>,
-    /// What is to be added to the counts in the log.
+    /// Deltas still to be added to the logged counts.
     unlogged: BTreeMap<(SubscriptionKind, Bytes), i64>,
-    /// The counts in the log may differ from what is here.
+    /// The logged counts may differ from the subscriptions.
     needs_recount: bool,
-    /// The client whose work the next changes are, where it matters.
+    /// The client that caused the next changes, for `NOLOOP`.
     author: Option<u64>,
 }
 
-/// A message in both protocols, made when the first listener needs it.
+/// A message, encoded lazily once per protocol.
 struct Encoded<'a> {
     parts: &'a [&'a [u8]],
     forms: [Option<Bytes>; 2],
 }
 
 impl Subscribers {
-    /// Enters subscriptions of a connection or takes them out, as it has told the log, and says so to it.
+    /// Adds or removes subscriptions that a connection has logged, and pushes the confirmation to it.
     pub(crate) fn change(
         &mut self,
         client: &Arc<ConnectedClient>,
@@ -51,7 +49,7 @@ impl Subscribers {
         confirmation: Bytes,
         limits: &OutputLimits,
     ) {
-        // It has gone since: what the log has just counted is to be taken back, where it is not what is here now.
+        // If the client has disconnected since, undo whatever the log has just counted wrongly.
         let is_gone = client.is_push_queue_closed();
         let mut owed = Vec::new();
         for name in names {
@@ -67,7 +65,7 @@ impl Subscribers {
                 self.unlink(client.id, kind, &name);
                 let own = self.clients.get_mut(&client.id);
                 let was_here = own.is_some_and(|own| own[kind.index()].remove(&name));
-                // Taken off a second time: when the connection left.
+                // The disconnect has already subtracted this subscription.
                 if is_gone && !was_here {
                     owed.push((kind, name, 1));
                 }
@@ -79,12 +77,11 @@ impl Subscribers {
         let own = self.clients.get(&client.id);
         client.set_subscription_counts(own.map_or([0; 3], |own| own.each_ref().map(BTreeSet::len)));
         if !confirmation.is_empty() {
-            // Who is disconnected for what it leaves unread is told nothing any more.
+            // A client that exceeds its output limit is disconnected and needs no confirmation.
             let _sent = client.send(confirmation, limits);
         }
     }
 
-    /// Whether any subscription of a connection is such a one.
     pub(super) fn any_subscription(
         &self,
         client: u64,
@@ -97,7 +94,7 @@ impl Subscribers {
             .any(|(kind, names)| names.iter().any(|name| predicate(kind, name)))
     }
 
-    /// Forgets a connection.
+    /// Removes all subscriptions of a connection.
     pub(super) fn remove_client(&mut self, client: u64) {
         let Some(own) = self.clients.remove(&client) else { return };
         for (kind, names) in SubscriptionKind::ALL.into_iter().zip(own) {
@@ -176,7 +173,7 @@ impl Subscribers {
         }
     }
 
-    /// Messages have been missed: their listeners are cut off, which is how they learn of it.
+    /// Disconnects all subscribers: that is how they learn that they have missed messages.
     fn disconnect_all(&mut self) {
         let listeners: BTreeMap<_, _> = self.names.iter().flat_map(HashMap::values).flatten().collect();
         if !listeners.is_empty() {
@@ -188,7 +185,7 @@ impl Subscribers {
         listeners.values().for_each(|client| client.kill());
     }
 
-    /// The log has these counts for this node at this place: what they lack is owed.
+    /// Recomputes the unlogged deltas from the counts that the log has at this position.
     fn recount(&mut self, counted: Vec<(SubscriptionKind, Bytes, i64)>) {
         self.unlogged.clear();
         let mut lacking: BTreeMap<(SubscriptionKind, Bytes), i64> = BTreeMap::new();
@@ -204,7 +201,6 @@ impl Subscribers {
         self.add_unlogged(lacking.into_iter().map(|((kind, name), count)| (kind, name, count)).collect());
     }
 
-    /// Whether the counts in the log have become doubtful since this was last asked.
     pub(super) fn take_recount(&mut self) -> bool {
         std::mem::take(&mut self.needs_recount)
     }
@@ -243,7 +239,7 @@ impl<'a> Encoded<'a> {
 
     fn send(&mut self, listeners: &Listeners, limits: &OutputLimits) {
         for client in listeners.values() {
-            // One that is cut off for what it leaves unread, or is gone, leaves them by itself.
+            // A client that is disconnected, for example by its output limit, unsubscribes itself.
             let _sent = client.send(self.form(client.protocol()), limits);
         }
     }

@@ -1,14 +1,10 @@
-//! Which clients keep which keys, and telling them when one changes (`CLIENT TRACKING`).
+//! The invalidation table of client-side caching (`CLIENT TRACKING`): tracked keys and broadcast prefixes.
 //!
-//! For: the keys that this node's clients have read, the prefixes that they want to know everything of, and the
-//! messages. Leaves to others: which reads count (`session::tracking`), noticing changes (the keyspace's journal, at
-//! apply). Invariants:
-//! - A key is remembered before it is read, under a lock that apply respects or on the apply task: no change between
-//!   the two is missed. What was changed before may be told needlessly.
-//! - A client is told of a key once, and again when it has read it again. At most `tracking-table-max-keys` keys are
-//!   remembered; a client that kept one that has to go is told so.
-//!
-//! Called by: sessions (what they read), the task that brings out the effects (the rest).
+//! `session::tracking` decides which reads count, and the keyspace's journal reports changes at apply. Invariants:
+//! - A key is remembered before it is read, under a lock that apply respects or on the apply task, so no change is
+//!   missed. An earlier change may cause a spurious invalidation.
+//! - A key is invalidated once per read. At most `tracking-table-max-keys` keys are remembered; a key that is evicted
+//!   from the table is invalidated.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -24,10 +20,10 @@ use super::outbox::Outgoing;
 use crate::clients::push_queue::OutputLimits;
 use crate::clients::registry::{ClientRegistry, ConnectedClient};
 
-/// Where invalidations go for clients that speak RESP2.
+/// The invalidation channel for RESP2 clients.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
-/// Who tracks keys on this node.
+/// This node's tracking clients.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
     len: AtomicUsize,
@@ -38,26 +34,26 @@ pub(crate) struct Tracking {
 #[derive(Debug, Default)]
 struct Table {
     trackers: HashMap<u64, Tracker>,
-    /// The keys that clients have read, and which.
+    /// The clients that have read each key.
     keys: HashMap<Bytes, BTreeSet<u64>>,
-    /// Clients by key, all together.
+    /// The total number of (key, client) pairs.
     items: usize,
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
 }
 
-/// How a client tracks.
+/// A client's tracking options.
 #[derive(Debug)]
 pub(crate) struct Tracker {
     pub(crate) client: Arc<ConnectedClient>,
-    /// The client that is told instead; 0 for itself.
+    /// The client that receives the invalidations; 0 for itself.
     pub(crate) redirect: u64,
-    /// It is told of all keys with its prefixes, not of those that it has read.
+    /// Invalidate all keys with the client's prefixes, instead of the keys that it has read.
     pub(crate) bcast: bool,
-    /// It is not told of what it changes itself.
+    /// Do not invalidate keys that the client changes itself.
     pub(crate) noloop: bool,
 }
 
-/// What `INFO` tells of tracking.
+/// Tracking statistics for `INFO`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TrackingStats {
     pub(crate) clients: usize,
@@ -71,12 +67,12 @@ impl Tracking {
         Tracking { clients, ..Tracking::default() }
     }
 
-    /// Whether any client tracks. Asked at apply, with the state locked.
+    /// Returns whether any client tracks. Called at apply, with the state locked.
     pub(crate) fn is_on(&self) -> bool {
         self.len.load(Ordering::Acquire) > 0
     }
 
-    /// A client tracks from now on, or tracks otherwise; these prefixes are added to those that it has.
+    /// Enables tracking for a client, or changes its options. The prefixes are added to its existing ones.
     pub(crate) fn enable(&self, tracker: Tracker, prefixes: impl IntoIterator<Item = Bytes>) {
         let mut table = self.table.lock();
         let id = tracker.client.id;
@@ -88,7 +84,7 @@ impl Tracking {
         }
     }
 
-    /// A client tracks no more. Keys that it has read are forgotten when they change.
+    /// Disables tracking for a client. Its keys stay in the table until they change.
     pub(crate) fn disable(&self, id: u64) {
         let mut table = self.table.lock();
         if table.trackers.remove(&id).is_none() {
@@ -104,7 +100,7 @@ impl Tracking {
         }
     }
 
-    /// A client reads these keys.
+    /// Records that a client reads these keys.
     pub(crate) fn remember(&self, id: u64, keys: &[Bytes], keys_max: usize, limits: &OutputLimits) {
         let mut table = self.table.lock();
         if !table.trackers.contains_key(&id) {
@@ -118,15 +114,14 @@ impl Tracking {
         table.shrink(keys_max, keys, &self.clients, limits);
     }
 
-    /// Forgets keys beyond as many as may be remembered from now on.
+    /// Shrinks the table to a new limit.
     pub(crate) fn limit(&self, keys_max: usize, limits: &OutputLimits) {
         if self.is_on() {
             self.table.lock().shrink(keys_max, &[], &self.clients, limits);
         }
     }
 
-    /// Tells everybody who wants to know that these keys have changed; `author` did it, if it was a client of this
-    /// node that does not want to be told.
+    /// Invalidates changed keys. `author` is the local `NOLOOP` client that changed them, if any.
     pub(crate) fn changed(&self, changes: &Changes, author: Option<u64>, limits: &OutputLimits) {
         let mut table = self.table.lock();
         if changes.all {
@@ -138,7 +133,6 @@ impl Tracking {
         table.broadcast(&changes.keys, author, &self.clients, limits);
     }
 
-    /// What `INFO` tells.
     pub(crate) fn stats(&self) -> TrackingStats {
         let table = self.table.lock();
         TrackingStats {
@@ -151,7 +145,7 @@ impl Tracking {
 }
 
 impl Table {
-    /// Forgets keys beyond so many (0: any number), but for those that have just come.
+    /// Evicts keys beyond `keys_max` (0: unlimited), except for the `new` ones.
     fn shrink(&mut self, keys_max: usize, new: &[Bytes], clients: &ClientRegistry, limits: &OutputLimits) {
         let surplus = if keys_max == 0 { 0 } else { self.keys.len().saturating_sub(keys_max) };
         let old = self.keys.keys().filter(|key| !new.contains(key));
@@ -208,7 +202,7 @@ impl Table {
 }
 
 impl Tracker {
-    /// Says that these keys have changed, or that all may have.
+    /// Sends an invalidation of these keys, or of all keys, following the redirect.
     fn notify(&self, keys: Option<&[&[u8]]>, clients: &ClientRegistry, limits: &OutputLimits) {
         if self.redirect == 0 {
             invalidate(&self.client, keys, false, limits);
@@ -222,20 +216,20 @@ impl Tracker {
     }
 }
 
-/// Tells a client of this node of keys that another one keeps; false if it is gone.
+/// Sends a redirected invalidation to a local client. Returns false if the client is gone.
 pub(crate) fn notify_redirect_target(
     clients: &ClientRegistry,
     id: u64,
     keys: Option<&[&[u8]]>,
     limits: &OutputLimits,
 ) -> bool {
-    // One that says goodbye is still there for a moment, and hears nothing any more.
+    // A closing client is still registered for a moment, but takes no pushes.
     let Some(other) = clients.get(id).filter(|other| !other.is_push_queue_closed()) else { return false };
     invalidate(&other, keys, true, limits);
     true
 }
 
-/// Says to who keeps keys that the client which was to be told of them is gone.
+/// Notifies a tracking client that its redirect target is gone.
 pub(crate) fn redirect_broke(tracker: &ConnectedClient, redirect: u64, limits: &OutputLimits) {
     tracker.set_broken_redirect();
     if tracker.protocol() == Protocol::Resp3 {
@@ -247,7 +241,7 @@ pub(crate) fn redirect_broke(tracker: &ConnectedClient, redirect: u64, limits: &
     }
 }
 
-/// Says to a client that keys have changed, or that all may have: its own, or another one's.
+/// Pushes an invalidation of these keys, or of all keys.
 fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_redirected: bool, limits: &OutputLimits) {
     let protocol = target.protocol();
     let mut message = Reply::new(protocol);
@@ -259,7 +253,7 @@ fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_redirected: b
         message.bulk(b"message");
         message.bulk(CHANNEL);
     } else {
-        // It cannot be told anything.
+        // A RESP2 client can receive invalidations only as a subscribed redirect target.
         return;
     }
     match keys {
@@ -269,13 +263,13 @@ fn invalidate(target: &ConnectedClient, keys: Option<&[&[u8]]>, is_redirected: b
         }
         None => message.null(),
     }
-    // One that is cut off, or is gone, tracks no more.
+    // A client that is disconnected stops tracking.
     let _sent = target.send(message.take(), limits);
 }
 
-/// The keys of a request that its client may keep.
+/// Returns the keys of a request that its client may cache.
 pub(crate) fn read_keys(command: &Command, args: Args<'_>) -> Vec<Bytes> {
-    // What a script reads is not known before it runs, whatever keys it is given: each of its commands is seen then.
+    // A script's reads are unknown before it runs, whatever keys it declares. Its commands are tracked one by one.
     if !command.flags.has(Flag::Readonly) || command.runs_script || command.flags.has(Flag::Pubsub) {
         return Vec::new();
     }

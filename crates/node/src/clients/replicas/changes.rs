@@ -1,12 +1,11 @@
-//! Stock replicas: who follows this node, and which keys have changed since each was last told.
+//! Tracks, for each Redis replica, the dirty keys and Pub/Sub messages that it has not yet been sent.
 //!
-//! For: the notes. Leaves to others: what a follower is told (`session::replica_feed`), streams whose replicas are away
-//! ([`super::places`]).
-//! Invariants: a follower notes keys, not bytes, so a slow one costs no more than the names of what has changed; who
-//! has more than [`KEYS_MAX`] of them is told of the whole database; of messages the last [`MESSAGES_BYTES_MAX`] are
-//! kept. Without followers an entry costs one atomic load.
-//! Called by: the apply task with the state locked for writing (`note`), a feed with it locked for reading (the rest),
-//! so what is noted and what the state holds belong together.
+//! Only key names are recorded, so a slow replica costs little memory. Beyond [`KEYS_MAX`] keys, the whole database is
+//! marked dirty. Only the newest [`MESSAGES_BYTES_MAX`] of messages are kept. Without replicas, an entry costs one
+//! atomic load.
+//!
+//! The apply task records changes under the state's write lock, and `session::replica_feed` takes them under its read
+//! lock, so the dirty keys always match the state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,24 +19,23 @@ use tokio::sync::Notify;
 use super::stream_table::StreamTable;
 use crate::clients::notifications::Notification;
 
-/// Changed keys of a database that are noted one by one.
+/// The most dirty keys that are tracked individually per database.
 const KEYS_MAX: usize = 1 << 20;
-/// Bytes of messages that wait for a replica; the oldest go first, as messages do of which nobody has heard.
+/// The most message bytes queued per replica. The oldest are dropped, as Pub/Sub permits.
 const MESSAGES_BYTES_MAX: usize = 1 << 20;
-/// What a message takes beside its bytes.
+/// The overhead per message.
 const MESSAGE_BYTES: usize = 128;
 
-/// The replicas of a node.
+/// The Redis replicas of a node.
 #[derive(Debug, Default)]
 pub(crate) struct RedisReplicas {
     count: AtomicUsize,
     next_id: AtomicU64,
     all: Mutex<BTreeMap<u64, Arc<Unsent>>>,
-    /// Their streams.
     pub(crate) streams: StreamTable,
 }
 
-/// What one of them has not yet been told.
+/// The changes that one replica has not yet been sent.
 #[derive(Debug, Default)]
 struct Unsent {
     dbs: Mutex<BTreeMap<DbIndex, Changed>>,
@@ -45,7 +43,7 @@ struct Unsent {
     arrived: Notify,
 }
 
-/// Messages that a replica's own subscribers are to hear.
+/// Messages for the replica's own subscribers.
 #[derive(Debug, Default)]
 struct Messages {
     waiting: VecDeque<Message>,
@@ -57,11 +55,11 @@ struct Messages {
 pub(crate) struct Changed {
     /// Any key may have changed.
     pub(crate) all: bool,
-    /// These have, otherwise.
+    /// The dirty keys, unless `all` is set.
     pub(crate) keys: BTreeSet<Box<[u8]>>,
 }
 
-/// A replica's place among the followers; its end is the end of that.
+/// One replica's subscription to changes. Dropping it unsubscribes.
 #[derive(Debug)]
 pub(crate) struct ChangeSubscription {
     id: u64,
@@ -70,12 +68,12 @@ pub(crate) struct ChangeSubscription {
 }
 
 impl RedisReplicas {
-    /// Whether anybody wants to know.
+    /// Returns whether any replica subscribes to changes.
     pub(crate) fn has_subscribers(&self) -> bool {
         self.count.load(Ordering::Acquire) > 0
     }
 
-    /// Notes what an entry has changed.
+    /// Records the keys that an entry changed.
     pub(crate) fn record_changes(&self, changes: &[(DbIndex, Changes)]) {
         for unsent in self.all.lock().values() {
             let mut dbs = unsent.dbs.lock();
@@ -93,8 +91,7 @@ impl RedisReplicas {
         }
     }
 
-    /// Notes the messages among what an entry has left to be delivered. To be called after what it has changed is
-    /// noted.
+    /// Records the Pub/Sub messages among an entry's effects. Call it after `record_changes`.
     pub(crate) fn record_messages(&self, effects: &[Notification]) {
         let messages = effects.iter().filter_map(|effect| match effect {
             Notification::Message(message) => Some(message),
@@ -112,13 +109,12 @@ impl RedisReplicas {
         }
     }
 
-    /// Notes that everything in these databases may have changed.
+    /// Marks these databases dirty as a whole.
     pub(crate) fn mark_all_dirty(&self, dbs: impl Iterator<Item = DbIndex>) {
         let all: Vec<_> = dbs.map(|db| (db, Changes { all: true, keys: Vec::new() })).collect();
         self.record_changes(&all);
     }
 
-    /// Begins to note for one more.
     pub(crate) fn subscribe(self: &Arc<RedisReplicas>) -> ChangeSubscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let unsent = Arc::<Unsent>::default();
@@ -130,12 +126,12 @@ impl RedisReplicas {
 }
 
 impl ChangeSubscription {
-    /// Takes the notes of what has changed.
+    /// Takes the dirty keys.
     pub(crate) fn take(&self) -> BTreeMap<DbIndex, Changed> {
         std::mem::take(&mut *self.unsent.dbs.lock())
     }
 
-    /// Notes again what was taken.
+    /// Marks taken keys as dirty again.
     pub(crate) fn put_back(&self, changes: BTreeMap<DbIndex, Changed>) {
         let mut dbs = self.unsent.dbs.lock();
         for (db, changes) in changes {
@@ -150,12 +146,11 @@ impl ChangeSubscription {
         self.unsent.arrived.notify_one();
     }
 
-    /// Takes the messages.
     pub(crate) fn take_messages(&self) -> VecDeque<Message> {
         std::mem::take(&mut *self.unsent.messages.lock()).waiting
     }
 
-    /// Resolves when an entry has been applied since it was last asked.
+    /// Resolves when an entry has been applied since the previous call.
     pub(crate) async fn arrived(&self) {
         self.unsent.arrived.notified().await;
     }

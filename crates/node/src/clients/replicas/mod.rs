@@ -1,21 +1,16 @@
-//! A stock Redis follows this node as its replica (`REPLICAOF`); `quorate export` and `redis-cli --rdb` take a copy of
-//! it.
+//! Replication to stock Redis replicas (`PSYNC`, `SYNC`), also used by `quorate export` and `redis-cli --rdb`.
 //!
 //! ```text
 //!  PSYNC ──► capture at a log position ──► RDB ──┬──► keys changed since, as they are at a later position ──► …
-//!            (and notes from there on)           └──────────────── again and again ◄───────────────────────────┘
+//!            (dirty keys are tracked from here)  └────────────────── next round ◄──────────────────────────────┘
 //! ```
 //!
-//! What a replica is told is state, not commands: for every key that has changed, its value and expiry as they are now,
-//! or that it is gone. So nothing depends on how a command, a script, the agreed time or chance would work out there,
-//! and a slow replica is behind in keys, whose number is bounded, rather than in bytes, whose is not.
+//! A replica receives state, not commands: the current value and expiry of each dirty key, or its deletion. So nothing
+//! depends on how the replica would evaluate a command, a script, the time or randomness. A slow replica lags by keys,
+//! whose number is bounded, and not by bytes. After each round, it holds exactly the state at one log position.
 //!
-//! Every replica is sent a stream of its own. One whose connection breaks may go on where it was: what was on its way
-//! is kept (`repl-backlog-size`), and what changes meanwhile is noted.
-//!
-//! For: both ends of `PSYNC` and `SYNC`. Leaves to others: the encodings (`quorate_commands::rdb`), writing to the
-//! socket.
-//! Invariant: after any round of changes a replica holds exactly what the state held at one position of the log.
+//! Each replica has its own stream. For a partial resync, the stream keeps a backlog (`repl-backlog-size`) and
+//! continues to track dirty keys while the replica is disconnected.
 
 pub(crate) mod changes;
 pub(crate) mod rdb_encoder;

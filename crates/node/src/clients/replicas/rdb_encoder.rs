@@ -1,18 +1,16 @@
-//! The state at one position of the log as an RDB file, made piece by piece.
+//! Streams the state at one log position as an RDB file, for a replica's full resync and for `BGSAVE`.
 //!
-//! For: the copy that a replica begins with, and the file that `BGSAVE` writes. Leaves to others: where the pieces go,
-//! and the encodings (`quorate_commands::rdb`).
-//! Invariants: no more than a piece and one value is held besides the capture, which costs memory only for what changes
-//! meanwhile; the same moment makes the same bytes each time.
+//! It buffers at most one chunk plus one value. The capture is copy-on-write, so it costs memory only for values that
+//! change meanwhile. The same capture always yields the same bytes.
 
 use quorate_commands::rdb::{self, FieldExpiries};
 use quorate_commands::{Scripts, State, redis_version};
 use quorate_keyspace::{Blob, DbIndex, Entry, Millis, Snapshot};
 
-/// Bytes from which on a piece is handed out.
+/// A chunk is returned once it reaches this size.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
-/// A state at one position of the log.
+/// The state at one log position.
 pub(crate) struct RdbSource {
     pub(crate) keyspace: Snapshot,
     pub(crate) scripts: Scripts,
@@ -31,7 +29,7 @@ impl RdbSource {
     }
 }
 
-/// Which parts of the state a copy has.
+/// The parts of the state that the file includes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RdbParts {
     pub(crate) keys: bool,
@@ -42,7 +40,6 @@ impl RdbParts {
     pub(crate) const ALL: RdbParts = RdbParts { keys: true, functions: true };
 }
 
-/// Makes the file.
 pub(crate) struct RdbEncoder<'m> {
     source: &'m RdbSource,
     parts: RdbParts,
@@ -69,7 +66,7 @@ impl<'m> RdbEncoder<'m> {
         }
     }
 
-    /// The next piece; none behind the end.
+    /// Returns the next chunk, or `None` at the end.
     pub(crate) fn next_chunk(&mut self) -> Option<Vec<u8>> {
         if self.has_ended {
             return None;
@@ -112,7 +109,7 @@ impl<'m> RdbEncoder<'m> {
         }
     }
 
-    /// Goes to the next database that has keys; false if there is none.
+    /// Advances to the next non-empty database. Returns false if there is none.
     fn next_database(&mut self, out: &mut Vec<u8>) -> bool {
         let dbs = DbIndex::all().skip(self.db).take_while(|_| self.parts.keys);
         for db in dbs {

@@ -1,14 +1,12 @@
-//! The stream of one replica: where it is, and its last bytes, for a replica whose connection breaks and that comes
-//! back.
+//! The replication stream of one Redis replica: its offset, and its backlog for a partial resync.
 //!
 //! ```text
-//!  PSYNC ? -1        ──► +FULLRESYNC id 0, a copy, byte 1, byte 2, …
-//!  PSYNC id next     ──► +CONTINUE id, byte next, …      while `next` is among the last bytes, or the one after them
+//!  PSYNC ? -1        ──► +FULLRESYNC id 0, an RDB file, byte 1, byte 2, …
+//!  PSYNC id next     ──► +CONTINUE id, byte next, …      if `next` is in the backlog or directly follows it
 //! ```
 //!
-//! For: going on where a replica was. Leaves to others: what the bytes are (`feed`), who has the stream (`followers`).
-//! Invariants: bytes are counted from the end of the copy; every stream has an id of its own, as each replica is sent
-//! other rounds; no more bytes are kept than `repl-backlog-size` says.
+//! Offsets count from the end of the RDB file. Each stream has its own id, because each replica receives different
+//! rounds of changes. The backlog holds at most `repl-backlog-size` bytes.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -18,17 +16,15 @@ use quorate_keyspace::DbIndex;
 
 use super::changes::ChangeSubscription;
 
-/// Digits of a stream's id, and of the mark that ends a copy.
+/// The length of a replication id, and of the mark that ends an RDB transfer.
 const ID_DIGITS: usize = 40;
 
-/// A stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
-    /// Forty hexadecimal digits that no other stream has.
+    /// The unique replication id.
     pub(crate) id: String,
-    /// What has changed since the replica was last told.
     pub(crate) changes: ChangeSubscription,
-    /// The libraries that it has.
+    /// The function libraries that the replica has.
     pub(crate) scripts: Scripts,
     /// The database that it has selected.
     pub(crate) db: Option<DbIndex>,
@@ -44,12 +40,12 @@ impl Stream {
         Stream { id: random_id(), changes, scripts, db: None, databases, produced_bytes: 0, backlog }
     }
 
-    /// Bytes that were made since the copy.
+    /// Returns the replication offset.
     pub(crate) fn produced_bytes(&self) -> u64 {
         self.produced_bytes
     }
 
-    /// Notes bytes that were made, and keeps the last ones.
+    /// Advances the offset and appends to the backlog.
     pub(crate) fn push(&mut self, bytes: &[u8], kept_bytes_max: usize) {
         self.produced_bytes += bytes.len() as u64;
         let bytes = &bytes[bytes.len().saturating_sub(kept_bytes_max)..];
@@ -58,7 +54,7 @@ impl Stream {
         self.backlog.extend(bytes);
     }
 
-    /// The bytes from one on, the first being 1; nothing if some of them are not kept, or were never made.
+    /// Returns the bytes from offset `next` on (the first is 1), or `None` if the backlog does not cover that offset.
     pub(crate) fn backlog_from(&self, next: u64) -> Option<Vec<u8>> {
         let missing = self.produced_bytes.checked_sub(next.checked_sub(1)?)?;
         let missing = usize::try_from(missing).ok()?;
@@ -67,7 +63,7 @@ impl Stream {
     }
 }
 
-/// Forty digits that nobody knows before.
+/// Returns 40 unpredictable hexadecimal digits.
 pub(crate) fn random_id() -> String {
     let keys = RandomState::new();
     let digits: String = (0..3).map(|i| format!("{:016x}", keys.hash_one(i))).collect();

@@ -1,9 +1,7 @@
-//! Whose the streams are: of replicas that are sent them, and of those whose connections broke and that may come back.
+//! The replication streams of a node by id: those in use, and those kept for a partial resync.
 //!
-//! For: `PSYNC` with an id. Leaves to others: the streams themselves (`stream`).
-//! Invariants: at most [`AWAY_MAX`] streams wait for their replicas, each as long as `repl-backlog-ttl` says; a stream
-//! is sent to one connection at a time, and only a connection of the same server takes it from another.
-//! Called by: feeds, and connections that ask for a stream.
+//! At most [`DETACHED_MAX`] streams are kept, each for `repl-backlog-ttl`. A stream is attached to one connection at a
+//! time, and only a new connection of the same replica can take it over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,29 +16,24 @@ use super::replica::Replica;
 use super::stream::Stream;
 use crate::clients::registry::ConnectedClient;
 
-/// Streams that wait for their replicas.
+/// The most streams that are kept for disconnected replicas.
 const DETACHED_MAX: usize = 16;
-/// How long a connection that is told to end may take to leave its stream to the next one.
+/// How long to wait for a killed connection to release its stream.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The streams of a node.
 #[derive(Debug, Default)]
 pub(crate) struct StreamTable {
     streams: Mutex<BTreeMap<String, StreamState>>,
-    /// Someone has left.
+    /// Signals that a connection has released its stream.
     detached: Notify,
-    /// How replicas began.
     pub(crate) syncs: SyncCounts,
 }
 
-/// How often replicas began in either way.
+/// The `sync_*` counters of `INFO`.
 #[derive(Debug, Default)]
 pub(crate) struct SyncCounts {
-    /// With a copy.
     pub(crate) full: AtomicU64,
-    /// Where they were.
     pub(crate) partial_ok: AtomicU64,
-    /// With a copy, having asked to go on.
     pub(crate) partial_err: AtomicU64,
 }
 
@@ -51,7 +44,7 @@ enum StreamState {
 }
 
 impl StreamTable {
-    /// The replicas that are sent streams, in the order of their connections.
+    /// Returns the connected replicas, ordered by client id.
     pub(crate) fn replicas(&self) -> Vec<Arc<Replica>> {
         let streams = self.streams.lock();
         let mut attached: Vec<_> = streams
@@ -65,19 +58,18 @@ impl StreamTable {
         attached.into_iter().map(|(_, replica)| Arc::clone(replica)).collect()
     }
 
-    /// A connection is sent a stream from here on.
     pub(crate) fn attach(&self, stream: &Stream, client: &Arc<ConnectedClient>, replica: &Arc<Replica>) {
         let state = StreamState::Attached { client: Arc::clone(client), replica: Arc::clone(replica) };
         self.streams.lock().insert(stream.id.clone(), state);
     }
 
-    /// A connection is gone whose replica has to begin anew.
+    /// Removes the stream of a replica that will need a full resync.
     pub(crate) fn remove(&self, id: &str) {
         self.streams.lock().remove(id);
         self.detached.notify_waiters();
     }
 
-    /// A connection is gone whose replica may come back; since when that is.
+    /// Keeps the stream of a disconnected replica for a partial resync. Returns the time to pass to `expire`.
     pub(crate) fn detach(&self, stream: Stream) -> Instant {
         let since = Instant::now();
         let mut streams = self.streams.lock();
@@ -96,7 +88,7 @@ impl StreamTable {
         since
     }
 
-    /// Forgets a stream, if its replica has been away ever since.
+    /// Removes a stream if it has stayed detached since `detached_at`.
     pub(crate) fn expire(&self, id: &str, detached_at: Instant) {
         let mut streams = self.streams.lock();
         if matches!(streams.get(id), Some(StreamState::Detached { since, .. }) if *since == detached_at) {
@@ -104,7 +96,7 @@ impl StreamTable {
         }
     }
 
-    /// The stream of that id, if it is there and nobody else has it.
+    /// Takes the stream with this id, unless it is unknown or attached to another replica.
     pub(crate) async fn claim(&self, id: &str, replica: &Replica) -> Option<Stream> {
         let deadline = Instant::now() + DETACH_TIMEOUT;
         loop {
@@ -116,7 +108,7 @@ impl StreamTable {
                     StreamState::Attached { client, replica: known } => {
                         let is_same = known.is_same(replica);
                         if is_same {
-                            // Its last connection has broken, and we have not noticed.
+                            // The replica's previous connection broke unnoticed.
                             client.kill();
                         }
                         streams.insert(id.to_owned(), StreamState::Attached { client, replica: known });
@@ -172,7 +164,7 @@ mod tests {
         let id = first.id.clone();
         let left = table.detach(first);
         table.expire(&id, left + Duration::from_secs(1));
-        assert!(replicas.has_subscribers(), "it has come and gone since");
+        assert!(replicas.has_subscribers(), "the stream was detached at another time");
         table.expire(&id, left);
         assert!(!replicas.has_subscribers());
         for _ in 0..2 * DETACHED_MAX {

@@ -1,10 +1,8 @@
-//! What the cluster does for its members unasked: the leader raises the feature level, writes down where nodes have
-//! moved to, finishes a change of the voters that was cut short, and looks after nodes that came back with an empty disk.
-//! When such a node has caught up it takes the place of its former id.
+//! The membership reconciler, a background task on every node.
 //!
-//! What it leaves to others: the changes themselves ([`super`]), and where nodes are ([`crate::cluster::addresses`]).
-//!
-//! Called by: a task of its own (`run`).
+//! Every node advertises its addresses ([`crate::cluster::addresses`]). The leader also raises the feature level,
+//! records changed peer addresses, completes an interrupted joint-consensus change, and replaces the former id of a
+//! node that rejoined with an empty disk once it has caught up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +19,14 @@ use crate::membership::level;
 use crate::membership::rules;
 use crate::replication::leader::Proposal;
 
-/// How often the leader looks after the membership.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
-/// Looks that a new leader waits before it writes down where nodes are: each tells it within a second.
+/// Rounds before a new leader records peer addresses. Every node advertises its own within a second.
 const ROUNDS_BEFORE_RECORDING: u32 = 4;
-/// Looks between two introductions of a node that no leader finds.
+/// Rounds between advertisements by a node that no leader reaches.
 const ROUNDS_PER_ADVERTISEMENT: u32 = 6;
 
 impl Cluster {
-    /// Looks after the membership while this node leads, until `stop`.
+    /// Runs the reconciler until `stop`.
     pub(crate) async fn run_reconciler(self: Arc<Cluster>, stop: CancellationToken) {
         let mut ticker = self.peers.transport().ticker().every(RECONCILE_INTERVAL);
         let (mut leading, mut lost) = (0_u32, 0_u32);
@@ -73,14 +70,14 @@ impl Cluster {
         }
     }
 
-    /// Tells where this node serves clients, once after each start: its settings may have changed, and the membership
-    /// of a restored cluster knows of peer ports alone.
+    /// Advertises this node's client addresses, once per start. Its settings may have changed, and the membership of a
+    /// restored cluster has only peer addresses.
     async fn announce(&self) -> Result<(), Refusal> {
         let told = Addresses { peer: String::new(), ..self.local.announced().clone() };
         if told == Addresses::default() {
             return Ok(());
         }
-        // The leader compares: what this node has applied may be old.
+        // Let the leader compare: this node's applied membership may be stale.
         let done = self.call(Call::SetAddresses { node: self.me.0, addresses: told }).await?;
         if done.changed {
             tracing::info!("advertised this node's client addresses to the cluster");
@@ -88,7 +85,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Raises the cluster's feature level to what all members know.
+    /// Raises the cluster's feature level to the highest that all members support.
     async fn raise_level(&self) {
         let (current, own) = (self.shared.level(), self.local.feature_level());
         if current >= own {
@@ -101,7 +98,7 @@ impl Cluster {
         let known = reports.into_iter().map(|report| Some(report?.feature_level));
         if let Some(level) = level::raised(current, own, known) {
             tracing::info!(level, "all nodes support a higher feature level; raising the cluster's level");
-            // Dropped when the entry has been applied; where it is refused, the next look says it again.
+            // The sender is dropped once the entry is applied. A rejected proposal is repeated in the next round.
             let (refused, settled) = oneshot::channel();
             let refused = Box::new(move |why| drop(refused.send(why)));
             self.leader.propose(Proposal { data: batch::level(level), on_rejected: refused });
@@ -111,13 +108,13 @@ impl Cluster {
 
     async fn repair_membership(&self) -> Result<(), Refusal> {
         self.finish_joint_change().await?;
-        // First: a node that fails whenever it has been let in leaves an id behind each time, and never takes its place.
+        // Remove leftovers first: a node that fails after each admission leaves an id behind every time.
         let remains = rules::obsolete_ids(&self.raft.members());
         if !remains.is_empty() {
             let _one_at_a_time = self.change_lock.lock().await;
             self.raft.remove_nodes(remains).await.map_err(failed)?;
         }
-        // One that is down again, or still catches up, must not hold up the others.
+        // A node that is down again, or still catching up, must not hold up the others.
         for (old, new) in rules::pending_replacements(&self.raft.members()) {
             match self.change(Call::Replace { old: old.0, new: new.0, force: false }).await {
                 Ok(done) => {
@@ -137,8 +134,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A change of the voters takes two entries. Whoever has made the first may have died, or given up waiting. Until there
-    /// is the second, both sets of voters need a majority, and no other change is possible.
+    /// Leaves a joint configuration whose initiator died or gave up. Until the second entry commits, both voter sets
+    /// need a majority, and no other change is possible.
     async fn finish_joint_change(&self) -> Result<(), Refusal> {
         let _one_at_a_time = self.change_lock.lock().await;
         if let [_, target] = self.raft.members().voters.as_slice() {

@@ -1,8 +1,4 @@
-//! Snapshots that somebody asks for: of this node, or of all.
-//!
-//! What it leaves to others: writing them, and those that a node takes by itself (`quorate_raft`).
-//!
-//! Called by: the administration's calls, and backups.
+//! On-demand snapshots of this node or of all nodes, for admin calls and backups. `quorate_raft` writes them.
 
 use std::time::Duration;
 
@@ -15,12 +11,12 @@ use crate::membership::level::EXPIRY_BY_LOG;
 use crate::membership::rules::reject;
 use crate::requests::internal_requests;
 
-/// How much older than the question a snapshot may say that it is.
+/// How much older than the request a snapshot's timestamp may be.
 const AGE_MAX: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// Takes a snapshot; the last entry in it. Its time is that of the last stamp, which `LASTSAVE` and backups tell: so a log
-    /// that has stood still is stamped first, if there is a leader.
+    /// Takes a snapshot and returns its last entry. `LASTSAVE` and backups report the last entry timestamp as its time,
+    /// so an idle log first gets a new one, if there is a leader.
     pub(crate) async fn take_snapshot(&self) -> Result<LogId, quorate_raft::Error> {
         let age = self.leader.time.now().map_or(0, |now| now.since(self.shared.clock()));
         if age > AGE_MAX.as_millis() as i64 && self.shared.level() >= EXPIRY_BY_LOG {

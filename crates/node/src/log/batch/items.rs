@@ -1,6 +1,4 @@
-//! The requests of a batch, written and read. A new kind of request has its flags, its bytes and its item here.
-//!
-//! Leaves to others: what stands before them in an entry, and the layout as a whole ([`super`]).
+//! Encoding and decoding of the requests in a batch. [`super`] documents the layout.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_commands::{Args, Command, Ticket, Unblock, resolve};
@@ -25,7 +23,7 @@ pub struct Watched {
     pub db: DbIndex,
     /// Its name.
     pub key: Bytes,
-    /// What [`quorate_keyspace::Db::key_version`] said of it.
+    /// Its [`quorate_keyspace::Db::key_version`] at the time of `WATCH`.
     pub version: Version,
 }
 
@@ -40,20 +38,18 @@ pub(crate) struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch with room for `bytes`.
     pub(crate) fn with_capacity(bytes: usize) -> BatchBuilder {
         let mut buffer = BytesMut::with_capacity(bytes.max(HEADER_BYTES));
         buffer.put_bytes(0, HEADER_BYTES);
         BatchBuilder { buffer, requests: 0 }
     }
 
-    /// Adds a request.
     pub(crate) fn push<'a>(&mut self, db: DbIndex, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.put_request(db, FLAGS_PLAIN, args);
         self.requests += 1;
     }
 
-    /// Adds a request of a user who may not do everything.
+    /// Adds a request of a user with restricted permissions.
     pub(crate) fn push_as_user<'a>(
         &mut self,
         db: DbIndex,
@@ -77,7 +73,7 @@ impl BatchBuilder {
         self.end_request(start);
     }
 
-    /// Adds a request that only nodes make.
+    /// Adds an internal request, which only nodes send.
     pub(crate) fn push_internal<'a>(&mut self, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.put_request(DbIndex::ZERO, FLAGS_INTERNAL, args);
         self.requests += 1;
@@ -111,7 +107,7 @@ impl BatchBuilder {
         self.requests += 1;
     }
 
-    /// Adds a request that waited before, until this deadline.
+    /// Adds a request that blocks again, until its original deadline.
     pub(crate) fn push_reblock<'a>(
         &mut self,
         db: DbIndex,
@@ -125,7 +121,7 @@ impl BatchBuilder {
         self.requests += 1;
     }
 
-    /// Adds the end of a wait.
+    /// Adds a request to unblock a waiter.
     pub(crate) fn push_unblock(&mut self, ticket: Ticket, how: Unblock) {
         let start = self.begin_request(DbIndex::ZERO, FLAGS_UNBLOCK);
         self.buffer.put_u64_le(ticket.0);
@@ -167,7 +163,7 @@ impl BatchBuilder {
         self.buffer.put_u32_le(u32::try_from(len).expect("the session bounds a request and its parts"));
     }
 
-    /// Closes the batch under its sequence number; the stamp is still empty.
+    /// Finishes the batch under its sequence number. The leader fills in the timestamp.
     pub(crate) fn seal(mut self, origin: Origin, sequence: u64) -> BytesMut {
         let head = &mut self.buffer[..HEADER_BYTES];
         head[0] = FORMAT_VERSION;
@@ -187,9 +183,9 @@ pub(crate) struct BatchRequest<'a> {
     pub db: DbIndex,
     /// The arguments as sent.
     pub args: RequestArgs<'a>,
-    /// The command that they call; none of a request that fails on every node alike.
+    /// The command that they name. `None` if the request fails to resolve, which it does on every node.
     pub command: Option<&'static Command>,
-    /// Who asks: a user who may not do everything, where that matters.
+    /// The calling user, if it is restricted and the command checks permissions at apply.
     pub user: Option<&'a [u8]>,
 }
 
@@ -209,35 +205,25 @@ impl PartialEq for BatchRequest<'_> {
 
 impl Eq for BatchRequest<'_> {}
 
-/// A watched key in a batch: its database, what it is to be at apply, and its name.
+/// A watched key in a batch: its database, its expected version, and its name.
 pub(crate) type WatchedKey<'a> = (DbIndex, Version, &'a [u8]);
 
-/// What is executed in one piece.
+/// The unit of atomic execution in a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum BatchItem<'a> {
-    /// One request, and until when it waits if it waited before and its waiter was lost.
+    /// One request, with its original deadline if it blocks again after its waiter was lost.
     Request(BatchRequest<'a>, Option<Option<Millis>>),
-    /// What a node itself has to say; see [`crate::clients::notifications::report`].
+    /// An internal request of a node, such as those of [`crate::clients::notifications::report`].
     Internal(RequestArgs<'a>),
-    /// Requests that are executed together, if the watched keys are as they were.
-    Transaction {
-        /// The keys that must not have changed.
-        watched: Vec<WatchedKey<'a>>,
-        /// The requests.
-        requests: Vec<BatchRequest<'a>>,
-    },
-    /// The end of a wait.
-    Unblock {
-        /// Whose.
-        ticket: Ticket,
-        /// How.
-        how: Unblock,
-    },
+    /// Requests that are executed together, unless a watched key has changed.
+    Transaction { watched: Vec<WatchedKey<'a>>, requests: Vec<BatchRequest<'a>> },
+    /// Unblocks a waiter.
+    Unblock { ticket: Ticket, how: Unblock },
 }
 
 #[cfg(any(test, fuzzing))]
 impl BatchBuilder {
-    /// What was read is written again.
+    /// Re-encodes a decoded item.
     pub(crate) fn push_item(&mut self, item: &BatchItem<'_>) {
         match item {
             BatchItem::Request(request, Some(deadline)) => {
@@ -266,7 +252,7 @@ impl BatchBuilder {
     }
 }
 
-/// Walks the requests of a batch.
+/// An iterator over the requests of a batch.
 #[derive(Debug, Clone)]
 pub(crate) struct Requests<'a> {
     pub(super) data: &'a [u8],
@@ -275,7 +261,7 @@ pub(crate) struct Requests<'a> {
 }
 
 impl<'a> Requests<'a> {
-    /// The next request is not what it should be.
+    /// Returns the error for the current position.
     pub(crate) fn malformed(&self) -> DecodeError {
         DecodeError::Malformed(self.position)
     }
@@ -323,7 +309,6 @@ fn read_item<'a>(from: &mut &'a [u8]) -> Option<BatchItem<'a>> {
     body.is_empty().then_some(BatchItem::Transaction { watched, requests })
 }
 
-/// A client's request.
 fn read_request(db: DbIndex, flags: u8, mut body: &[u8]) -> Option<BatchRequest<'_>> {
     let user = match flags {
         FLAGS_PLAIN => None,
@@ -336,7 +321,7 @@ fn read_request(db: DbIndex, flags: u8, mut body: &[u8]) -> Option<BatchRequest<
     Some(BatchRequest::new(db, user, read_args(body)?))
 }
 
-/// A request's database, its flags, and what follows them.
+/// Reads a request's database, flags and body.
 fn read_frame<'a>(from: &mut &'a [u8]) -> Option<(DbIndex, u8, &'a [u8])> {
     let length = take_u32(from)?;
     let mut frame = take(from, length)?;

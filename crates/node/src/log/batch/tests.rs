@@ -1,4 +1,4 @@
-//! Batches written and read back, the kept bytes of each format, and damage.
+//! Round trips, format fixtures and corrupt input.
 
 use quorate_commands::{Ticket, Unblock};
 use quorate_keyspace::{DbIndex, Version};
@@ -60,7 +60,7 @@ fn a_stamped_batch_reads_back() {
     assert_eq!(items, expected);
 }
 
-/// What format version 1 wrote; a program that cannot read it breaks rolling upgrades.
+/// Decodes a fixture of format version 1. A binary that cannot read these breaks rolling upgrades.
 fn fixture_bytes(fixture: &str) -> Vec<u8> {
     let digits: Vec<u8> = fixture.bytes().filter(u8::is_ascii_hexdigit).collect();
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
@@ -108,7 +108,7 @@ fn the_leaders_own_entries_round_trip() {
     let mut silent = node_timeout(ORIGIN);
     set_timestamp(&mut silent, STAMP).unwrap();
     let Ok(EntryData::NodeTimedOut(read, origin)) = EntryData::decode(&silent) else {
-        panic!("a silence reads back as one")
+        panic!("a node timeout reads back as one")
     };
     assert_eq!((read, origin), (STAMP, ORIGIN));
     assert!(matches!(EntryData::decode(&silent[..40]), Err(DecodeError::Malformed(_))));

@@ -1,9 +1,6 @@
-//! Transactions of the typed client: all commands at one point of the log, if what was watched is as it was.
+//! Transactions of the in-process client: `MULTI` … `EXEC` and `WATCH`.
 //!
-//! For: `MULTI … EXEC` and `WATCH` for programs that embed a node, with a connection that nobody else uses meanwhile.
-//! Leaves to others: what a transaction promises (`docs/consistency.md`), the session that runs it.
-//!
-//! Invariant: a watch that is dropped leaves no watched key behind: its session goes with it.
+//! Dropping a [`Watch`] drops its session, so no watched key is left behind.
 
 use std::collections::VecDeque;
 
@@ -19,7 +16,7 @@ use crate::session::Session;
 pub struct Watch<'a> {
     /// `None` once its outcome is unknown.
     session: MutexGuard<'a, Option<Session<Node>>>,
-    /// The session has forgotten the keys.
+    /// Set after `EXEC`, which unwatches the keys.
     is_committed: bool,
 }
 
@@ -115,7 +112,7 @@ where
     requests.extend(commands.into_iter().map(Request::from_args));
     requests.push_back(Request::from_args(["EXEC"]));
     let replies = round_trip(session, requests).await?;
-    // The first error says why nothing has run; that of EXEC only says that there was one.
+    // Report the first error: that of EXEC only says that an earlier command failed.
     let first_error = replies.iter().find_map(|reply| match reply {
         Value::Error(text) => Some(ClientError::reply(text)),
         _ => None,

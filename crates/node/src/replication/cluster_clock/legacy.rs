@@ -1,16 +1,14 @@
-//! The agreed time in a cluster with nodes of version 0.1.0: below feature level 3.
+//! Cluster time below feature level 3, in a cluster with nodes of version 0.1.0.
 //!
-//! There a read decides what exists by the time that its barrier tells, which goes on between stamps. A later leader
-//! sees the stamps in its log, but not what barriers have told. So a barrier's time stays within [`GRANT`] of the newest
-//! stamp that the leader has applied, and a new leader begins in one of two ways:
+//! There, a read decides expiry by the time that comes with its read index, which advances between timestamps. A later
+//! leader sees the timestamps in its log, but not those read times. So a read time stays within [`GRANT`] of the
+//! leader's newest applied timestamp, and a new leader waits (less than [`GRANT`]) until one of these holds:
 //!
-//! - Its time is [`GRANT`] above the newest stamp of the terms before its own.
-//! - The leader before it has said what time it is, and hands out nothing more. So it is after a planned transfer.
+//! - Its time is [`GRANT`] above the newest timestamp of earlier terms.
+//! - The previous leader has reported its time and stopped publishing, as after a leadership transfer.
 //!
-//! While neither holds it waits, for a part of [`GRANT`] at most.
-//!
-//! The leader that raises the level ends this: before it stamps that entry it tells nothing more ahead of the stamps. So
-//! a node that has applied the entry is past all that was told.
+//! The leader that raises the level stops advancing read times before it timestamps that entry. A node that has applied
+//! the entry is therefore past all read times.
 
 use std::time::Duration;
 
@@ -23,14 +21,14 @@ use crate::host::clock::GRANT;
 use crate::host::clock::{SharedClock, plus_grant};
 
 impl State {
-    /// The time that goes with a read barrier of this leader.
+    /// Returns the time that goes with a read index of this leader.
     pub(super) fn legacy_read_time(
         &mut self,
         term: u64,
         applied: Millis,
         wall: &SharedClock,
     ) -> Option<Millis> {
-        // Until the first stamp is applied, reads would be answered from before the election, or the stop.
+        // Until this leader's first timestamp is applied, the state's clock may predate the election or a full stop.
         if self.leading.as_ref().is_none_or(|office| office.began > plus_grant(applied)) {
             return None;
         }
@@ -44,14 +42,14 @@ impl State {
 }
 
 impl ClusterClock {
-    /// The level is about to be raised: from here on barriers tell nothing ahead of the stamps.
+    /// Stops advancing read times ahead of the timestamps, because the level is about to be raised.
     pub(crate) fn end_legacy_reads(&self) {
         if let Some(office) = &mut self.state.lock().leading {
             office.expiry_by_log = true;
         }
     }
 
-    /// Whether a new leader has to ask this node what it has told.
+    /// Returns whether a new leader must query `node` for the read times that it has published.
     pub(super) fn must_query(&self, node: NodeId, takeover: Takeover) -> bool {
         !takeover.expiry_by_log
             && node.0 == takeover.last.node
@@ -60,7 +58,7 @@ impl ClusterClock {
 }
 
 /// # Errors
-/// A new leader would begin at `began`, and an earlier one may have told a later time: it has to wait for this while.
+/// An earlier leader may have published a time later than `began`. Wait for the returned duration.
 pub(super) fn check_past_grant(began: Millis, takeover: Takeover) -> Result<(), Duration> {
     let covered = plus_grant(takeover.applied);
     if began < covered { Err(Duration::from_millis(covered.0.abs_diff(began.0))) } else { Ok(()) }

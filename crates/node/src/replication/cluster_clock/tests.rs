@@ -1,5 +1,4 @@
-//! Histories of clocks, transfers and deaths, on a paused clock: three nodes with all that decides what time it is, and
-//! a log and a network that are as simple as can be.
+//! Three cluster clocks on paused time, with a minimal log and network, under clock jumps, transfers and crashes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -15,7 +14,7 @@ const DAY: i64 = 24 * 3600 * 1000;
 const EPOCH: i64 = 1_700_000_000_000;
 const STEP: Duration = Duration::from_millis(10);
 const LOCK: i64 = 1000;
-/// How long a dead node is waited for where it is asked.
+/// The timeout of a query to a dead node.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A wall clock that is wrong by so much.
@@ -50,7 +49,7 @@ struct Cluster {
     hosts: Vec<Host>,
     members: watch::Sender<Arc<Members>>,
     leader: LeaderId,
-    /// The state's clock, and who made the last stamp.
+    /// The newest applied timestamp, and the leader that made it.
     applied: Millis,
     stamped: LeaderId,
     published: Millis,
@@ -62,8 +61,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes that have been started, with clocks that are wrong by so much, and a log whose last stamp is
-    /// `applied`.
+    /// Starts three nodes with skewed clocks, and a log whose last timestamp is `applied`.
     fn new(wrong_by: [i64; 3], applied: Millis) -> Cluster {
         let began = Instant::now();
         let voters = (1..=3).map(NodeId).collect();
@@ -88,7 +86,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same with nodes among them that go by the times of barriers.
+    /// The same below feature level 3.
     fn legacy(wrong_by: [i64; 3], applied: Millis) -> Cluster {
         Cluster { expiry_by_log: false, ..Cluster::new(wrong_by, applied) }
     }
@@ -117,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// The node wins an election, or is handed the leadership.
+    /// Makes the node the leader, by election or transfer.
     async fn led_by(&mut self, node: u64) {
         let (began, last) = (Instant::now(), self.leader);
         self.leader = LeaderId { term: last.term + 1, node };
@@ -160,21 +158,20 @@ impl Cluster {
         }
     }
 
-    /// Something is due, or nothing has been stamped for a while.
+    /// Proposes a tick.
     fn tick(&mut self) {
         let stamp = self.of(self.leader.node).time.next_timestamp(self.leader.term).expect("it leads");
         self.publish(stamp);
         (self.applied, self.stamped) = (stamp, self.leader);
     }
 
-    /// A lock is set.
     fn set_lock(&mut self) {
         self.tick();
         let until = Millis(self.applied.0 + LOCK);
         self.locks.push_back(Lock { set: Instant::now(), until, leaderless: self.leaderless });
     }
 
-    /// A moment with a leader: it makes a stamp now and then, is asked for a barrier, and the others listen.
+    /// Advances time by one step: the leader makes timestamps and serves a read index, and the others observe.
     async fn step(&mut self, count: u64) {
         advance(STEP).await;
         if count.is_multiple_of(100) {
@@ -226,7 +223,7 @@ impl Cluster {
         self.of(node).wrong_by.store(wrong_by, Ordering::Relaxed);
     }
 
-    /// How far the agreed time is from the right one.
+    /// Returns how far cluster time is ahead of the true time.
     fn ahead(&self) -> i64 {
         let time = self.of(self.leader.node).time.now().expect("it leads");
         time.0 - EPOCH - self.began.elapsed().as_millis() as i64
@@ -289,7 +286,7 @@ async fn a_planned_transfer_makes_no_leap() {
     assert_eq!(cluster.leaderless, Duration::ZERO, "nothing was waited for");
 }
 
-/// A leader that cannot be asked, as one of an older version, may have told a time up to the grant.
+/// A leader that cannot be queried, such as an older version, may have published a time up to the grant.
 #[tokio::test(start_paused = true)]
 async fn a_legacy_takeover_waits_out_the_grant() {
     let mut cluster = Cluster::legacy([0; 3], Millis(0));
@@ -305,10 +302,10 @@ async fn a_legacy_takeover_waits_out_the_grant() {
     assert!(cluster.ahead().abs() < 30, "it is {} ms ahead", cluster.ahead());
 }
 
-/// Where stamps decide, there is nothing that only the dead one knows.
+/// From level 3 on, the log has every time that matters.
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_dead_leader() {
-    // A node asks the others what time it is while it has not listened for long.
+    // A node that has not warmed up queries the others.
     for age in [Duration::from_millis(500), Duration::from_secs(3)] {
         let mut cluster = Cluster::new([0; 3], Millis(0));
         cluster.ping();
@@ -321,7 +318,7 @@ async fn nobody_waits_for_a_dead_leader() {
     }
 }
 
-/// The leader has told times in barriers when the last node of an older version is gone.
+/// The leader has published read times when the last node of an older version leaves.
 #[tokio::test(start_paused = true)]
 async fn read_times_stay_valid_when_the_level_is_raised() {
     let mut cluster = Cluster::legacy([0; 3], Millis(0));
@@ -387,7 +384,7 @@ async fn wrong_clocks_that_agree_are_followed_slowly_and_left_again() {
     assert!(cluster.ahead().abs() <= 11, "it is {} ms ahead", cluster.ahead());
 }
 
-/// After a full stop: what the clocks are wrong by, what the state's clock is ahead by, and what time is ahead by then.
+/// Each case: the clocks' skews, the offset of the last timestamp, and the expected offset of cluster time.
 #[tokio::test(start_paused = true)]
 async fn after_a_full_stop_time_goes_on_from_the_real_time() {
     let cases = [

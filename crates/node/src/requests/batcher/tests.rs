@@ -1,4 +1,4 @@
-//! The pipeline against a leader that keeps what it is sent.
+//! The batcher against a leader that records the batches that it receives.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,7 +12,6 @@ use super::*;
 use crate::log::batch::{EntryData, REQUESTS_MAX, sequence_of};
 use crate::requests::group::Style;
 
-/// A leader that keeps what it is sent.
 #[derive(Clone, Default)]
 struct RecordingLeader {
     sent: Arc<Mutex<Vec<BytesMut>>>,
@@ -61,7 +60,7 @@ fn begin(pipeline: &Arc<Batcher>, bytes: usize) -> Task {
     tokio::spawn(async move { pipeline.write(group(bytes)).await })
 }
 
-/// One group that no other goes out with.
+/// Submits one group, and waits until it is queued or sent.
 async fn write(pipeline: &Arc<Batcher>, bytes: usize) -> Task {
     let before = pipeline.gauges();
     let task = begin(pipeline, bytes);
@@ -113,7 +112,7 @@ async fn connections_that_are_ready_together_share_a_batch() {
     let mut tasks: Vec<_> = (0..5).map(|_| begin(&pipeline, 8)).collect();
     tokio::task::yield_now().await;
     assert_eq!(pipeline.gauges().waiting, 5);
-    // The connection that lets the others go first may be gone before they have.
+    // The connection that yielded may be dropped before it resumes.
     tasks.remove(0).abort();
     tokio::task::yield_now().await;
     assert_eq!((leader.sequences(), leader.requests(0)), (vec![1], 5));
@@ -191,7 +190,7 @@ async fn a_batch_has_no_more_requests_than_versions() {
     let end = || Slot::Unblock { ticket: Ticket(1), how: Unblock::Gone, style };
     let group =
         |requests: usize| RequestGroup::from(std::iter::repeat_with(end).take(requests).collect::<Vec<_>>());
-    // One version is left for what the node itself may have to say.
+    // One version is reserved for the delivery acks.
     let groups = [REQUESTS_MAX - 3, 1, 1, 1].map(|requests| {
         let (pipeline, group) = (pipeline.clone(), group(requests));
         tokio::spawn(async move { pipeline.write(group).await })
@@ -222,7 +221,7 @@ async fn everything_open_goes_to_a_new_leader_in_order() {
     for sequence in 2..=4 {
         assert_eq!(apply(&pipeline, sequence), 1);
     }
-    // A repeat that comes by once more finds nobody.
+    // A duplicate has no groups.
     assert_eq!(apply(&pipeline, 2), 0);
     all_answered(tasks.into_iter().chain([waiting])).await;
 }
@@ -239,7 +238,7 @@ async fn what_was_never_sent_is_refused_and_what_was_sent_is_unknown() {
     pipeline.expire(Instant::now());
     assert_eq!(sent.await.unwrap(), Err(Failure::Unknown));
     assert_eq!(never_sent.await.unwrap(), Err(Failure::Refused(NO_LEADER.into())));
-    // The batch stays open all the same: its number must not be missing.
+    // The batch stays in flight, so that its number is not missing.
     pipeline.connect(Some(Box::new(leader.clone())));
     assert_eq!(leader.sequences(), [1, 1]);
     assert_eq!(apply(&pipeline, 1), 0);

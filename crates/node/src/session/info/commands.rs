@@ -1,4 +1,4 @@
-//! Sections about commands: calls, errors, times.
+//! The `INFO` sections commandstats, errorstats and latencystats.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,7 +22,7 @@ pub(super) fn commandstats(facts: &InfoSource<'_>, text: &mut String) {
 
 pub(super) fn errorstats(facts: &InfoSource<'_>, text: &mut String) {
     for (code, count) in facts.context.stats.errors() {
-        // A code is shown as part of a line of its own, whatever a client made it up of.
+        // Clients can choose error codes, so replace the characters that would break the line format.
         let code: String =
             code.chars().map(|c| if matches!(c, '#' | ':' | '\n' | '\r') { '_' } else { c }).collect();
         line(text, &format!("errorstat_{code}"), format_args!("count={count}"));

@@ -1,9 +1,7 @@
-//! `INFO`: the node in the terms in which tools of Redis read it, and a section of our own.
+//! `INFO`, with the sections of Redis 7.4 and one of our own.
 //!
-//! For: choosing sections and putting them together as Redis 7.4 does. Leaves to others: the sections' lines.
-//! Invariants: names and formats of fields are Redis'; what Quorate does not have is 0 or absent, and no
-//! field claims what is not so. The keyspace is shown as this node has applied it, without a barrier, so that
-//! `INFO` answers when nothing else does.
+//! Field names and formats are those of Redis. A field that does not apply to Quorate is 0 or absent, never invented.
+//! The keyspace is read without a read index, so that `INFO` works without a quorum.
 
 mod commands;
 mod node;
@@ -15,7 +13,7 @@ use quorate_keyspace::DbIndex;
 use super::backend::{Backend, NodeFacts};
 use super::{ServerContext, Session, Tunables};
 
-/// What the sections are made from, gathered at one moment.
+/// The inputs of all sections, gathered at one moment.
 struct InfoSource<'a> {
     context: &'a ServerContext,
     tunables: &'a Tunables,
@@ -24,10 +22,10 @@ struct InfoSource<'a> {
     data_bytes: u64,
     /// The cluster's memory ceiling, once one is replicated.
     ceiling_bytes: Option<usize>,
-    /// Requests that wait, of all nodes' clients.
+    /// Blocked clients of all nodes.
     blocked_clients: usize,
     pending_deliveries: usize,
-    /// Keys that they wait for, and those that clients of this node wait to read.
+    /// Keys that clients are blocked on.
     awaited_keys: usize,
     /// Keys, keys that expire, and hashes with a field that expires, by database.
     databases: Vec<(DbIndex, [usize; 3])>,
@@ -66,7 +64,7 @@ impl<B: Backend> Session<B> {
         }
         let front = self.backend.front();
         if front.notifications.tracking.is_on() {
-            // What has been changed before is to be known in the figures.
+            // Process queued invalidations first, so that the tracking statistics are current.
             while front.notifications.deliver_batch(&self.tunables.output_limits) {}
         }
         let databases = |state: &quorate_commands::State| {
@@ -124,7 +122,7 @@ fn heading(name: &str) -> String {
     if name == "cpu" { "CPU".to_owned() } else { name[..1].to_ascii_uppercase() + &name[1..] }
 }
 
-/// All that is told to clients whose rights are not known yet: that they have to wait.
+/// Returns the reduced `INFO` for clients whose permissions are not known yet. It only says that the node is loading.
 fn loading_info(wanted: &RequestedSections<'_>, version: &str, mode: &str) -> String {
     let mut text = String::new();
     if wanted.has("server", true) {
@@ -136,13 +134,12 @@ fn loading_info(wanted: &RequestedSections<'_>, version: &str, mode: &str) -> St
         text.push_str(if text.is_empty() { "# Persistence\r\n" } else { "\r\n# Persistence\r\n" });
         line(&mut text, "loading", 1);
         line(&mut text, "async_loading", 0);
-        // Clients ask again after this time.
+        // Clients retry after this time.
         line(&mut text, "loading_eta_seconds", 1);
     }
     text
 }
 
-/// Which sections were asked for.
 struct RequestedSections<'a> {
     names: &'a [&'a [u8]],
 }
@@ -162,20 +159,19 @@ impl<'a> RequestedSections<'a> {
     }
 }
 
-/// Adds a line.
 fn line(text: &mut String, name: &str, value: impl std::fmt::Display) {
     use std::fmt::Write as _;
     let written = write!(text, "{name}:{value}\r\n");
     debug_assert!(written.is_ok(), "writing to a String cannot fail");
 }
 
-/// Adds an amount of memory, as a number and for people.
+/// Adds a memory field and its `_human` variant.
 fn memory(text: &mut String, name: &str, bytes: u64) {
     line(text, name, bytes);
     line(text, &format!("{name}_human"), human(bytes));
 }
 
-/// An amount of memory as Redis shows it to people.
+/// Formats bytes like Redis' `bytesToHuman`.
 fn human(bytes: u64) -> String {
     const UNITS: [char; 5] = ['K', 'M', 'G', 'T', 'P'];
     if bytes < 1024 {

@@ -1,4 +1,4 @@
-//! Sections about the node and its cluster: server, persistence, replication, and our own.
+//! The `INFO` sections server, persistence, replication and quorate.
 
 use super::{InfoSource, line};
 use crate::clients::replicas::Replica;
@@ -17,7 +17,7 @@ pub(super) fn server(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "redis_git_dirty", 0);
     line(text, "redis_build_id", 0);
     line(text, "redis_mode", facts.context.redis_mode());
-    // Clients tell Redis from Valkey by it, and what they can do; who looks for Quorate finds its version.
+    // Clients use this field to tell Redis from Valkey. `quorate_version` identifies Quorate.
     line(text, "server_name", "redis");
     line(text, "quorate_version", env!("CARGO_PKG_VERSION"));
     line(text, "os", process::operating_system());
@@ -85,8 +85,8 @@ pub(super) fn persistence(facts: &InfoSource<'_>, text: &mut String) {
 
 pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
-    // Stock replicas stand behind the nodes of the cluster. They count bytes of their own streams, and we count entries
-    // of the log: where one is, is as far before us as it has bytes to take.
+    // Redis replicas are listed after the cluster's nodes. Our offset is a log index, while theirs counts stream bytes,
+    // so report our offset minus their lag in bytes.
     let replicas = facts.context.replicas.streams.replicas();
     let replica = |replica: &Replica| {
         let Replica { host, port, .. } = replica;
@@ -100,7 +100,7 @@ pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
             line(text, "role", "slave");
             line(text, "master_host", host);
             line(text, "master_port", port);
-            // Clients that are to read from a replica wait for one that has its master.
+            // Clients that read from replicas wait for one whose link is up.
             let has_leader = node.leader.is_some();
             line(text, "master_link_status", if has_leader { "up" } else { "down" });
             line(text, "master_last_io_seconds_ago", if has_leader { 0 } else { -1 });
@@ -139,7 +139,7 @@ pub(super) fn replication(facts: &InfoSource<'_>, text: &mut String) {
     line(text, "repl_backlog_histlen", (node.last_log + 1).saturating_sub(node.first_log));
 }
 
-/// The cluster behind the façade of one Redis.
+/// Writes the state of the Raft cluster.
 pub(super) fn quorate(facts: &InfoSource<'_>, text: &mut String) {
     let node = &facts.node;
     let role = node.role.map_or_else(|| "unknown".to_owned(), |role| format!("{role:?}").to_lowercase());

@@ -1,4 +1,4 @@
-//! Sections about what the node uses: clients, memory, traffic, processor.
+//! The `INFO` sections clients, memory, stats and cpu.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -27,11 +27,10 @@ pub(super) fn clients(facts: &InfoSource<'_>, text: &mut String) {
 }
 
 pub(super) fn memory(facts: &InfoSource<'_>, text: &mut String) {
-    // The data as accounted, and what an empty state counts as: the same on every node, and what the memory limit
-    // goes by. Programs compare the two.
+    // The accounted size, which is equal on all nodes and is what `maxmemory` limits. Applications compare the two.
     let base = State::BASE_BYTES as u64;
     let used = base + facts.data_bytes;
-    // Without an allocator that can tell, it is the nearest.
+    // The best estimate if the allocator reports nothing.
     let allocated = facts.node.allocated_bytes.unwrap_or(used);
     let resident = process::resident_bytes();
     let peak = facts.context.peak_bytes(used);

@@ -1,4 +1,4 @@
-//! What users may do on connections: at once, in transactions, in scripts, and after they have changed.
+//! ACL checks of requests, transactions and scripts, and the effect of changing a user.
 
 use std::sync::Arc;
 
@@ -165,7 +165,7 @@ async fn connections_of_a_deleted_user_end() {
     check(&mut other, &[("ACL DELUSER ann", ":1|")]).await;
     assert!(talk.session.client().is_killed());
     assert!(!other.run("CLIENT LIST").await.contains("user=ann"));
-    // One that deletes itself is answered first; a user who comes after it is another.
+    // A user that deletes itself gets its reply first. A new user with the same name is a different user.
     check(&mut bob, &[("ACL DELUSER bob\nPING", ":1|")]).await;
     assert!(bob.closed);
     let mut again = user(&solo, "ann", "allkeys +@all").await;

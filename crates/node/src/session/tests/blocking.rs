@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::TestClient;
 use crate::session::{Backend, InMemoryBackend};
 
-/// Has a client of its own say something; gives when it is over.
+/// Runs a pipeline on a new connection, in the background.
 fn spawn_client(solo: &Arc<InMemoryBackend>, pipeline: &'static str) -> tokio::task::JoinHandle<String> {
     let mut talk = TestClient::to(solo);
     tokio::spawn(async move { talk.run(pipeline).await })
 }
 
-/// Lets others run until so many clients wait.
+/// Yields until exactly this many clients are blocked.
 async fn until_blocked(solo: &Arc<InMemoryBackend>, wanted: usize) {
     let blocked = || solo.front().clients.all().iter().filter(|client| client.is_blocked()).count();
     while blocked() != wanted {
@@ -81,7 +81,7 @@ async fn losing_access_to_a_key_unblocks_the_client() {
     .map(|pipeline| spawn_client(&solo, pipeline))
     .into();
     until_blocked(&solo, 4).await;
-    // The client still waits for all of it.
+    // An added permission unblocks nobody.
     assert_eq!(talk.run("ACL SETUSER ann ~b*").await, "+OK|");
     tokio::task::yield_now().await;
     assert_eq!(talk.run("ACL SETUSER ann resetkeys ~a:k*").await, "+OK|");
@@ -111,7 +111,7 @@ async fn a_reader_of_a_stream_waits_for_entries_and_keeps_track_of_it() {
     until_blocked(&solo, 1).await;
     assert_eq!(talk.run("XADD s 1-1 f v").await, "$3|1-1|");
     let (reply, mut reader) = reading.await.expect("it ends");
-    // It is told that what it has seen first has changed, and then reads what has changed it.
+    // The invalidation of the first, empty read precedes the reply with the new entry.
     assert_eq!(reply, ">2|$10|invalidate|*1|$1|s|%1|$1|s|*1|*2|$3|1-1|*2|$1|f|$1|v|");
     assert_eq!(reader.pushes(), "", "that is not told again, and what comes later is");
     talk.run("XADD s 2-1 f v").await;

@@ -1,4 +1,4 @@
-//! Greeting, authentication, database and end of a connection.
+//! `HELLO`, authentication, `SELECT`, `RESET` and `QUIT`.
 
 use std::sync::Arc;
 
@@ -157,7 +157,7 @@ async fn the_role_is_master_everywhere_unless_roles_are_shown() {
     assert!(info.contains("role:slave\nmaster_host:b\nmaster_port:7002\nmaster_link_status:up\n"), "{info}");
     assert!(talk.run("HELLO").await.contains("$4|role|$7|replica|"));
 
-    // Between two leaders nobody is the master: a client that asks all nodes would find several.
+    // During an election no node is the master; otherwise a client that queries all nodes would find several.
     for (last_leader, host, port) in [(Some(2), "b", "7002"), (Some(1), "", "0"), (None, "", "0")] {
         solo.set_facts(NodeFacts { show_roles: true, leader: None, last_leader, ..facts.clone() });
         let role = format!("*5|$5|slave|${}|{host}|:{port}|$7|connect|:0|", host.len());
@@ -208,7 +208,7 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
         }
     }
 
-    // Clients ask whether they have to wait, and say who they are before they begin.
+    // Clients identify themselves and poll `INFO` before they start.
     solo.configure(&[("requirepass", "")]);
     solo.set_admission(Admission::Loading);
     let mut polite = TestClient::to(&solo);
@@ -222,7 +222,7 @@ async fn a_client_that_connects_during_startup_is_checked_against_the_later_user
     )
     .await;
 
-    // In an open cluster it is as if it had come later: a password that is set afterwards does not concern it.
+    // Without a password, it is authenticated once the node serves, and a later password does not affect it.
     solo.configure(&[("requirepass", "")]);
     solo.set_admission(Admission::Loading);
     let mut early = TestClient::to(&solo);

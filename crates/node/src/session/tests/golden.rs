@@ -1,4 +1,4 @@
-//! The golden scripts of the connection group, which need a connection, against a session.
+//! Runs the golden scripts of the connection commands against a session.
 
 use std::collections::VecDeque;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What clients ask of the program around a node: keys that move to another server, the level of its log.
+//! The host application's hooks: `MIGRATE` and `CONFIG SET loglevel`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::session::{Answers, Backend, InMemoryBackend, Log, Lost, Target, Targe
 
 const TOO_NEW: &str = "ERR DUMP payload version or checksum are wrong";
 
-/// Another server: it says what it is told to, and does something here before.
+/// A scripted target server.
 #[derive(Default)]
 struct FakeTarget {
     /// Each request without its payload, and the payload's version.
     got: Mutex<Vec<String>>,
-    /// What it refuses next, a line for each request.
+    /// The error for each of the next requests; empty for success.
     errors: Mutex<VecDeque<&'static str>>,
     lost: Mutex<Option<Lost>>,
-    /// What another client does here as long as the requests are on their way.
+    /// A command that another client runs while the requests are in flight.
     meanwhile: Mutex<Option<(Arc<InMemoryBackend>, &'static str)>>,
     held: Mutex<Option<Arc<Notify>>>,
 }
@@ -52,7 +52,7 @@ impl Targets for FakeTarget {
             assert_eq!(replies.len(), count);
             let meanwhile = self.meanwhile.lock().clone();
             if let Some((solo, request)) = meanwhile {
-                // In a session of its own, as the one that moves keys is at work.
+                // Use another session, since the migrating one is busy.
                 let mut other = Box::pin(async move { TestClient::to(&solo).run(request).await });
                 assert!(!other.as_mut().await.starts_with('-'));
             }
@@ -146,7 +146,7 @@ async fn a_key_that_changes_on_its_way_is_sent_again() {
     check(&mut talk, &[("GET a", "$2|17|")]).await;
     let got = std::mem::take(&mut *other.got.lock());
     assert_eq!((got.len(), &got[0][..], &got[1][..]), (16, "RESTORE a 0 v9", "RESTORE a 0 v9 REPLACE"));
-    // Another key is nothing to it.
+    // A change of another key does not matter.
     *other.meanwhile.lock() = Some((talk.backend(), "INCR b"));
     check(&mut talk, &[("MIGRATE h 1 a 0 100", "+OK|"), ("EXISTS a b", ":1|")]).await;
     // It may be gone, too.
@@ -165,13 +165,13 @@ async fn an_older_target_is_sent_streams_as_it_reads_them() {
     let both = ["MIGRATE", "h", "1", "", "0", "9", "KEYS", "a", "b"];
     assert_eq!(talk.send(VecDeque::from([Request::from_args(both)])).await, "+OK|");
     assert_eq!(*other.got.lock(), ["RESTORE a 0 v10", "RESTORE b 0 v10", "RESTORE a 0 v9"]);
-    // One that knows its producers' messages has one form more.
+    // A stream with idempotent producers has one more encoding.
     talk.run("XADD c IDMP p 1 * f 1").await;
     other.got.lock().clear();
     other.errors.lock().extend([TOO_NEW, TOO_NEW]);
     check(&mut talk, &[("MIGRATE h 1 c 0 100", "+OK|")]).await;
     assert_eq!(*other.got.lock(), ["RESTORE c 0 v13", "RESTORE c 0 v10", "RESTORE c 0 v9"]);
-    // What no payload of its has stays, and the client hears why.
+    // If the target accepts no encoding, the key stays and the client gets the error.
     talk.run("XADD a 1-1 f 1").await;
     other.errors.lock().extend([TOO_NEW, TOO_NEW]);
     let refused = format!("-ERR Target instance replied with error: {TOO_NEW}|");
@@ -188,7 +188,7 @@ async fn a_second_migrate_of_a_key_waits_and_finds_it_gone() {
     *other.held.lock() = Some(Arc::clone(&held));
     let first = tokio::spawn(async move { first.run("MIGRATE h 1 a 0 100 REPLACE").await });
     let second = tokio::spawn(async move { TestClient::to(&solo).run("MIGRATE h 1 a 0 100 REPLACE").await });
-    // It keeps one permit: the next to send goes on at once, and no other does.
+    // `Notify` stores one permit, so only the first send proceeds.
     held.notify_one();
     assert_eq!(first.await.expect("it ends"), "+OK|");
     assert_eq!(second.await.expect("it ends"), "+NOKEY|");

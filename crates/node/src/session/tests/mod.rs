@@ -1,4 +1,4 @@
-//! Sessions over [`InMemoryBackend`]: what clients see of connection commands, and how requests are grouped.
+//! Tests of sessions on an [`InMemoryBackend`]: the replies that clients see, and the grouping of requests.
 
 mod acl;
 mod blocking;
@@ -20,7 +20,7 @@ use quorate_resp::Request;
 
 use super::{Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
-/// A connection to a node in memory; requests and replies as text.
+/// A connection to an in-memory node, with requests and replies as text.
 struct TestClient {
     session: Session<InMemoryBackend>,
     closed: bool,
@@ -46,14 +46,13 @@ impl TestClient {
         Arc::clone(self.session.backend())
     }
 
-    /// Sends requests, a line each with arguments between spaces, as one pipeline; gives the bytes that came
-    /// back, with line ends as `|`.
+    /// Sends one pipeline, with a request per line and spaces between arguments. Returns the output, with `|` for CRLF.
     async fn run(&mut self, pipeline: &str) -> String {
         let lines = pipeline.lines();
         self.send(lines.map(|line| Request::from_args(line.split_ascii_whitespace())).collect()).await
     }
 
-    /// As `say`, for arguments that are more than words.
+    /// Like `run`, for arguments that contain spaces.
     async fn send(&mut self, mut requests: VecDeque<Request>) -> String {
         let mut all = BytesMut::new();
         loop {
@@ -71,7 +70,7 @@ impl TestClient {
         String::from_utf8_lossy(&all).replace("\r\n", "|")
     }
 
-    /// What has come besides replies.
+    /// Returns the queued pushes.
     fn pushes(&mut self) -> String {
         self.session.take_pushes();
         String::from_utf8_lossy(&self.session.take_output().concat()).replace("\r\n", "|")
@@ -88,7 +87,7 @@ impl TestClient {
     }
 }
 
-/// Says lines one by one and compares.
+/// Sends the requests one by one and compares the replies.
 async fn check(client: &mut TestClient, cases: &[(&str, &str)]) {
     for (request, expected) in cases {
         let reply = client.run(request).await;

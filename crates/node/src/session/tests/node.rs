@@ -153,7 +153,7 @@ async fn snapshots_are_taken_on_request() {
         ("BGSAVE SCHEDULE", "+Background saving started (snapshot only"),
         ("BGREWRITEAOF", "+Background append only file rewriting started|"),
     ] {
-        // Nothing is under way after SAVE, nor after one that has ended.
+        // Each case starts with no save in progress.
         let reply = talk.run(request).await;
         assert!(reply.starts_with(expected), "{reply}");
         while !talk.text("INFO persistence").await.contains("rdb_bgsave_in_progress:0") {
@@ -193,7 +193,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
             tokio::task::yield_now().await;
         }
     }
-    // Where there is a folder, no file can be.
+    // A directory in the file's place makes the save fail.
     std::fs::remove_file(&file).expect("the file");
     std::fs::create_dir_all(file.join("full")).expect("a folder");
     let reply = talk.run("SAVE").await;
@@ -204,7 +204,7 @@ async fn a_file_is_whole_once_lastsave_has_changed() {
 #[tokio::test]
 async fn a_copy_is_taken_as_redis_cli_does() {
     for (before, request, expected) in [
-        // With a mark where it is taken, else with the length.
+        // The file ends with a mark if the client supports that; otherwise it has a length.
         ("REPLCONF capa eof\nREPLCONF rdb-only 1", "SYNC", "$EOF:"),
         ("REPLCONF rdb-only 1", "SYNC", "$"),
         ("REPLCONF rdb-only 1", "PSYNC ? -1", "+FULLRESYNC "),
@@ -214,7 +214,7 @@ async fn a_copy_is_taken_as_redis_cli_does() {
         talk.run("SET some-key some-value").await;
         talk.run(before).await;
         let mut copy = talk.run(request).await;
-        // Whatever it has, a file ends with this mark and eight bytes.
+        // Every file has this auxiliary field.
         while !copy.contains("quorate-clock") {
             tokio::task::yield_now().await;
             copy += &talk.pushes();
@@ -350,7 +350,7 @@ async fn latency_monitoring_and_tracking_follow_their_settings() {
     let pause = |millis| std::thread::sleep(std::time::Duration::from_millis(millis));
     solo.front().monitor_latency("expire-cycle", || pause(5));
     assert!(talk.run("LATENCY LATEST").await.contains("|expire-cycle|"));
-    // Who waits is no delay.
+    // Time spent blocked is not a latency spike.
     talk.run("LATENCY RESET\nWAIT 1 20").await;
     assert_eq!(talk.run("LATENCY LATEST").await, "*0|");
     assert!(talk.text("LATENCY DOCTOR").await.contains("1 milliseconds"));

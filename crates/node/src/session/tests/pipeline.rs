@@ -1,4 +1,4 @@
-//! What is executed together, in which order it is answered, and what happens when it fails.
+//! The grouping of pipelined requests, the order of their replies, and failures.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::{TestClient, check};
 use crate::requests::group::Failure;
 use crate::session::{Admission, Backend, ClientOrigin, Flow, InMemoryBackend, Session};
 
-/// Rounds (barriers, groups) that a pipeline costs.
+/// Checks a pipeline's replies, and its numbers of read index requests and write groups.
 async fn check_rounds(pipeline: &str, rounds: (u64, u64), expected: &str) {
     let mut talk = TestClient::new();
     assert_eq!(talk.run(pipeline).await, expected, "{pipeline}");
@@ -86,7 +86,7 @@ async fn large_output_is_taken_before_more_is_produced() {
     }
     assert!(rounds > 100, "{rounds}");
     assert_eq!(bytes, 5000 * 400_011);
-    // Each thousand or so shares a barrier, however often it had to pause.
+    // About a thousand reads share one read index, however often execution pauses.
     assert!(talk.backend().rounds().0 <= 10, "{:?}", talk.backend().rounds());
 }
 
@@ -194,13 +194,13 @@ async fn a_pause_holds_requests_in_order() {
     let mut talk = TestClient::to(&solo);
     let start = tokio::time::Instant::now();
     assert_eq!(talk.run("GET a").await, "$-1|");
-    // A script that says that it writes nothing is no write, however it is called.
+    // A script that declares `no-writes` is not paused, even in a transaction.
     let script = Request::from_args(["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]);
     assert_eq!(talk.send([script].into()).await, ":1|");
     let script = Request::from_args(["EVAL", "#!lua flags=no-writes\nreturn 1", "0"]);
     let transaction = [Request::from_args(["MULTI"]), script, Request::from_args(["EXEC"])];
     assert_eq!(talk.send(transaction.into()).await, "+OK|+QUEUED|*1|:1|");
-    // Nor is what goes through the log and is no data.
+    // Nor are replicated commands that change no data.
     let load = Request::from_args(["SCRIPT", "LOAD", "return 2"]);
     assert!(talk.send([load].into()).await.starts_with("$40|"));
     assert_eq!(talk.run("CONFIG SET timeout 0").await, "+OK|");

@@ -58,7 +58,7 @@ async fn subscriptions_are_answered_and_counted() {
     assert_eq!(one.pushes(), "");
 }
 
-/// A streaming server that comes back has a channel for each of its users, and a command for each channel.
+/// A streaming server that reconnects sends one command for each of its users' channels.
 #[tokio::test]
 async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     let solo: Arc<InMemoryBackend> = Arc::default();
@@ -71,7 +71,7 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
     assert_eq!(solo.rounds(), (0, 1));
     assert_eq!(TestClient::to(&solo).run("PUBLISH c499 x").await, ":1|");
     assert_eq!(talk.pushes(), sent('*', &["message", "c499", "x"]));
-    // What comes between them is answered in its place, and so is what is refused.
+    // Other commands and errors keep their positions among the confirmations.
     let long = "x".repeat(70_000);
     let expected = [
         ack("unsubscribe", "c0", ":499"),
@@ -86,7 +86,7 @@ async fn many_subscriptions_of_a_pipeline_are_one_request_to_the_log() {
         "UNSUBSCRIBE c0\nPSUBSCRIBE p\nPING\nSUBSCRIBE c0\nSUBSCRIBE {long}\nSUBSCRIBE c0\nSUBSCRIBE"
     );
     assert_eq!(talk.run(&asked).await, expected.concat());
-    // All or none of what is told together.
+    // Changes that are logged together fail together.
     solo.fail_next(crate::requests::group::Failure::Refused("CLUSTERDOWN not now".to_owned()));
     assert_eq!(talk.run("SUBSCRIBE new\nUNSUBSCRIBE c1").await, "-CLUSTERDOWN not now|".repeat(2));
     assert_eq!(talk.run("SUBSCRIBE c1").await, ack("subscribe", "c1", ":501"));

@@ -1,4 +1,4 @@
-//! Keys that clients keep, and commands that they watch.
+//! Client-side caching, `MONITOR` and the slow log.
 
 use std::sync::Arc;
 
@@ -188,11 +188,11 @@ async fn a_script_tracks_the_keys_it_reads_not_those_it_declares() {
         let expected = key_read.map(|key| invalidated(&[key])).unwrap_or_default();
         assert_eq!(one.pushes(), expected, "{script}");
     }
-    // What it reads and changes has changed for its client, too.
+    // A key that the script reads and then writes is invalidated too.
     one.run("EVAL redis.call('get','a');return(redis.call('set','a',2)) 0").await;
     assert_eq!(one.pushes(), invalidated(&["a"]));
 
-    // Only what is asked for is kept, where it has to be asked for.
+    // With `OPTIN`, only a script after `CLIENT CACHING YES` is tracked.
     one.run("CLIENT TRACKING OFF\nCLIENT TRACKING ON OPTIN").await;
     one.run("EVAL_RO return(redis.call('get','a')) 0\nCLIENT CACHING YES").await;
     one.run("EVAL_RO return(redis.call('get','b')) 0").await;
@@ -279,7 +279,7 @@ async fn slow_requests_are_noted_with_their_client_wherever_they_run() {
         "CONFIG SET requirepass (redacted)",
     ];
     assert_eq!(noted[..expected.len()], expected);
-    // The request that ends the noting is measured by what it has set, as in Redis.
+    // As in Redis, the command that disables the slow log is subject to its new threshold.
     assert!(!noted.iter().any(|entry| entry.ends_with(" -1")), "{noted:?}");
     let named = entries.iter().filter(|entry| entry.name == "me").count();
     assert_eq!(entries.len() - named, 2, "AUTH and RPUSH of another");

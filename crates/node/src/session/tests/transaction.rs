@@ -1,4 +1,4 @@
-//! Transactions: what goes through the log and how often, what is bounded, what others see, what fails.
+//! Transactions: their grouping, limits, visibility and failures.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ async fn a_transaction_that_only_reads_shares_a_barrier() {
     let solo = talk.backend();
     let reply = talk.run("GET a\nMULTI\nGET a\nGET b\nEXEC\nGET c").await;
     assert_eq!((reply.as_str(), solo.rounds()), ("$-1|+OK|+QUEUED|+QUEUED|*2|$-1|$-1|$-1|", (1, 0)));
-    // Nothing about data: nobody is asked. A watched key is about data.
+    // A transaction without data commands needs no read index, unless it watches a key.
     check(&mut talk, &[("MULTI\nPING\nEXEC", "+OK|+QUEUED|*1|+PONG|"), ("MULTI\nEXEC", "+OK|*0|")]).await;
     assert_eq!(solo.rounds(), (1, 0));
     check(&mut talk, &[("WATCH a", "+OK|"), ("MULTI\nPING\nEXEC", "+OK|+QUEUED|*1|+PONG|")]).await;

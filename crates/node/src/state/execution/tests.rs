@@ -1,5 +1,4 @@
-//! The same batches on their origin and on another node: one state, whatever the origin answers and reads besides,
-//! and the same answers where the other node is asked for them.
+//! Applies the same batches on their origin and on another node. The states must be equal, and so must the replies.
 
 use std::sync::Arc;
 
@@ -20,7 +19,7 @@ use crate::log::batch::{BatchBuilder, EntryData, RequestArgs};
 use crate::membership::level::LEVEL;
 use crate::requests::group::{Queued, Slot, Watched};
 
-/// What a client hands over at a time.
+/// One request or transaction of a client.
 #[derive(Debug, Clone)]
 enum Part {
     Request(&'static str),
@@ -34,7 +33,7 @@ enum Watches {
     Wrong,
 }
 
-/// Commands that depend on chance, time, versions or what precedes them; reads as well.
+/// Reads and writes that depend on randomness, time, versions or earlier commands.
 const COMMANDS: &[&str] = &[
     "SET n 1",
     "INCR n",
@@ -180,7 +179,7 @@ fn effects(
     let (waits, mut outbox) = (BlockedClients::default(), Vec::new());
     let receipts = DeliveryAcks::new(origin);
     let serving = &mut UnblockContext::new(&waits, &receipts, true);
-    // Whether anybody listens is a node's own business as well.
+    // Whether a node has listeners must not affect the state either.
     state.keyspace.track_changes(is_own);
     let here = LocalContext { node: NodeId(1), front, has_listeners: is_own, has_trackers: is_own };
     run_batch(state, entry, &here, serving, &mut outbox, &mut Reply::discarding()).expect("a whole batch");
@@ -189,7 +188,7 @@ fn effects(
     (replies, std::mem::take(&mut serving.effects))
 }
 
-/// What a node says of what its clients were given: of some that they have got it, of some that they have not.
+/// Builds delivery acks: some deliveries are received, some lost.
 fn acks(state: &State, number: usize) -> Slot {
     let open = state.hand_overs.iter().enumerate().filter(|(i, _)| !(i + number).is_multiple_of(3));
     let told: Vec<_> = open.map(|(i, one)| (one.ticket, (i + number) % 3 == 1)).collect();
@@ -236,7 +235,7 @@ proptest! {
             prop_assert_eq!(&same, &data);
             let answered = apply(&mut origin, index, &data, vec![sealed], &front);
             let waiting = origin.waiters.iter().filter(|(ticket, _)| ticket.0 >> POSITION_BITS == index).count();
-            // Who was served within the batch that it came with has its reply elsewhere.
+            // A client served within its own batch gets its reply through its handle.
             prop_assert!(replies(&answered) + waiting == parts.len() || may_wait(parts), "{:?}", parts);
             let answered_by_twin = apply(&mut twin, index, &data, vec![twin_sealed], &other_front);
             prop_assert_eq!(answered, answered_by_twin, "{:?}", parts);
@@ -249,7 +248,7 @@ proptest! {
     }
 }
 
-/// A request of a few bytes may add half a gigabyte, and all of a batch were let in while there was room.
+/// A request of a few bytes may add half a gigabyte, and the whole batch was admitted while memory was free.
 #[test]
 fn the_memory_limit_holds_between_the_requests_of_a_batch() {
     const ADDED_BYTES: usize = 1 << 20;
@@ -303,7 +302,7 @@ fn a_transaction_has_a_bound_to_what_it_adds() {
     assert_eq!(answered, format!("*4\r\n:0\r\n:0\r\n{oom}\r\n_\r\n"));
 }
 
-/// A client that wants to hear nothing of its own changes went on reading what had to go for them.
+/// A `NOLOOP` client must still be notified of keys that were evicted for its writes.
 #[test]
 fn what_is_evicted_for_a_client_is_not_its_own_change() {
     let mut state = State::new(Seed([3; 16]));

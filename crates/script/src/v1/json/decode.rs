@@ -27,7 +27,7 @@ pub(super) fn decode(lua: &Lua, meter: &Meter, switches: JsonOptions, args: &Arg
     }
 }
 
-/// A table of which a part is read.
+/// A partly read table.
 struct Open {
     table: Table,
     is_object: bool,
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
         Err(raise::text(self.lua, self.lexer.expected(what, found)))
     }
 
-    /// Reads a value. Tables that are open wait in a list and not on the stack, which a text could exhaust.
+    /// Reads a value. Open tables are kept in a list, so that no input can overflow the stack.
     fn value(&mut self, first: Token<'a>) -> Result<Value> {
         let mut open: Vec<Open> = Vec::new();
         let mut token = first;

@@ -1,14 +1,14 @@
-//! Requests that the OpenAPI document makes: those that it allows work, and those that it does not are refused in the form
-//! that it tells. `QUORATE_SEED` repeats one body.
+//! Requests generated from the OpenAPI document: valid ones succeed, and invalid ones get a problem response.
+//! `QUORATE_SEED` replays one body.
 
 use quorate_fuzzing::Chance;
 
 use super::*;
 
-/// Bodies that are drawn for each route that takes one.
+/// Random bodies for each route that takes one.
 const BODIES: u64 = 400;
 
-/// Values that stand where another one belongs.
+/// Returns a random value that is likely to have the wrong type.
 fn odd_value(rng: &mut Chance) -> Value {
     let odd = [
         json!(null),
@@ -30,7 +30,7 @@ fn odd_value(rng: &mut Chance) -> Value {
     rng.pick(&odd).clone()
 }
 
-/// Changes a value somewhere.
+/// Mutates a random part of a value.
 fn mutate(value: &mut Value, rng: &mut Chance) {
     if rng.below(3) == 0 {
         *value = odd_value(rng);
@@ -130,7 +130,7 @@ impl Document {
         Document::types(schema).into_iter().any(fits)
     }
 
-    /// What the document tells of an operation's answer holds.
+    /// Checks a response against the operation's documented responses.
     fn check(&self, operation: &Value, answer: &TestResponse, line: &str) {
         let told = &operation["responses"][answer.status.to_string()];
         let kind = answer.header("content-type").split(';').next().unwrap_or_default();

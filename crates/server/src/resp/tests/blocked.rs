@@ -1,4 +1,4 @@
-//! Clients that wait: what they are told meanwhile, and how they end.
+//! Tests of blocked clients: push messages while blocked, disconnects and shutdown.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ async fn until_gone(served: &TestServer, left: usize) {
     until("it is gone", || served.backend.front().clients.len() == left).await;
 }
 
-/// A client that is told of messages and of the key `k`, in RESP3.
+/// Connects a RESP3 client that subscribes to `news` and tracks the key `k`.
 async fn listener(served: &TestServer) -> TestClient {
     let mut wire = served.connect().await;
     wire.send("HELLO 3\r\n").await;
@@ -56,7 +56,7 @@ async fn a_blocked_client_gets_pushes_at_once_and_in_log_order() {
         other.expect(&format!(":1\r\n{answer}:1\r\n")).await;
         waiting.expect(&message("early")).await;
         if reply.is_empty() {
-            // A read waits on its own, and is answered with what there is when it looks.
+            // A read blocks locally, and replies with the state at the time it runs again.
             waiting.expect(&INVALID.replace("$1\r\nk", "$1\r\ns")).await;
             waiting.expect(&message("late")).await;
             waiting.expect("%1\r\n").await;
@@ -146,7 +146,7 @@ async fn a_disconnect_is_noticed_behind_pipelined_input() {
             other.check("EXISTS gone", ":0\r\n").await;
         }
     }
-    // More than a client may send in one piece is too much behind a request as well.
+    // The query buffer limit also applies to the input behind a blocked command.
     let solo = Arc::clone(&served.backend);
     solo.configure(&[("client-query-buffer-limit", "1048576")]);
     let mut waiting = served.connect().await;
@@ -233,7 +233,7 @@ async fn requests_behind_a_blocked_command_run_after_it() {
     waiting
         .expect("+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*4\r\n*-1\r\n$-1\r\n*-1\r\n:0\r\n")
         .await;
-    // A silent wait is a wait.
+    // A command blocks even with replies switched off.
     waiting.send("CLIENT REPLY OFF\r\nBLPOP q 0\r\nCLIENT REPLY ON\r\n").await;
     until_blocked(&served, 1).await;
     other.check("RPUSH q x y", ":2\r\n").await;

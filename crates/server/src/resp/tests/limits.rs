@@ -1,4 +1,4 @@
-//! Who may connect, what a client may hold, and how the listener stops.
+//! Tests of admission control, per-client limits and shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -31,7 +31,7 @@ async fn too_many_clients_are_refused() {
 
 #[tokio::test]
 async fn clients_leave_descriptors_to_the_node() {
-    // Whatever the setting says, and for every user: none of them has said anything yet.
+    // The limit applies regardless of `maxclients`, and before a client has sent anything.
     let options = ListenerOptions { connection_limit: ConnectionLimit::new(2), ..ListenerOptions::default() };
     let served = TestServer::with(Arc::default(), &["127.0.0.1:0"], options);
     let (mut one, two) = (served.connect().await, served.connect().await);
@@ -67,7 +67,7 @@ async fn limits_before_authentication_are_low_and_end_with_it() {
     let mut wire = served.connect().await;
     wire.send("*1\r\n$20000\r\n").await;
     assert_eq!(wire.read_to_end().await, "-ERR Protocol error: unauthenticated bulk length\r\n");
-    // What follows an AUTH in the same piece is under the limits of the authenticated.
+    // Requests pipelined after `AUTH` get the limits of an authenticated client.
     let mut wire = served.connect().await;
     let many: Vec<String> = (0..100).map(|i| format!("k{i}")).collect();
     let many: Vec<&str> = std::iter::once("MGET").chain(many.iter().map(String::as_str)).collect();
@@ -183,7 +183,7 @@ async fn pushes_are_bounded_without_any_setting() {
         let mut sent = 0;
         while sent < 2000 && client.send(piece.clone(), &limits) {
             sent += 1;
-            // The connection takes what there is whenever it can.
+            // Let the connection drain the push queue.
             tokio::task::yield_now().await;
         }
         assert!(sent < 1000, "{sent} MiB are kept for a client that does not read (waits: {waits})");
@@ -229,7 +229,7 @@ async fn the_idle_timeout_exempts_monitors_and_blocked_clients() {
     let (mut monitor, mut waiting) = (served.connect().await, served.connect().await);
     monitor.check("MONITOR", "+OK\r\n").await;
     waiting.send("BLPOP q 0\r\n").await;
-    // Longer than anybody may be idle, and than a connection takes to notice.
+    // Waiting for two disconnects outlasts the timeout and the check interval.
     assert_eq!(other.read_to_end().await, "");
     let mut idle = served.connect().await;
     assert_eq!(idle.read_to_end().await, "");
@@ -292,7 +292,7 @@ async fn several_addresses_are_served() {
     served.stop().await;
 }
 
-/// Thousands of clients that do nothing cost their tasks alone.
+/// An idle client costs only its task's memory.
 #[test]
 fn the_connection_future_is_small() {
     fn bytes_of<F>(_: impl Fn(Session<Node>, ReadHalf<'static>, WriteHalf<'static>, Stop) -> F) -> usize {

@@ -1,4 +1,4 @@
-//! The listener over real sockets, with a node in memory behind it.
+//! Tests of the listener over real sockets, with an in-memory backend.
 
 mod blocked;
 mod limits;
@@ -17,10 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Listener, ListenerOptions};
 
-/// Nothing here takes longer unless it hangs.
+/// Only a hang exceeds it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A listener at work.
 struct TestServer {
     backend: Arc<InMemoryBackend>,
     addresses: Vec<SocketAddr>,
@@ -53,7 +52,6 @@ impl TestServer {
     }
 }
 
-/// A client's end.
 struct TestClient {
     stream: TcpStream,
 }
@@ -63,7 +61,7 @@ impl TestClient {
         within(self.stream.write_all(bytes.as_ref())).await.expect("the server reads");
     }
 
-    /// Reads exactly this.
+    /// Reads exactly the expected bytes.
     async fn expect(&mut self, expected: &str) {
         let mut got = vec![0; expected.len()];
         let read = within(self.stream.read_exact(&mut got)).await;
@@ -71,7 +69,7 @@ impl TestClient {
         assert!(read.is_ok() && got == expected, "expected {expected:?}, got {got:?} ({read:?})");
     }
 
-    /// Sends a line and reads the reply.
+    /// Sends an inline command and checks the reply.
     async fn check(&mut self, line: &str, expected: &str) {
         self.send(format!("{line}\r\n")).await;
         self.expect(expected).await;
@@ -89,7 +87,7 @@ impl TestClient {
     /// Reads to the end of the connection.
     async fn read_to_end(&mut self) -> String {
         let mut rest = Vec::new();
-        // A connection that is cut off may end with an error; what came before counts.
+        // A reset is fine: only the bytes before it matter.
         let _end = within(self.stream.read_to_end(&mut rest)).await;
         String::from_utf8_lossy(&rest).into_owned()
     }

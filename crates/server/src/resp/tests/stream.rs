@@ -1,4 +1,4 @@
-//! Requests and replies as streams of bytes: splits, pipelines, errors, ends.
+//! Tests of the byte stream: split requests, pipelines, protocol errors and disconnects.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -69,7 +69,7 @@ async fn quit_answers_and_closes() {
 async fn a_client_is_unregistered_before_quit_closes_it() {
     let served = TestServer::new();
     let mut other = served.connect().await;
-    // Many, as the one that quits runs beside the one that asks.
+    // Repeat, because the two connections race.
     for _ in 0..100 {
         let mut wire = served.connect().await;
         wire.send("HELLO 3\r\nCLIENT TRACKING on\r\nMONITOR\r\nQUIT\r\n").await;

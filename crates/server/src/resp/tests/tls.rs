@@ -1,4 +1,4 @@
-//! Clients that use TLS are clients like any other, and those that use it in the wrong place are told so.
+//! Tests of TLS clients, and of clients that connect to the wrong port.
 
 use std::path::Path;
 
@@ -123,7 +123,7 @@ async fn a_stalled_handshake_does_not_delay_shutdown() {
     let folder = tempfile::tempdir().expect("a folder");
     let secure = serve(folder.path(), &Authority::new("ours"));
     let mut silent = TcpStream::connect(secure.address).await.expect("it listens");
-    // One that is answered has been accepted after the silent one.
+    // A reply on a later connection proves that the silent one was accepted.
     let mut stream = secure.connect("localhost").await;
     exchange(&mut stream, b"PING\r\n", b"+PONG\r\n").await;
     secure.served.stop().await;

@@ -1,4 +1,4 @@
-//! The simulated disk loses what it should, and nothing else.
+//! Tests of the simulated disk's durability model.
 
 use super::*;
 

@@ -45,7 +45,7 @@ use crate::{
     log::Record,
 };
 
-/// The version of the log's segments that this program writes.
+/// The segment format version that this binary writes.
 pub const FORMAT_VERSION: u32 = 1;
 /// Where the first record begins.
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 512;
@@ -53,7 +53,7 @@ pub(super) const RECORD_HEADER_BYTES: usize = 24;
 pub(super) const ENTRY_HEADER_BYTES: usize = 32;
 const MAGIC: &[u8; 8] = b"QRLOGSEG";
 const LAST_OF_GROUP: u8 = 1;
-/// Payloads up to this size are copied into the group's buffer; larger ones are written from where they are.
+/// Payloads up to this size are copied into the group's buffer. Larger ones are written in place, by vectored I/O.
 const COPIED_BYTES_MAX: usize = 4096;
 
 const KIND_ENTRY: u8 = 1;
@@ -62,7 +62,7 @@ const KIND_COMMITTED: u8 = 3;
 const KIND_TRUNCATE: u8 = 4;
 const KIND_PURGE: u8 = 5;
 
-/// What the header of a segment says.
+/// The decoded header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentHeader {
     pub(super) number: u64,
@@ -107,7 +107,7 @@ impl SegmentHeader {
     }
 }
 
-/// A group, encoded, and where its entries begin.
+/// An encoded commit group, and the offsets of its entries.
 pub(super) struct EncodedGroup {
     scratch: Vec<u8>,
     parts: Vec<Part>,
@@ -222,7 +222,7 @@ impl EncodedGroup {
         }
     }
 
-    /// Makes the scratch bytes from `start` on part of the group, joined to the part before where possible.
+    /// Adds the scratch bytes from `start` to the group, merging them with the previous part if adjacent.
     fn extend_scratch_part(&mut self, start: usize) {
         let end = self.scratch.len();
         match self.parts.last_mut() {
@@ -241,7 +241,7 @@ impl EncodedGroup {
     }
 }
 
-/// The header of a record, as it was read: nothing in it is checked.
+/// An unverified record header.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordHeader {
     pub(super) crc: u32,
@@ -271,7 +271,7 @@ impl RecordHeader {
     }
 }
 
-/// A record whose checksum is right.
+/// A record with a valid checksum.
 #[derive(Clone, Debug)]
 pub(super) struct VerifiedRecord {
     kind: u8,
@@ -279,7 +279,7 @@ pub(super) struct VerifiedRecord {
 }
 
 impl VerifiedRecord {
-    /// The record at `offset`, if there is a whole and right one of this segment.
+    /// Returns the record at `offset` if it is complete, has this salt and has a valid checksum.
     pub(super) fn at(bytes: &[u8], offset: usize, salt: u32) -> Option<Self> {
         let header = RecordHeader::decode(bytes.get(offset..)?).filter(|header| header.salt == salt)?;
         let start = offset + RECORD_HEADER_BYTES;
@@ -289,21 +289,18 @@ impl VerifiedRecord {
             .then_some(Self { kind: header.kind, body })
     }
 
-    /// What the record says; payloads are slices of `bytes`, which is what it was parsed from.
-    ///
-    /// # Errors
-    /// As [`decode_body`].
+    /// Decodes the record from the `bytes` in which it was verified. Payloads are slices of `bytes`.
     pub(super) fn decode(&self, bytes: &Bytes, file: &str, base: u64) -> Result<Record, Error> {
         let offset = base + (self.body.start - RECORD_HEADER_BYTES) as u64;
         decode_body(self.kind, &bytes.slice(self.body.clone()), file, offset)
     }
 }
 
-/// What the body of the record at `offset` of `file` says.
+/// Decodes the body of the record at `offset` of `file`.
 ///
 /// # Errors
-/// [`Error::Version`] for a kind that a later version added, [`Error::Corrupt`] for a body of the wrong shape,
-/// which only a faulty writer can make.
+/// [`Error::Version`] for a record kind of a later version. [`Error::Corrupt`] for a malformed body, which implies a
+/// bug in the writer.
 pub(super) fn decode_body(kind: u8, body: &Bytes, file: &str, offset: u64) -> Result<Record, Error> {
     let record = match kind {
         KIND_ENTRY => log_id_at(body, 0).zip(body.get(24)).and_then(|(id, kind)| {

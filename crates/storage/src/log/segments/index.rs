@@ -1,8 +1,8 @@
-//! Where each entry lies, and the reading of entries from segment files.
+//! The in-memory index from log index to segment offset (4 bytes per entry), and the segment reader.
 //!
-//! Four bytes of memory an entry. The writer changes the index after a group is durable; readers on any thread copy
-//! what they need and read the file without a lock. A segment may be recycled under a reader: its salt changes then,
-//! the record does not parse, and the reader looks again.
+//! The writer updates the index after a group is durable. Readers copy the offsets they need and read the file without
+//! a lock. If the segment is recycled during a read, its salt changes, the record fails to verify, and the reader
+//! retries.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::{
     log::{LogReader, Record},
 };
 
-/// A segment file and the entries that it holds of the log.
+/// A segment file and the offsets of its live entries.
 #[derive(Clone)]
 pub(super) struct Segment {
     pub(super) number: u64,
@@ -55,7 +55,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Notes an entry of the last segment.
+    /// Adds an entry of the last segment.
     pub(super) fn push(&mut self, index: u64, offset: u64) {
         if let Some(segment) = self.segments.back_mut() {
             if segment.offsets.is_empty() {
@@ -82,7 +82,7 @@ impl Index {
         }
     }
 
-    /// Takes out the oldest segments that hold no entry of the log and come before segment `stop`.
+    /// Removes and returns the oldest segments that have no live entries and precede segment `stop`.
     pub(super) fn take_empty(&mut self, stop: u64) -> Vec<Segment> {
         let mut retired = Vec::new();
         let is_empty = |segment: &Segment| segment.number < stop && segment.offsets.is_empty();
@@ -92,7 +92,7 @@ impl Index {
         retired
     }
 
-    /// What to read for the first entries of `range`: one piece of one segment.
+    /// Plans one contiguous read from one segment for the first entries of `range`.
     fn plan(&self, range: &Range<u64>, bytes_max: usize) -> Option<ReadPlan> {
         let segment = self.segments.iter().find(|segment| segment.entries().contains(&range.start))?;
         let start = segment.offset_of(range.start)?;
@@ -126,7 +126,7 @@ struct ReadPlan {
     salt: u32,
     start: u64,
     end: u64,
-    /// Of the entries' records, from `start`.
+    /// Record offsets, relative to `start`.
     offsets: Vec<u64>,
 }
 
@@ -171,7 +171,8 @@ impl LogReader for SegmentReader {
         let mut bytes = 0;
         while !range.is_empty() {
             let Some(plan) = self.index.read().plan(&range, bytes_max.saturating_sub(bytes)) else {
-                // Purged meanwhile, as far as nothing was read yet: go on with what is left.
+                // The start of the range was purged concurrently. If nothing was read yet, skip to the first live
+                // entry.
                 let first = self
                     .index
                     .read()

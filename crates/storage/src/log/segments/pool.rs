@@ -1,18 +1,17 @@
-//! Makes the next segment before it is needed, and takes back those that were purged.
+//! The segment pool: preallocates the next segment, and recycles purged ones.
 //!
-//! Filling 64 MiB with zeros takes as long as hundreds of groups, so a thread of its own does it while the segment
-//! before is being written. A purged segment is used again instead, which needs no zeros: its blocks are written.
+//! Zero-filling 64 MiB takes as long as hundreds of commit groups, so a background thread does it while the current
+//! segment is being written. A recycled segment needs no zero-filling, because its blocks are already written.
 //!
-//! Steps, each durable before the next, so that a crash between them leaves a name that recovery knows what to do with:
+//! Each step is durable before the next, so that recovery can handle a crash between any two:
 //!
 //! ```text
-//! new:       create next.tmp ─► zeros, header, sync ─────────────────┐
-//! recycled:  N.log ─rename─► next.tmp ─► folder sync ─► header, sync ┴─► rename M.log ─► folder sync
+//! new:       create next.tmp ─► zeros, header, fsync ───────────────┐
+//! recycled:  N.log ─rename─► next.tmp ─► fsync dir ─► header, fsync ┴─► rename M.log ─► fsync dir
 //! ```
 //!
-//! A segment is the unit in which space is freed, so it is at most an eighth of the free space above the reserve.
-//!
-//! Without its thread (simulation) the same steps run when the segment is asked for.
+//! Space is freed in whole segments, so a segment takes at most an eighth of the free space above the reserve. In
+//! simulation there is no thread, and the same steps run on demand.
 
 use std::{collections::VecDeque, io, io::IoSlice, sync::Arc, thread};
 
@@ -22,20 +21,20 @@ use super::{DIR, format::SegmentHeader, index::Segment, segment_path};
 use crate::{disk::Disk, error::Error, log::LogSpace, panics::catch_panic};
 
 const TEMPORARY: &str = "log/next.tmp";
-/// Room that must stay free beside a new segment, for identity, ledger and names.
+/// Space that a new segment must leave free for the identity, the ledger and directory entries.
 const FREE_BYTES_MIN: u64 = 4 << 20;
 /// A new segment takes at most this fraction of the allocatable space.
 const SEGMENTS_MIN: u64 = 8;
 /// Segments do not shrink below this size for lack of space.
 const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// Hands out segments.
+/// Supplies new segments, and owns the preallocation thread.
 pub(super) struct SegmentPool {
     shared: Arc<PoolShared>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
-/// The segments that are not in use: the next one, and purged ones.
+/// The unused segments: the preallocated next one, and purged ones.
 pub(super) struct PoolShared {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
@@ -44,7 +43,7 @@ pub(super) struct PoolShared {
     with_thread: bool,
     state: Mutex<State>,
     changed: Condvar,
-    /// Held while segments are deleted, so that their space is not missed by an allocation.
+    /// Held while segments are deleted, so that an allocation waits for their space.
     deleting: Mutex<()>,
 }
 
@@ -57,9 +56,9 @@ enum Source {
 
 #[derive(Default)]
 struct State {
-    /// The segment to make.
+    /// Number of the segment to preallocate.
     wanted: Option<u64>,
-    /// One was made, or could not be.
+    /// The result of the last preallocation.
     ready: Option<Result<Segment, Error>>,
     /// Purged segments, oldest first, still under their names.
     retired: VecDeque<Segment>,
@@ -101,7 +100,7 @@ impl SegmentPool {
         Ok(Self { shared, thread })
     }
 
-    /// Begins to make segment `number`, or offers the one that recovery found ready.
+    /// Starts preallocating segment `number`, or adopts the `ready` one that recovery found.
     pub(super) fn prepare(&self, number: u64, ready: Option<Segment>) {
         let mut state = self.shared.state.lock();
         match ready {
@@ -112,13 +111,13 @@ impl SegmentPool {
         self.shared.changed.notify_all();
     }
 
-    /// Segment `number`, with room for at least `file_bytes_min`; then the one after it is begun. A segment that is not
-    /// `for_entries` may come out of the reserve.
+    /// Returns segment `number`, at least `file_bytes_min` long, and starts preallocating the next. A segment that is
+    /// not `for_entries` may use the reserve.
     pub(super) fn take(&self, number: u64, file_bytes_min: u64, for_entries: bool) -> Result<Segment, Error> {
         let segment = match self.take_ready() {
             Some(Ok(segment)) if segment.number == number && segment.file_bytes >= file_bytes_min => segment,
-            // Nothing ready, or what is ready is too small: a new file replaces it under the same name. The cause of a
-            // failure may be long past, and nothing of the log is in what it left; if it is not, this attempt says so.
+            // No segment is ready, or it is too small: create one under the same name. An earlier preallocation error
+            // is ignored: it affected no log data, and this attempt reports the cause if it persists.
             ready => match self.shared.source(file_bytes_min) {
                 Ok(source) => self.shared.make(number, source)?,
                 Err(Error::DiskFull { .. }) if !for_entries => {
@@ -146,7 +145,7 @@ impl SegmentPool {
         state.ready.take()
     }
 
-    /// Takes purged segments back, to be used again or removed.
+    /// Returns purged segments to the pool, to be recycled or deleted.
     pub(super) fn retire(&self, segments: Vec<Segment>) -> Result<(), Error> {
         self.shared.state.lock().retired.extend(segments);
         if self.thread.is_some() {
@@ -162,7 +161,7 @@ impl Drop for SegmentPool {
         self.shared.state.lock().stop = true;
         self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take() {
-            // A panic there has been reported by the panic hook; what it left behind recovery cleans up.
+            // The panic hook has reported any panic, and recovery cleans up leftover files.
             let _ = thread.join();
         }
     }
@@ -198,7 +197,7 @@ impl PoolShared {
         Ok(LogSpace::new(free, allocatable.saturating_add(spare), self.segment_bytes))
     }
 
-    /// The part of `free_bytes` that segments may take: nothing if that is less than the smallest one.
+    /// Returns the part of `free_bytes` that segments may use; 0 if the smallest segment does not fit.
     fn allocatable(&self, free_bytes: u64, reserved_bytes: u64) -> u64 {
         let slack = FREE_BYTES_MIN.min(self.segment_bytes / 4);
         let bytes = free_bytes.saturating_sub(reserved_bytes).saturating_sub(slack);
@@ -257,7 +256,7 @@ impl PoolShared {
         Ok(())
     }
 
-    /// Finds the space for a segment of at least `file_bytes_min`. Changes no file but purged segments.
+    /// Finds space for a segment of at least `file_bytes_min`. May delete purged segments, but changes no other file.
     fn source(&self, file_bytes_min: u64) -> Result<Source, Error> {
         let needed_bytes = file_bytes_min.next_multiple_of(4096);
         let mut may_delete = true;
@@ -287,7 +286,7 @@ impl PoolShared {
         }
     }
 
-    /// Makes a durable segment with a header and nothing else that its salt would recognise.
+    /// Creates a durable segment with a header and no records that match its salt.
     fn make(&self, number: u64, source: Source) -> Result<Segment, Error> {
         let file_bytes = match &source {
             Source::Recycled(segment) => segment.file_bytes,
@@ -312,7 +311,7 @@ impl PoolShared {
         match finished.map_err(|error| Error::io("make", path.as_str(), error)) {
             Ok(file) => Ok(Segment::new(number, path, file, salt, file_bytes)),
             Err(Error::DiskFull { .. }) => {
-                // Gives the room back that a partial fill took; if that fails, the next attempt replaces the file.
+                // Free the space of a partial fill. If this fails, the next attempt replaces the file.
                 let _ = self.disk.remove(TEMPORARY);
                 Err(Error::DiskFull { what: "a log segment", needed_bytes: file_bytes })
             }
@@ -322,7 +321,7 @@ impl PoolShared {
 
     fn recycle(&self, segment: &Segment) -> io::Result<Arc<dyn crate::disk::File>> {
         self.disk.rename(&segment.path, TEMPORARY)?;
-        // The old name must be gone for good before its content becomes another segment's.
+        // The rename must be durable before the content is overwritten.
         self.disk.sync_dir(DIR)?;
         let file = self.disk.open(TEMPORARY)?;
         // A file that does not end in zeros tells recovery that it holds stale records.
@@ -337,7 +336,7 @@ impl PoolShared {
     }
 }
 
-/// A salt that an attacker cannot foresee and that no two uses of a file share. Never 0, which is what empty space reads.
+/// Derives an unpredictable salt that differs for each use of a file. Never 0, which is how unused space reads.
 fn salt_of(seed: u64, number: u64) -> u32 {
     let mut z = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

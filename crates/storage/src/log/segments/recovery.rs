@@ -1,14 +1,15 @@
-//! Reads the segments at start, in order, and decides where the log ends.
+//! Crash recovery: replays the segments in order and finds the end of the log.
 //!
-//! Groups are numbered without gaps, and group *g+2* is written only after the sync of group *g+1* returned. So after
-//! the last whole group *g*, whole records of *g+1* may lie beside torn ones: the power went before its sync returned,
-//! nobody was told that it is durable, and it is cut. A record of *g+2* or later anywhere after the end means that
-//! something durable is missing before it: that is damage, and is reported.
-//! An incomplete *last* group is cut whether it is torn or corrupt. [`super::tail`] tells which, and a corrupt one is
-//! recorded as a [`CorruptTail`].
+//! Commit groups are numbered without gaps, and group *g+2* is written only after the fsync of *g+1* returned. Let *g*
+//! be the last complete group. Valid records of *g+1* may follow it, mixed with invalid ones. That is a torn write: the
+//! fsync never returned, so the group was never acknowledged, and it is discarded. A record of *g+2* or later proves
+//! that durable data is missing before it. That is corruption, and is reported.
 //!
-//! Nothing is written before all segments were judged. Then the last whole group is written once more: its sync may have
-//! failed, or never begun, and what was read may be in the kernel's memory alone. So may the names of the files.
+//! An incomplete *last* group is discarded whether it is torn or corrupt. [`super::tail`] distinguishes the two, and a
+//! corrupt one is recorded as a [`CorruptTail`].
+//!
+//! Nothing is written until all segments are checked. Then the last complete group is rewritten and fsynced, and so is
+//! the directory: their fsync may have failed or never run, so they may exist only in the page cache.
 
 use std::{io::IoSlice, ops::Range, sync::Arc};
 
@@ -31,19 +32,19 @@ use crate::{
     log::{Record, engine::Recovery, inspection::Inspection},
 };
 
-/// The segments as found, and what to go on with.
+/// The recovered segments, and the state from which the writer continues.
 pub(super) struct RecoveredSegments {
     pub(super) index: Index,
     pub(super) recovery: Recovery,
-    /// Number of the last whole group.
+    /// Number of the last complete group.
     pub(super) group: u64,
-    /// A segment that was made ready and holds nothing yet.
+    /// A preallocated segment that is still empty.
     pub(super) ready: Option<Segment>,
-    /// Segments that hold nothing of the log any more.
+    /// Purged segments.
     pub(super) retired: Vec<Segment>,
 }
 
-/// Where a segment's whole groups end.
+/// Where a segment's complete groups end.
 struct End {
     offset: u64,
     /// Where the first torn record begins.
@@ -53,8 +54,8 @@ struct End {
 /// Splits the segments among `names` into those that a purge left over, and the consecutive ones that hold the log.
 fn strays_and_chain(names: &[String]) -> (Vec<u64>, Vec<u64>) {
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
-    // Purged segments go oldest first, but a crash may undo some removals and not others: what lies before a gap is
-    // left over from a purge, or else the check for a missing beginning fails.
+    // Purged segments are deleted oldest first, but a crash may undo any of the deletions. So segments before a gap are
+    // leftovers of a purge; if not, `check_beginning` fails.
     let chain_start =
         numbers.windows(2).rposition(|pair| !matches!(pair, [a, b] if a + 1 == *b)).map_or(0, |gap| gap + 1);
     let chain = numbers.split_off(chain_start);
@@ -97,17 +98,17 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<RecoveredSegments, Error> {
 struct Replay {
     index: Index,
     recovery: Recovery,
-    /// Last whole group; `None` before the first of a log whose beginning was purged.
+    /// The last complete group. `None` until the first one is read, if the log's beginning was purged.
     group: Option<u64>,
-    /// The purged position must reach this far for the missing beginning to be explained.
+    /// Entries before this index are missing, so a purge must cover them.
     missing_before: u64,
     /// Number of the segment with the last purge, whose group repeats vote and committed position; 0 for none.
     purge_segment: u64,
     /// Segments after the end.
     after: Vec<Segment>,
-    /// Records of a cut group that must not be found again.
+    /// Ranges of a discarded group, to be zeroed so that they are not found again.
     wipes: Vec<Wipe>,
-    /// Segment number and extent of the last whole group.
+    /// Segment number and extent of the last complete group.
     last_group: Option<(u64, Range<u64>)>,
     corrupt_tail: Option<CorruptTail>,
 }
@@ -167,7 +168,7 @@ impl Replay {
         self.group.map_or(0, |group| group.saturating_add(1))
     }
 
-    /// Applies the whole groups of a segment.
+    /// Applies the complete groups of a segment.
     fn replay_segment(&mut self, scanner: &mut Scanner) -> Result<End, Error> {
         let mut end = End { offset: SEGMENT_HEADER_BYTES, torn_at: SEGMENT_HEADER_BYTES };
         let mut group: Vec<Scanned> = Vec::new();
@@ -204,7 +205,8 @@ impl Replay {
                         let reason = format!("found entry {index} where entry {expected} was expected");
                         return Err(Error::corrupt(path, offset, reason));
                     }
-                    // The entries between were in segments that a later purge or truncation gave up.
+                    // The entries in between were in deleted segments. A later purge or truncation must account for
+                    // them.
                     self.missing_before = index;
                 }
                 view.push_sized(entry.id, entry.bytes() as u64 + scanned.payload_bytes());
@@ -219,7 +221,7 @@ impl Replay {
                 self.missing_before = self.missing_before.min(next);
             }
             Record::Purge(upto) => {
-                // A position that changes nothing is only found where the beginning was given up.
+                // This purge may be a no-op, but only if the log's beginning was deleted.
                 let _ = view.purge(upto);
                 self.index.purge(upto.index.saturating_add(1));
                 self.purge_segment = self.index.segments.back().map_or(0, |segment| segment.number);
@@ -233,7 +235,7 @@ impl Replay {
     fn reject_later_records(&self, scanner: &mut Scanner, start: u64, end: &End) -> Result<u64, Error> {
         let (mut at, mut last) = (start, start);
         while let Some(record) = scanner.next_record(at)? {
-            // With no group known there is nothing that could be torn.
+            // Without a complete group, no record can belong to a torn one.
             if self.group.is_none() || record.header.group > self.next_group() {
                 let reason = format!(
                     "commit group {} is missing, but group {} is at byte {} of {}",
@@ -253,12 +255,12 @@ impl Replay {
         Ok(last)
     }
 
-    /// The log ends at `start` of this segment, or in an earlier one. Makes sure that nothing durable follows, tells a
-    /// corrupt group from a torn one, and notes what to wipe.
+    /// Checks a segment from `start`, which is at or beyond the end of the log. Verifies that no durable data follows,
+    /// distinguishes a corrupt group from a torn one, and records the range to wipe.
     fn check_tail(&mut self, scanner: &mut Scanner, start: u64, end: &End) -> Result<(), Error> {
         let mut wipe_end = self.reject_later_records(scanner, start, end)?;
         if !scanner.is_recycled()? {
-            // The next torn write here is recognised by the zeros that it leaves.
+            // Restore the zeros, because torn write detection relies on them.
             wipe_end = scanner.used_end(wipe_end..u64::MAX)?;
         }
         if self.corrupt_tail.is_none() && !Mutation::CorruptAsTorn.is_on() {
@@ -307,7 +309,7 @@ impl Replay {
         self.recovery.torn_bytes = self.wipes.iter().map(|wipe| wipe.bytes).sum();
         let mut after = self.after.into_iter();
         let ready = after.next();
-        // There are two when the power went just after a segment was taken and the next one made.
+        // There are two if the crash came just after a segment was taken and the next one preallocated.
         for segment in after {
             disk.remove(&segment.path).map_err(|error| Error::io("remove", segment.path, error))?;
         }
@@ -323,7 +325,7 @@ impl Replay {
     }
 }
 
-/// Makes a group durable. A sync alone would not: after one that failed, the kernel takes its pages for written.
+/// Rewrites and fsyncs a group. An fsync alone is not enough: after a failed one, the kernel marks the pages clean.
 fn rewrite_group(disk: &dyn Disk, number: u64, group: Range<u64>) -> Result<(), Error> {
     let mut scanner = Scanner::open(disk, number)?;
     let segment = scanner.segment.clone();
@@ -351,7 +353,7 @@ impl Wipe {
         Some(Self { file: Arc::clone(&segment.file), path: segment.path.clone(), start, bytes })
     }
 
-    /// Overwrites the records of the cut group, whose number will be given again.
+    /// Zeroes the records of the discarded group, because its number will be reused.
     fn run(&self) -> Result<(), Error> {
         let io = |error| Error::io("wipe", self.path.as_str(), error);
         let zeros = vec![0; 1 << 16];

@@ -1,5 +1,5 @@
-//! Reads the records of one segment file through a small buffer, so that recovery needs the same memory for any segment
-//! size and any entry size. Payloads are checksummed and not kept.
+//! Scans one segment through a fixed buffer, so that recovery's memory use does not depend on segment or entry size.
+//! Payloads are checksummed and discarded.
 
 use std::ops::Range;
 

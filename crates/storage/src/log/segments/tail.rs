@@ -1,15 +1,15 @@
-//! Tells a corrupt last group from a torn one (`docs/decisions/0032`).
+//! Distinguishes a torn write from corruption in the last commit group (`docs/decisions/0032`).
 //!
 //! A torn group was never reported as durable, and is dropped. A corrupt one may have been acknowledged, so consensus
-//! must know how far it may have reached.
+//! needs an upper bound on its contents.
 //!
-//! A device writes each sector completely or not at all. After a torn write, the first invalid record therefore overlaps
-//! a sector that still has its previous content. The record is corrupt if no such sector can exist:
+//! A device writes each sector atomically. After a torn write, the first invalid record therefore overlaps a sector
+//! that still has its previous content. The record is corrupt if no such sector can exist:
 //! - in a new segment, the previous content is zeros, and none of the record's sectors is blank;
 //! - in a recycled segment, the record lies within one sector, and that sector has a header of this group;
 //! - in any segment, the checksum shows that exactly one byte is wrong, in a sector that was written.
 //!
-//! Invariant: nothing here writes, and no entry is ever repaired from its checksum, which may mislead.
+//! Invariants: this module never writes. No entry is repaired from its checksum, because the match may be accidental.
 
 use std::ops::Range;
 
@@ -28,13 +28,13 @@ use crate::{
 
 /// The unit that a device writes atomically.
 const SECTOR_BYTES: u64 = 512;
-/// A checksum matches one wrong byte by chance more often the longer the record is. Longer bodies are searched for one
-/// wrong bit only.
+/// The longer the record, the likelier an accidental match for one wrong byte. Longer bodies are searched only for one
+/// wrong bit.
 const BYTE_SEARCH_BYTES_MAX: u32 = 64 << 10;
 const BIT_SEARCH_BYTES_MAX: u32 = 16 << 20;
 /// A shorter piece of a record may differ from the stale bytes under it in only one byte.
 const DISTINCT_BYTES_MIN: u64 = 64;
-/// The most that is taken for one record whose header is unreadable, if no valid record follows it.
+/// Maximum size assumed for a record with an unreadable header that no valid record follows.
 const HEADLESS_BYTES_MAX: u64 = 1 << 20;
 /// Size of a record that holds a vote, a committed position or a purge. Every entry is longer.
 const SHORT_RECORD_BYTES: u64 = 48;
@@ -62,7 +62,7 @@ struct InvalidRange {
 }
 
 impl Tail<'_> {
-    /// What the group may have held, if it is corrupt. `last` and `vote` are those of the log before the group.
+    /// Returns a bound on the group's contents if it is corrupt. `last` and `vote` describe the log before the group.
     pub(super) fn corruption(
         &mut self,
         mut last: Option<LogId>,
@@ -137,7 +137,7 @@ impl Tail<'_> {
         }))
     }
 
-    /// Whether a write that was interrupted can have left this damage.
+    /// Returns whether a torn write can explain the invalid range.
     fn may_be_torn(&mut self, invalid: &InvalidRange) -> Result<bool, Error> {
         let Range { start, end } = invalid.range;
         let is_recycled = self.scanner.is_recycled()?;
@@ -162,7 +162,7 @@ impl Tail<'_> {
                 return Ok(false);
             }
         }
-        // Versions before 0.3.0 do not mark the segments that they recycle: stale bytes after the group show those.
+        // Versions before 0.3.0 do not mark recycled segments. Stale bytes after the group reveal them.
         let mut group_end = end;
         while let Some(next) = self.scanner.next_record(group_end)?.filter(|it| it.header.group == self.group)
         {
@@ -203,7 +203,8 @@ impl Tail<'_> {
         Ok(None)
     }
 
-    /// The vote in a record with one wrong byte. Adopting a vote that was never given is safe; forgetting one is not.
+    /// Recovers a vote from a record with one wrong byte. Adopting a vote that was never cast is safe; forgetting one
+    /// is not.
     fn corrected_vote(&mut self, invalid: &InvalidRange) -> Result<Option<Record>, Error> {
         let Some((offset, mask)) = invalid.flip.filter(|_| invalid.entries_max() == 0) else {
             return Ok(None);

@@ -64,14 +64,14 @@ impl SledSpace {
         Ok(FreeSpace { total, unreserved: total.saturating_sub(self.reserved_bytes.load(Relaxed)) })
     }
 
-    /// Creates the ballast file. Whether it exists now.
+    /// Creates the ballast file, and returns whether that succeeded.
     pub(super) fn create_ballast(&self) -> bool {
         self.disk.create(BALLAST).and_then(|file| file.zero_fill(0, BALLAST_BYTES)).is_ok()
     }
 
     /// Deletes the ballast file, if there is one.
     pub(super) fn release_ballast(&self) {
-        // Without it the caller finds the disk full, and says so.
+        // If this fails, the caller reports a full disk.
         let _ = self.disk.remove(BALLAST);
     }
 
