@@ -1,24 +1,36 @@
-# `just check` runs the formatting, lint, documentation, test and dependency checks without changing any file.
-# `just fix` applies automatic fixes and regenerates expected output.
+# Shortcuts for the scripts that the CI runs. See docs/testing.md.
 
-check: fmt-check clippy doc test deny
+# The gate: tests, linters and the quick suites.
+check:
+    .ci/run
 
-fmt-check:
-    cargo fmt --all --check
+# The gate and the long suites.
+check-all:
+    .ci/run --all
 
-clippy:
-    cargo clippy --workspace --all-targets --locked -- -D warnings
-
-doc:
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
-
+# The tests alone.
 test:
     cargo test --workspace --locked
 
-deny:
-    cargo deny check
+# All linters.
+lint: fmt-check clippy doc deny
+    .ci/lint scripts
 
+fmt-check:
+    .ci/lint fmt
+
+clippy:
+    .ci/lint clippy
+
+doc:
+    .ci/lint doc
+
+deny:
+    .ci/lint deny
+
+# Applies automatic fixes, and regenerates the generated pages and expected output.
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     QUORATE_BLESS=1 cargo test -p quorate-commands
+    QUORATE_BLESS=1 cargo test -p quorate-cli --bin quorate
