@@ -30,7 +30,7 @@ mod messages;
 mod minority;
 mod moving;
 mod nodes;
-mod promises;
+mod compat;
 mod quiet;
 mod recovery;
 mod restart;

@@ -14,6 +14,8 @@ mod backup;
 mod bench;
 mod chaos;
 mod cluster;
+#[cfg(test)]
+mod compat;
 mod credentials;
 mod dev;
 mod exit;
@@ -25,8 +27,6 @@ mod local;
 mod logging;
 mod memory;
 mod password;
-#[cfg(test)]
-mod promises;
 mod recover;
 mod resp;
 mod serve;

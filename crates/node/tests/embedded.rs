@@ -2,7 +2,7 @@
 
 /// Every public item of each release, spelled out: it compiles as long as programs that use them do.
 #[rustfmt::skip]
-#[path = "../../../docs/released/library.rs"]
+#[path = "../../../tests/compat/library.rs"]
 mod released;
 
 use std::collections::BTreeMap;

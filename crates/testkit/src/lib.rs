@@ -6,8 +6,8 @@
 
 pub mod certificates;
 pub mod client;
+pub mod compat;
 pub mod process;
-pub mod promises;
 pub mod wait;
 
 pub use certificates::{Authority, Valid};

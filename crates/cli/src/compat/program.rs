@@ -1,7 +1,7 @@
 //! Describes the command line from clap's model, and the settings of `serve` from their table.
 
 use clap::{Arg, ArgAction, Command, CommandFactory, Parser};
-use quorate_testkit::promises::{keep_all, lines};
+use quorate_testkit::compat::{keep_all, lines};
 
 use crate::Cli;
 use crate::exit::Code;

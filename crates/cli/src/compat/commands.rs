@@ -2,7 +2,7 @@
 
 use quorate_commands::settings::{Kind, Scope, settings};
 use quorate_commands::{Argument, ArgumentKind, Command, Flag, commands};
-use quorate_testkit::promises::keep_all;
+use quorate_testkit::compat::keep_all;
 
 /// Flags that restrict a command. A release may remove them, but not add them.
 const RESTRICTIONS: [(Flag, &str); 3] = [

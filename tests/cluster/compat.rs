@@ -2,7 +2,7 @@
 //! metrics, the fields of `INFO`, and what commands print about it.
 //!
 //! The nodes speak TLS on all their ports, because some metrics are there only then. How it is compared:
-//! `quorate_testkit::promises`.
+//! `quorate_testkit::compat`.
 
 mod http;
 mod output;
@@ -12,7 +12,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_testkit::promises::{keep, keep_all};
+use quorate_testkit::compat::{keep, keep_all};
 use quorate_testkit::{Authority, COMES_UP, Client, Cluster, Valid, until};
 use quorate_tls::ClientOptions;
 

@@ -1,4 +1,4 @@
-//! What programs, scripts and dashboards may have been written against, by release: `docs/released/VERSION/`.
+//! What programs, scripts and dashboards may have been written against, by release: `tests/compat/VERSION/`.
 //!
 //! For: holding what there is now against every list. Leaves to others: saying what there is now, from the program itself.
 //!
@@ -45,7 +45,7 @@ pub fn keep_all(name: &str, user: &str, now: &[String]) {
     keep(name, user, now);
     let listed = lines(name);
     let new = unlisted(&listed, now);
-    assert!(new.is_empty(), "nothing keeps {new:?} from vanishing: `tests/promises/renew` adds it to {name}");
+    assert!(new.is_empty(), "nothing keeps {new:?} from vanishing: `tests/compat/renew` adds it to {name}");
 }
 
 /// The subjects of which no list says anything.
@@ -64,7 +64,7 @@ fn root() -> PathBuf {
 }
 
 fn released() -> PathBuf {
-    root().join("docs/released")
+    root().join("tests/compat")
 }
 
 /// The lists of this name with their paths, by release.

@@ -14,7 +14,7 @@ FORMAT = 57
 HEAD = """\
 //! What programs that embed Quorate use: every public item of the library, one a line, with its types.
 //!
-//! Written by `tests/promises/renew`, and compiled with the tests of the library. If a line does not compile, programs that
+//! Written by `tests/compat/renew`, and compiled with the tests of the library. If a line does not compile, programs that
 //! use its item would stop working: put the item back. New items join the list when it is renewed.
 
 #![expect(dead_code, reason = "that it compiles is the test")]

@@ -1,0 +1,8 @@
+//! Compatibility tests for the command line, the settings and the commands.
+//!
+//! Each test describes the current interface as lines, which [`quorate_testkit::compat`] compares with every release.
+//! `tests/cluster/compat.rs` covers HTTP, metrics and `INFO`, which need a running node.
+//! `crates/node/tests/embedded.rs` covers the library.
+
+mod commands;
+mod program;

@@ -1,8 +1,0 @@
-//! Compatibility tests for the command line, the settings and the commands.
-//!
-//! Each test describes the current interface as lines, which [`quorate_testkit::promises`] compares with every release.
-//! `tests/cluster/promises.rs` covers HTTP, metrics and `INFO`, which need a running node.
-//! `crates/node/tests/embedded.rs` covers the library.
-
-mod commands;
-mod program;
