@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Client, Cluster, until};
 use serde_json::Value as Json;
 use tempfile::TempDir;
@@ -15,18 +15,18 @@ use crate::{QUORATE, calm};
 
 const PASSWORD: &str = "a-password-of-the-backup";
 /// Of the bytes of a backup, every so many is changed in turn.
-const DAMAGE_STEP: usize = 397;
+const CORRUPTION_STRIDE: usize = 397;
 
-fn ran(cluster: &Cluster, args: &[&str]) -> Output {
-    cluster.program().args(args).output().expect("the program runs")
+fn run(cluster: &Cluster, args: &[&str]) -> Output {
+    cluster.binary_command().args(args).output().expect("the program runs")
 }
 
-fn said(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 fn json(output: &Output) -> Json {
-    assert!(output.status.success(), "{}", said(output));
+    assert!(output.status.success(), "{}", stderr(output));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
@@ -36,7 +36,7 @@ fn text(path: &Path) -> &str {
 
 /// Makes a node's directory from a backup.
 fn restore(cluster: &Cluster, i: usize, file: &Path, more: &[&str]) -> Output {
-    let mut command = cluster.program();
+    let mut command = cluster.binary_command();
     command.args(["restore", text(file), "--json"]).args(more).args(cluster.flags(i));
     command.output().expect("the program runs")
 }
@@ -104,28 +104,28 @@ fn logged_in(cluster: &Cluster, i: usize) -> Client {
 }
 
 /// A backup of a follower, taken while its cluster runs, and right after a write elsewhere.
-fn backed_up(folder: &Path) -> PathBuf {
+fn backed_up(dir: &Path) -> PathBuf {
     let mut old = Cluster::start(QUORATE, 3, &calm(&[]));
     fill(&mut old.client(0));
     // A connection that waits belongs to the old cluster: nobody may be served in its place.
     let mut waiter = logged_in(&old, 1);
     waiter.send(&[&["BLPOP", "for the waiter", "0"]]).expect("sent");
-    until("the waiter waits", COMES_UP, || {
+    until("the waiter waits", STARTUP_TIMEOUT, || {
         let info = logged_in(&old, 1).text(&["INFO", "clients"])?;
         info.contains("blocked_clients:1").then_some(())
     });
-    let file = folder.join("backup");
+    let file = dir.join("backup");
     let follower = old.follower();
     let url = format!("http://{}", old.nodes[follower].admin);
-    let made = ran(&old, &["backup", text(&file), "--url", &url, "--json"]);
-    let told = json(&made);
+    let made = run(&old, &["backup", text(&file), "--url", &url, "--json"]);
+    let report = json(&made);
     let meta = std::fs::metadata(&file).expect("the backup");
-    assert_eq!(told["bytes"].as_u64(), Some(meta.len()));
+    assert_eq!(report["bytes"].as_u64(), Some(meta.len()));
     assert_eq!(meta.permissions().mode() & 0o777, 0o600, "it holds hashes of passwords");
-    let again = ran(&old, &["backup", text(&file), "--url", &url]);
-    assert_eq!(again.status.code(), Some(2), "{}", said(&again));
-    let verified = json(&ran(&old, &["verify", text(&file), "--json"]));
-    assert_eq!((&verified["index"], &verified["users"]), (&told["index"], &Json::from(2)));
+    let again = run(&old, &["backup", text(&file), "--url", &url]);
+    assert_eq!(again.status.code(), Some(2), "{}", stderr(&again));
+    let verified = json(&run(&old, &["verify", text(&file), "--json"]));
+    assert_eq!((&verified["index"], &verified["users"]), (&report["index"], &Json::from(2)));
     assert!(verified["keys"].as_u64() >= Some(509), "{verified}");
     old.kill_all();
     file
@@ -133,18 +133,18 @@ fn backed_up(folder: &Path) -> PathBuf {
 
 #[test]
 fn a_backup_becomes_a_new_cluster_with_the_same_data() {
-    let folder = TempDir::with_prefix("quorate-backup").expect("a folder");
-    let file = backed_up(folder.path());
+    let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
+    let file = backed_up(dir.path());
 
     let mut new = Cluster::prepare(QUORATE, 3, &calm(&[]));
     let first = json(&restore(&new, 0, &file, &[]));
     let id = first["cluster"].as_str().expect("the new cluster's id").to_owned();
     // Not again, not beside others, not what is something else.
     let again = restore(&new, 0, &file, &["--cluster", &id]);
-    assert_eq!(again.status.code(), Some(3), "{}", said(&again));
-    assert!(said(&again).contains("is not empty"), "{}", said(&again));
+    assert_eq!(again.status.code(), Some(3), "{}", stderr(&again));
+    assert!(stderr(&again).contains("is not empty"), "{}", stderr(&again));
     let other = restore(&new, 1, &file, &["--cluster", &id, "--without-users"]);
-    assert_eq!(other.status.code(), Some(3), "{}", said(&other));
+    assert_eq!(other.status.code(), Some(3), "{}", stderr(&other));
     // The third node begins with nothing, and copies what the others have.
     json(&restore(&new, 1, &file, &["--cluster", &id]));
     for i in 0..3 {
@@ -169,13 +169,13 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     let Ok(Value::Array(setting)) = client.call(&["CONFIG", "GET", "maxmemory"]) else { panic!("a setting") };
     assert_eq!(setting.last().and_then(Value::as_str), Some("524288000"));
 
-    let status = until("three voters, with their addresses", COMES_UP, || {
+    let status = until("three voters, with their addresses", STARTUP_TIMEOUT, || {
         let status = new.nodes[0].get("/v1/cluster").ok()?;
         let nodes = status["nodes"].as_object()?;
         let voters = nodes.values().filter(|node| node["voter"] == true).count();
-        let told =
+        let has_addresses =
             nodes.values().all(|node| node["addresses"]["resp"].as_str().is_some_and(|at| !at.is_empty()));
-        (voters == 3 && nodes.len() == 3 && told).then_some(status)
+        (voters == 3 && nodes.len() == 3 && has_addresses).then_some(status)
     });
     assert_eq!(status["cluster"].as_str(), Some(&id[..]));
     let ids: BTreeSet<_> = status["nodes"].as_object().expect("nodes").keys().map(String::as_str).collect();
@@ -198,28 +198,28 @@ fn check_after_writes(client: &mut Client) {
 }
 
 #[test]
-fn what_is_left_behind_and_what_is_damaged() {
-    let folder = TempDir::with_prefix("quorate-backup").expect("a folder");
-    let file = backed_up(folder.path());
+fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
+    let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
+    let file = backed_up(dir.path());
 
     // One node alone, without the old users and settings.
     let mut new = Cluster::prepare(QUORATE, 1, &calm(&[]));
     let whole = std::fs::read(&file).expect("the backup");
-    let bad = folder.path().join("bad");
-    for at in (0..whole.len()).step_by(DAMAGE_STEP * (whole.len() / (DAMAGE_STEP * 12)).max(1)) {
+    let bad = dir.path().join("bad");
+    for at in (0..whole.len()).step_by(CORRUPTION_STRIDE * (whole.len() / (CORRUPTION_STRIDE * 12)).max(1)) {
         let mut bytes = whole.clone();
         bytes[at] ^= 0x10;
         std::fs::write(&bad, bytes).expect("written");
-        let verified = ran(&new, &["verify", text(&bad), "--checksums-only"]);
+        let verified = run(&new, &["verify", text(&bad), "--checksums-only"]);
         assert_eq!(verified.status.code(), Some(1), "byte {at}");
-        assert!(said(&verified).contains("at byte "), "byte {at}: {}", said(&verified));
+        assert!(stderr(&verified).contains("at byte "), "byte {at}: {}", stderr(&verified));
     }
     for length in [0, 20, whole.len() / 2, whole.len() - 1] {
         std::fs::write(&bad, &whole[..length]).expect("written");
         let restored = restore(&new, 0, &bad, &[]);
-        assert_eq!(restored.status.code(), Some(1), "{length} bytes: {}", said(&restored));
+        assert_eq!(restored.status.code(), Some(1), "{length} bytes: {}", stderr(&restored));
         let why = if length == 0 { "is not a Quorate backup" } else { "at byte " };
-        assert!(said(&restored).contains(why), "{length} bytes: {}", said(&restored));
+        assert!(stderr(&restored).contains(why), "{length} bytes: {}", stderr(&restored));
     }
     assert!(!new.nodes[0].data.join("identity").exists(), "what cannot be restored leaves no node");
 

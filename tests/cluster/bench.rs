@@ -74,7 +74,7 @@ fn every_request_is_counted_once_by_its_outcome() {
 }
 
 #[test]
-fn what_a_site_was_told_holds_though_a_node_dies_under_it() {
+fn verification_passes_when_the_leader_dies() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.resp).collect();
     let seconds = count(5, 60);
@@ -143,7 +143,7 @@ fn liar(
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("its address");
     let (matched, lies) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let told = Arc::clone(&lies);
+    let lie_count = Arc::clone(&lies);
     thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(stream) = stream else { return };
@@ -155,7 +155,7 @@ fn liar(
                         && String::from_utf8_lossy(word(1)).contains(key)
                         && matched.fetch_add(1, Ordering::Relaxed) % 10 == 7
                 };
-                pass(stream, server, |request| {
+                forward_requests(stream, server, |request| {
                     let due = is_due(request);
                     lies.fetch_add(u64::from(due), Ordering::Relaxed);
                     due.then_some(lie)
@@ -163,11 +163,11 @@ fn liar(
             });
         }
     });
-    (address, told)
+    (address, lie_count)
 }
 
 /// Passes one connection's requests on, one by one.
-fn pass(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Request) -> Option<Lie>) {
+fn forward_requests(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Request) -> Option<Lie>) {
     let Ok(mut behind) = Client::connect(server) else { return };
     let (mut decoder, mut received, mut buffer) =
         (Decoder::new(Limits::default()), BytesMut::new(), [0; 65536]);
@@ -198,7 +198,7 @@ fn pass(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Request) -> Opt
 }
 
 #[test]
-fn a_server_that_lies_is_found_out() {
+fn verification_detects_a_faulty_server() {
     let cluster = Cluster::start(QUORATE, 1, &calm(&[]));
     let server = cluster.nodes[0].resp;
     let all = [

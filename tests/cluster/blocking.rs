@@ -7,14 +7,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
-use crate::load::{Line, Stop};
+use crate::load::{Reconnecting, Stop};
 use crate::{QUORATE, calm, count};
 
 /// First come, first served, over the whole cluster, on whichever node an element is pushed.
 #[test]
-fn those_who_wait_on_all_nodes_are_served_in_the_order_in_which_they_came() {
+fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut waiting: Vec<Client> = (0..9).map(|i| cluster.client(i % 3)).collect();
     for round in 0..3 {
@@ -47,7 +47,7 @@ fn those_who_wait_on_all_nodes_are_served_in_the_order_in_which_they_came() {
 
 /// Time is agreed time: a wait ends on time on any node, and is over everywhere then.
 #[test]
-fn a_wait_ends_at_its_deadline_and_takes_nothing_after_it() {
+fn a_blocked_client_times_out_and_takes_nothing_afterwards() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     for node in 0..3 {
         let mut client = cluster.client(node);
@@ -67,7 +67,7 @@ fn a_wait_ends_at_its_deadline_and_takes_nothing_after_it() {
 
 /// A planned stop lets those go who wait, and waits for none of them.
 #[test]
-fn those_who_wait_do_not_hold_up_a_planned_stop() {
+fn blocked_clients_do_not_delay_a_graceful_shutdown() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let stopped = cluster.follower();
     let mut waiting = Vec::new();
@@ -91,7 +91,7 @@ fn those_who_wait_do_not_hold_up_a_planned_stop() {
 
 /// A client that is gone, or whose wait was ended, takes nothing.
 #[test]
-fn those_who_left_take_nothing() {
+fn disconnected_and_unblocked_clients_take_nothing() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut producer = cluster.client(0);
     for node in 0..3 {
@@ -126,7 +126,7 @@ fn those_who_left_take_nothing() {
 
     // A node that dies takes its waiting clients with it, as soon as the leader notices or it comes back.
     let victim = cluster.follower();
-    let asked = (0..3).find(|node| *node != victim).expect("three nodes");
+    let survivor = (0..3).find(|node| *node != victim).expect("three nodes");
     for comes_back in [false, true] {
         let mut waiting = cluster.client(victim);
         waiting.send(&[&["BLPOP", "left", "0"]]).expect("an open connection");
@@ -136,7 +136,7 @@ fn those_who_left_take_nothing() {
             cluster.spawn(victim);
             cluster.wait_ready();
         }
-        let mut producer = cluster.client(asked);
+        let mut producer = cluster.client(survivor);
         wait_until_waiters(&mut producer, 0);
         if !comes_back {
             cluster.spawn(victim);
@@ -147,7 +147,7 @@ fn those_who_left_take_nothing() {
 
 /// A node that was only slow enters its clients again.
 #[test]
-fn a_node_that_was_silent_and_comes_back_still_serves_those_who_wait_there() {
+fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (leader, silent) = (cluster.leader(), cluster.follower());
     let mut waiting = cluster.client(silent);
@@ -164,7 +164,7 @@ fn a_node_that_was_silent_and_comes_back_still_serves_those_who_wait_there() {
 
 /// What is pushed while a wait is being ended goes to the client that waits, or stays; the one that ends it is told which.
 #[test]
-fn a_wait_that_is_ended_while_something_is_pushed_has_one_outcome() {
+fn client_unblock_racing_with_a_push_has_one_outcome() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let races: [(&[&str], &[&str], &[&str]); 4] = [
         (&["BLPOP", "race", "0"], &["RPUSH", "race", "x"], &["LLEN", "race"]),
@@ -175,14 +175,14 @@ fn a_wait_that_is_ended_while_something_is_pushed_has_one_outcome() {
     let mut outcomes = [0; 2];
     for round in 0..count(36, 3_000) as usize {
         let (waits, pushes, remains) = races[round % races.len()];
-        let (place, how) = (round % 3, ["TIMEOUT", "ERROR"][round / 2 % 2]);
-        let mut waiting = cluster.client(place);
+        let (node, how) = (round % 3, ["TIMEOUT", "ERROR"][round / 2 % 2]);
+        let mut waiting = cluster.client(node);
         let id = waiting.integer(&["CLIENT", "ID"]).to_string();
         waiting.send(&[waits]).expect("an open connection");
-        wait_until_blocked(&cluster, place, 1);
+        wait_until_blocked(&cluster, node, 1);
         // The two are on the same node as often as on different ones, and each is first as often as the other.
-        let mut pusher = cluster.client(if round % 2 == 0 { place } else { (place + 1) % 3 });
-        let mut ender = cluster.client(place);
+        let mut pusher = cluster.client(if round % 2 == 0 { node } else { (node + 1) % 3 });
+        let mut ender = cluster.client(node);
         let ends = ["CLIENT", "UNBLOCK", &id, how];
         if round / 4 % 2 == 0 {
             pusher.send(&[pushes]).expect("an open connection");
@@ -207,7 +207,7 @@ fn a_wait_that_is_ended_while_something_is_pushed_has_one_outcome() {
         let moved = i64::from(waits[0] == "BLMOVE" && !is_ended);
         assert_eq!(pusher.integer(&["LLEN", "goal"]), moved, "round {round}");
         pusher.integer(&["DEL", "race", "goal"]);
-        wait_until_blocked(&cluster, place, 0);
+        wait_until_blocked(&cluster, node, 0);
         outcomes[usize::from(is_ended)] += 1;
     }
     println!("served, ended: {outcomes:?}");
@@ -228,7 +228,9 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
         let producers: Vec<_> = (0..6)
             .map(|i| produce(&cluster, others[i % 2], format!("{round}.{i}"), share, &stop, &pushed))
             .collect();
-        until("a third is pushed", COMES_UP, || (pushed.load(Ordering::Relaxed) > 2 * share).then_some(()));
+        until("a third is pushed", STARTUP_TIMEOUT, || {
+            (pushed.load(Ordering::Relaxed) > 2 * share).then_some(())
+        });
         cluster.kill(leader);
         for producer in producers {
             let (name, outcome) = producer.join().expect("no error on a living node");
@@ -239,7 +241,7 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
             sent.insert(name, outcome);
         }
         take_all(&mut cluster.client(others[0]));
-        stop.tell();
+        stop.set();
         for consumer in consumers {
             let taken = consumer.join().expect("no error on a living node");
             assert_eq!(taken.broken + taken.refused, 0, "on a living node");
@@ -269,7 +271,9 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     for _ in 0..kills {
         let begun = Instant::now();
         let more = |than: u64| {
-            until("producers go on", COMES_UP, || (pushed.load(Ordering::Relaxed) >= than).then_some(()));
+            until("producers go on", STARTUP_TIMEOUT, || {
+                (pushed.load(Ordering::Relaxed) >= than).then_some(())
+            });
         };
         more(pushed.load(Ordering::Relaxed) + 100);
         let leader = cluster.leader();
@@ -282,7 +286,7 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
             std::thread::sleep(Duration::from_secs(5).saturating_sub(begun.elapsed()));
         }
     }
-    stop_pushing.tell();
+    stop_pushing.set();
     let mut sent = Sent::new();
     for (node, producer) in producers {
         let (name, outcome) = producer.join().expect("no error reply");
@@ -295,7 +299,7 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
         sent.insert(name, outcome);
     }
     take_all(&mut cluster.client(0));
-    stop.tell();
+    stop.set();
     let (mut got, mut last) = (Vec::new(), Vec::new());
     for (node, consumer) in consumers {
         let taken = consumer.join().expect("no error reply");
@@ -377,12 +381,12 @@ fn check_delivery(sent: &Sent, got: &[Vec<(String, u64)>]) -> usize {
 }
 
 fn take_all(client: &mut Client) {
-    until("all is taken", COMES_UP, || (client.integer(&["LLEN", "jobs"]) == 0).then_some(()));
+    until("all is taken", STARTUP_TIMEOUT, || (client.integer(&["LLEN", "jobs"]) == 0).then_some(()));
 }
 
 /// Takes elements, and whatever it is given until it is told to stop.
 fn consume(cluster: &Cluster, node: usize, stop: &Stop) -> JoinHandle<Taken> {
-    let (mut line, stop) = (Line::new(cluster, node), stop.told());
+    let (mut line, stop) = (Reconnecting::new(cluster, node), stop.flag());
     std::thread::spawn(move || {
         let mut taken = Taken::default();
         while !stop.load(Ordering::Relaxed) {
@@ -413,7 +417,7 @@ fn produce(
     stop: &Stop,
     pushed: &Arc<AtomicU64>,
 ) -> JoinHandle<(String, Outcome)> {
-    let (mut line, stop, pushed) = (Line::new(cluster, node), stop.told(), Arc::clone(pushed));
+    let (mut line, stop, pushed) = (Reconnecting::new(cluster, node), stop.flag(), Arc::clone(pushed));
     std::thread::spawn(move || {
         let mut outcome = Outcome::default();
         while outcome.count < most && !stop.load(Ordering::Relaxed) {
@@ -470,7 +474,7 @@ fn wait_until_waiters(client: &mut Client, wanted: usize) {
 }
 
 pub(crate) fn wait_until_info(client: &mut Client, line: &str) {
-    until(line, COMES_UP, || {
+    until(line, STARTUP_TIMEOUT, || {
         let info = client.text(&["INFO", "everything"]).expect("a text");
         info.lines().any(|found| found == line).then_some(())
     });

@@ -12,8 +12,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_testkit::compat::{keep, keep_all};
-use quorate_testkit::{Authority, COMES_UP, Client, Cluster, Valid, until};
+use quorate_testkit::promises::{keep, keep_all};
+use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until};
 use quorate_tls::ClientOptions;
 
 use crate::{QUORATE, calm};
@@ -38,7 +38,7 @@ const FLAGS: [&str; 12] = [
 fn get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
     let stream = TcpStream::connect(cluster.nodes[i].admin).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
-    let ca = Some(cluster.folder().join("ca.crt"));
+    let ca = Some(cluster.dir().join("ca.crt"));
     let client = quorate_tls::Client::load(&ClientOptions { ca, certificate: None }).expect("a good file");
     let mut stream = client.connect_blocking("127.0.0.1", stream).ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: 127.0.0.1\r\n\r\n").and_then(|()| stream.flush()).ok()?;
@@ -53,7 +53,7 @@ fn get(cluster: &Cluster, i: usize, path: &str) -> Option<String> {
 #[test]
 fn what_a_running_node_shows_is_what_was_released() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&FLAGS));
-    let folder = cluster.folder().to_owned();
+    let folder = cluster.dir().to_owned();
     let ca = Authority::new("ours");
     let [nodes, clients] = [ca.write(&folder, "ca"), Authority::new("clients").write(&folder, "clients")];
     let (cert, key) = ca.issue(&folder, "node", &["127.0.0.1"], Valid::Now);
@@ -65,19 +65,20 @@ fn what_a_running_node_shows_is_what_was_released() {
     ];
     for i in 0..3 {
         for (flag, path) in &files {
-            cluster.give(i, &[flag, &path.display().to_string()]);
+            cluster.add_args(i, &[flag, &path.display().to_string()]);
         }
         cluster.spawn(i);
     }
     for i in 0..3 {
-        until("a node serves", COMES_UP, || get(&cluster, i, "/readyz"));
+        until("a node serves", STARTUP_TIMEOUT, || get(&cluster, i, "/readyz"));
     }
 
     let document = get(&cluster, 0, "/openapi.json").expect("the document");
     keep_all("http.txt", "a program", &http::facts(&serde_json::from_str(&document).expect("JSON")));
     let has_all_clocks = |text: &String| text.matches("quorate_clock_ahead_seconds{").count() == 3;
-    let shown =
-        until("a node knows all clocks", COMES_UP, || get(&cluster, 0, "/metrics").filter(has_all_clocks));
+    let shown = until("a node knows all clocks", STARTUP_TIMEOUT, || {
+        get(&cluster, 0, "/metrics").filter(has_all_clocks)
+    });
     keep_all("metrics.txt", "a dashboard", &metrics(&shown));
     let fields: BTreeSet<_> = (0..3).flat_map(|i| info(&mut cluster.client(i))).collect();
     keep("info.txt", "a program", &fields.into_iter().collect::<Vec<_>>());

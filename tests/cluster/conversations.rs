@@ -35,17 +35,17 @@ use std::time::{Duration, Instant};
 
 use quorate_conformance::golden::{render, split};
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
-use crate::golden::{Settings, begin_anew, settings};
+use crate::golden::{Settings, reset_server, settings};
 use crate::{QUORATE, calm, count};
 
 /// How long what a script expects may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two looks at a connection that may wait.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a real Redis is given for what a script does not expect.
-const SETTLES: Duration = Duration::from_millis(30);
+const SETTLE_DELAY: Duration = Duration::from_millis(30);
 
 #[test]
 fn connections_on_all_nodes_see_of_each_other_what_they_see_on_one() {
@@ -62,12 +62,12 @@ fn connections_on_all_nodes_see_of_each_other_what_they_see_on_one() {
         for turn in 0..count(1, 6) as usize {
             let first = (i + turn) % 3;
             let is_spread = turn < 3;
-            let places: Vec<_> =
+            let addresses: Vec<_> =
                 (0..if is_spread { 3 } else { 1 }).map(|node| nodes[(first + node) % 3]).collect();
-            let answered = replay(&script, &places, &defaults[first], Duration::ZERO)
+            let answered = replay(&script, &addresses, &defaults[first], Duration::ZERO)
                 .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
             let found = difference(&script, &answered);
-            differences.extend(found.map(|text| format!("{}, on {places:?}: {text}", path.display())));
+            differences.extend(found.map(|text| format!("{}, on {addresses:?}: {text}", path.display())));
         }
     }
     assert!(differences.is_empty(), "not as in the scripts:\n{}", differences.join("\n"));
@@ -78,7 +78,7 @@ fn against_redis(address: SocketAddr) {
     let mut differences = Vec::new();
     for path in scripts() {
         let script = fs::read_to_string(&path).expect("a readable script");
-        let answered = replay(&script, &[address], &defaults, SETTLES)
+        let answered = replay(&script, &[address], &defaults, SETTLE_DELAY)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if std::env::var_os("QUORATE_BLESS").is_some() {
             fs::write(&path, answered).expect("a writable script");
@@ -91,8 +91,8 @@ fn against_redis(address: SocketAddr) {
 }
 
 fn scripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cluster/conversations");
-    let files = fs::read_dir(folder).expect("the folder of scripts");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cluster/conversations");
+    let files = fs::read_dir(dir).expect("the folder of scripts");
     let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
     paths.sort();
     assert!(!paths.is_empty());
@@ -136,18 +136,18 @@ fn is_directive(line: &str) -> bool {
 /// Replays a script; it comes back with what was answered, up to where what it expects has not come.
 fn replay(
     script: &str,
-    places: &[SocketAddr],
+    addresses: &[SocketAddr],
     defaults: &Settings,
     settles: Duration,
 ) -> Result<String, String> {
-    let mut room = Room::new(places, defaults);
+    let mut conversation = Conversation::new(addresses, defaults);
     let mut out = String::new();
     let mut lines = script.lines().enumerate().peekable();
     while let Some((i, line)) = lines.next() {
         let fail = |what: &str| format!("line {}: {what}: {line}", i + 1);
         writeln!(out, "{line}").expect("a string takes everything");
         let Some((name, marks, request)) = request_of(line) else {
-            room.direct(line).ok_or_else(|| fail("neither request nor directive"))?;
+            conversation.apply_directive(line).ok_or_else(|| fail("neither request nor directive"))?;
             continue;
         };
         let is_effect = |line: &str| {
@@ -161,18 +161,18 @@ fn replay(
             effects.iter().for_each(|effect| writeln!(out, "{effect}").expect("a string takes everything"));
             continue;
         }
-        let args = split(&room.with_ids(request)).ok_or_else(|| fail("unbalanced quotes"))?;
+        let args = split(&conversation.with_ids(request)).ok_or_else(|| fail("unbalanced quotes"))?;
         let (others, own): (Vec<_>, Vec<_>) = effects.into_iter().partition(|line| effect_of(line).is_some());
-        if room.speaker(name).waits {
+        if conversation.connection(name).is_blocked {
             return Err(fail("it still waits"));
         }
         let all_came = if settles.is_zero() {
             let mut others = others.iter().filter_map(|line| effect_of(line));
-            room.ask(name, &args, marks.contains('&'), own.len(), &mut out)
-                && others.all(|(name, _)| room.hear(name, &mut out))
+            conversation.send(name, &args, marks.contains('&'), own.len(), &mut out)
+                && others.all(|(name, _)| conversation.receive_other(name, &mut out))
         } else {
-            let answered = room.ask(name, &args, marks.contains('&'), 0, &mut out);
-            room.overhear(name, settles, &mut out);
+            let answered = conversation.send(name, &args, marks.contains('&'), 0, &mut out);
+            conversation.receive_all(name, settles, &mut out);
             answered
         };
         if !all_came {
@@ -180,34 +180,34 @@ fn replay(
             return Ok(out);
         }
     }
-    room.close(&mut out);
+    conversation.close(&mut out);
     Ok(out)
 }
 
 /// The connections of a script.
-struct Room<'a> {
-    places: &'a [SocketAddr],
-    speakers: BTreeMap<String, Speaker>,
+struct Conversation<'a> {
+    addresses: &'a [SocketAddr],
+    connections: BTreeMap<String, Connection>,
     /// For each place a connection that looks at the others.
     observers: Vec<Client>,
 }
 
-struct Speaker {
+struct Connection {
     client: Client,
-    place: usize,
+    node: usize,
     id: i64,
     /// Its request waits, and is not answered yet.
-    waits: bool,
+    is_blocked: bool,
     is_closed: bool,
 }
 
-impl<'a> Room<'a> {
+impl<'a> Conversation<'a> {
     /// Begins with an empty server, and with nobody left of the last script.
-    fn new(places: &'a [SocketAddr], defaults: &Settings) -> Room<'a> {
+    fn new(addresses: &'a [SocketAddr], defaults: &Settings) -> Conversation<'a> {
         let connect = |address: &SocketAddr| Client::connect(*address).expect("an undisturbed node");
-        begin_anew(&mut connect(&places[0]), defaults);
-        let mut observers: Vec<_> = places.iter().map(connect).collect();
-        until("nobody is subscribed", COMES_UP, || {
+        reset_server(&mut connect(&addresses[0]), defaults);
+        let mut observers: Vec<_> = addresses.iter().map(connect).collect();
+        until("nobody is subscribed", STARTUP_TIMEOUT, || {
             let first = &mut observers[0];
             let none = |reply| matches!(reply, Ok(Value::Array(channels)) if channels.is_empty());
             (none(first.call(&["PUBSUB", "CHANNELS"]))
@@ -215,22 +215,22 @@ impl<'a> Room<'a> {
                 && first.integer(&["PUBSUB", "NUMPAT"]) == 0)
                 .then_some(())
         });
-        Room { places, speakers: BTreeMap::new(), observers }
+        Conversation { addresses, connections: BTreeMap::new(), observers }
     }
 
     /// A connection, made when it is first named.
-    fn speaker(&mut self, name: &str) -> &mut Speaker {
-        let place = usize::from(name.as_bytes()[0] - b'a') % self.places.len();
-        let address = self.places[place];
-        self.speakers.entry(name.to_owned()).or_insert_with(|| {
+    fn connection(&mut self, name: &str) -> &mut Connection {
+        let node = usize::from(name.as_bytes()[0] - b'a') % self.addresses.len();
+        let address = self.addresses[node];
+        self.connections.entry(name.to_owned()).or_insert_with(|| {
             let mut client = Client::connect(address).expect("an undisturbed node");
             let id = client.integer(&["CLIENT", "ID"]);
             client.call(&["HELLO", "3"]).expect("an undisturbed node");
-            Speaker { client, place, id, waits: false, is_closed: false }
+            Connection { client, node, id, is_blocked: false, is_closed: false }
         })
     }
 
-    fn direct(&mut self, line: &str) -> Option<()> {
+    fn apply_directive(&mut self, line: &str) -> Option<()> {
         match line.split_once(' ') {
             _ if line.is_empty() || line.starts_with('#') => {}
             Some(("time", millis)) => {
@@ -238,7 +238,7 @@ impl<'a> Room<'a> {
                 std::thread::sleep(Duration::from_millis(millis));
             }
             Some(("resp2", name)) => {
-                let reply = self.speaker(name).client.call(&["HELLO", "2"]);
+                let reply = self.connection(name).client.call(&["HELLO", "2"]);
                 assert!(matches!(reply, Ok(Value::Array(_))), "{reply:?}");
             }
             _ => return None,
@@ -253,13 +253,13 @@ impl<'a> Room<'a> {
             let (name, after) = rest.split_once('}')?;
             Some((before.to_owned(), name.to_owned(), after.to_owned()))
         }) {
-            text = format!("{before}{}{after}", self.speaker(&name).id);
+            text = format!("{before}{}{after}", self.connection(&name).id);
         }
         text
     }
 
     /// A connection asks, and what comes to it is written down. Whether so many things came, or it waits as it should.
-    fn ask(
+    fn send(
         &mut self,
         name: &str,
         args: &[Vec<u8>],
@@ -267,31 +267,31 @@ impl<'a> Room<'a> {
         expected: usize,
         out: &mut String,
     ) -> bool {
-        let speaker = self.speaker(name);
+        let connection = self.connection(name);
         // A closed connection shows when its answer is read.
-        let _sent = speaker.client.send_bytes(args);
+        let _sent = connection.client.send_bytes(args);
         let least = if shall_wait { expected } else { expected.max(1) };
         for _ in 0..least {
-            if !self.receive(name, PATIENCE, "", out) {
+            if !self.receive(name, RECEIVE_TIMEOUT, "", out) {
                 return false;
             }
         }
-        if shall_wait { self.is_waiting(name, out) } else { true }
+        if shall_wait { self.wait_until_blocked(name, out) } else { true }
     }
 
     /// Looks at a connection until its request waits; whether it does, and is not answered.
-    fn is_waiting(&mut self, name: &str, out: &mut String) -> bool {
+    fn wait_until_blocked(&mut self, name: &str, out: &mut String) -> bool {
         let begun = Instant::now();
-        let speaker = self.speaker(name);
-        speaker.waits = true;
-        let (id, place) = (speaker.id.to_string(), speaker.place);
-        while begun.elapsed() < PATIENCE {
-            let list = self.observers[place].text(&["CLIENT", "LIST", "ID", &id]).expect("a list");
+        let connection = self.connection(name);
+        connection.is_blocked = true;
+        let (id, node) = (connection.id.to_string(), connection.node);
+        while begun.elapsed() < RECEIVE_TIMEOUT {
+            let list = self.observers[node].text(&["CLIENT", "LIST", "ID", &id]).expect("a list");
             let flags = list.split(' ').find_map(|field| field.strip_prefix("flags="));
             if flags.is_some_and(|flags| flags.contains('b')) {
                 return true;
             }
-            if self.receive(name, LOOK, "", out) {
+            if self.receive(name, POLL_INTERVAL, "", out) {
                 return false;
             }
         }
@@ -299,33 +299,33 @@ impl<'a> Room<'a> {
     }
 
     /// What comes to another connection than the one that asked; whether anything did.
-    fn hear(&mut self, name: &str, out: &mut String) -> bool {
-        self.receive(name, PATIENCE, &format!("  {name}: "), out)
+    fn receive_other(&mut self, name: &str, out: &mut String) -> bool {
+        self.receive(name, RECEIVE_TIMEOUT, &format!("  {name}: "), out)
     }
 
     /// What comes to anybody though the script does not expect it: it may take a moment.
-    fn overhear(&mut self, asked: &str, moment: Duration, out: &mut String) {
-        let names: Vec<_> = self.speakers.keys().cloned().collect();
+    fn receive_all(&mut self, sender: &str, moment: Duration, out: &mut String) {
+        let names: Vec<_> = self.connections.keys().cloned().collect();
         for name in names {
-            let prefix = if name == asked { String::new() } else { format!("  {name}: ") };
+            let prefix = if name == sender { String::new() } else { format!("  {name}: ") };
             while self.receive(&name, moment, &prefix, out) {}
         }
     }
 
     /// Writes down what comes next to a connection; whether anything did.
     fn receive(&mut self, name: &str, limit: Duration, prefix: &str, out: &mut String) -> bool {
-        let speaker = self.speaker(name);
-        if speaker.is_closed {
+        let connection = self.connection(name);
+        if connection.is_closed {
             return false;
         }
-        let text = match speaker.client.receive_within(limit) {
+        let text = match connection.client.receive_within(limit) {
             Ok(None) => return false,
             Ok(Some(value)) => {
-                speaker.waits &= matches!(value, Value::Push(_));
+                connection.is_blocked &= matches!(value, Value::Push(_));
                 self.shown(&value)
             }
             Err(_) => {
-                (speaker.is_closed, speaker.waits) = (true, false);
+                (connection.is_closed, connection.is_blocked) = (true, false);
                 "(closed)".to_owned()
             }
         };
@@ -338,15 +338,15 @@ impl<'a> Room<'a> {
     fn shown(&self, value: &Value) -> String {
         let text = render(value, false);
         if let Some(id) = text.strip_prefix("(push) [\"tracking-redir-broken\", (integer) ") {
-            let named = self.speakers.iter().find(|(_, speaker)| format!("{}]", speaker.id) == id);
+            let named = self.connections.iter().find(|(_, speaker)| format!("{}]", speaker.id) == id);
             return format!("(push) [\"tracking-redir-broken\", {{{}}}]", named.map_or(id, |(name, _)| name));
         }
-        let told = text.split_once(" [").filter(|(time, _)| time.parse::<f64>().is_ok());
-        let Some((db, after)) = told.and_then(|(_, rest)| rest.split_once(' ')) else { return text };
+        let monitor_line = text.split_once(" [").filter(|(time, _)| time.parse::<f64>().is_ok());
+        let Some((db, after)) = monitor_line.and_then(|(_, rest)| rest.split_once(' ')) else { return text };
         let Some((address, request)) = after.split_once("] ") else { return text };
         let is_it =
-            |speaker: &Speaker| speaker.client.local_addr().is_ok_and(|own| own.to_string() == address);
-        let name = self.speakers.iter().find(|(_, speaker)| is_it(speaker)).map(|(name, _)| name);
+            |speaker: &Connection| speaker.client.local_addr().is_ok_and(|own| own.to_string() == address);
+        let name = self.connections.iter().find(|(_, speaker)| is_it(speaker)).map(|(name, _)| name);
         format!("(monitor) [{db} {}] {request}", name.map_or(address, String::as_str))
     }
 
@@ -356,15 +356,15 @@ impl<'a> Room<'a> {
             // Its node has applied all that was acknowledged anywhere.
             observer.integer(&["EXISTS", "nothing"]);
         }
-        let names: Vec<_> = self.speakers.keys().cloned().collect();
+        let names: Vec<_> = self.connections.keys().cloned().collect();
         for name in names {
-            let speaker = self.speaker(&name);
-            if speaker.waits {
+            let connection = self.connection(&name);
+            if connection.is_blocked {
                 writeln!(out, "{name} still waits").expect("a string takes everything");
-            } else if !speaker.is_closed {
-                let _sent = speaker.client.send(&[&["RESET"]]);
+            } else if !connection.is_closed {
+                let _sent = connection.client.send(&[&["RESET"]]);
                 let mut last = String::new();
-                while self.receive(&name, PATIENCE, "", &mut last) && last != "RESET\n" {
+                while self.receive(&name, RECEIVE_TIMEOUT, "", &mut last) && last != "RESET\n" {
                     write!(out, "at the end, {name}: {last}").expect("a string takes everything");
                     last.clear();
                 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 use tempfile::TempDir;
 
@@ -15,17 +15,17 @@ use crate::{QUORATE, calm};
 
 /// File systems of a few megabytes, unmounted at the end.
 pub(crate) struct SmallDisks {
-    folder: TempDir,
+    dir: TempDir,
     mounted: Vec<PathBuf>,
 }
 
 impl SmallDisks {
     /// `None` where the test may not mount.
     pub(crate) fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
-        let folder = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
-        let mut disks = SmallDisks { folder, mounted: Vec::new() };
+        let dir = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
+        let mut disks = SmallDisks { dir, mounted: Vec::new() };
         for i in 0..count {
-            let path = disks.folder.path().join(i.to_string());
+            let path = disks.dir.path().join(i.to_string());
             fs::create_dir(&path).expect("a mount point");
             let size = format!("size={bytes}");
             let mounted =
@@ -61,7 +61,7 @@ impl SmallDisks {
         cluster
     }
 
-    pub(crate) fn make_room(&self, i: usize) {
+    pub(crate) fn free_space(&self, i: usize) {
         fs::remove_file(self.mounted[i].join("ballast")).expect("the ballast is there");
     }
 }
@@ -86,7 +86,7 @@ fn link(target: &Path, link: &Path) {
 }
 
 /// Writes until it is refused; what was acknowledged.
-fn write_until_refused(cluster: &Cluster, node: usize) -> u64 {
+fn write_until_rejected(cluster: &Cluster, node: usize) -> u64 {
     let mut client = cluster.client(node);
     let value = "x".repeat(20_000);
     let mut acknowledged = 0;
@@ -107,7 +107,7 @@ fn write_until_refused(cluster: &Cluster, node: usize) -> u64 {
 }
 
 #[test]
-fn full_disks_refuse_writers_keep_readers_and_heal_when_there_is_room() {
+fn full_disks_reject_writes_serve_reads_and_recover() {
     let Some(disks) = SmallDisks::mount(3, 24 << 20) else {
         return println!("skipped: small disks can be mounted by root only");
     };
@@ -116,15 +116,15 @@ fn full_disks_refuse_writers_keep_readers_and_heal_when_there_is_room() {
     for i in 0..3 {
         disks.fill(i);
     }
-    write_until_refused(&cluster, cluster.leader());
+    write_until_rejected(&cluster, cluster.leader());
     for node in 0..3 {
         assert_eq!(cluster.client(node).text(&["GET", "kept"]), Some("1".into()), "node {node} reads");
     }
     for i in 0..3 {
-        disks.make_room(i);
+        disks.free_space(i);
     }
     for node in 0..3 {
-        until(&format!("node {node} takes writes again"), COMES_UP, || {
+        until(&format!("node {node} takes writes again"), STARTUP_TIMEOUT, || {
             let reply = cluster.client(node).call(&["SET", &format!("healed:{node}"), "1"]);
             reply.is_ok_and(|reply| reply == ok()).then_some(())
         });
@@ -132,12 +132,12 @@ fn full_disks_refuse_writers_keep_readers_and_heal_when_there_is_room() {
     let load = Load::start(increments(&cluster, &[0, 1, 2], "counter"));
     load.wait(60);
     let tally = load.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_hands_over_and_the_others_clients_write_on() {
+fn a_leader_with_a_full_disk_transfers_leadership() {
     let Some(disks) = SmallDisks::mount(3, 24 << 20) else {
         return println!("skipped: small disks can be mounted by root only");
     };
@@ -148,11 +148,11 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_clients_write_on() {
     load.wait(20);
     disks.fill(full);
     std::thread::scope(|scope| {
-        scope.spawn(|| write_until_refused(&cluster, full));
+        scope.spawn(|| write_until_rejected(&cluster, full));
         cluster.leader_among(&others);
         load.wait_more(100);
         // The full node may hold its last write for as long as `hold-max` allows.
-        load.ease();
+        load.throttle();
     });
     assert_ne!(cluster.leader_among(&others), full);
     load.wait_more(100);
@@ -166,12 +166,12 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_clients_write_on() {
         Value::Error(text) => assert!(text.starts_with(b"CLUSTERDOWN "), "{text:?}"),
         other => panic!("GET gave {other:?}"),
     }
-    disks.make_room(full);
-    until("the node takes writes again", COMES_UP, || {
+    disks.free_space(full);
+    until("the node takes writes again", STARTUP_TIMEOUT, || {
         let reply = cluster.client(full).call(&["SET", "healed", "1"]);
         reply.is_ok_and(|reply| reply == ok()).then_some(())
     });
     let tally = load.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 }

@@ -1,7 +1,7 @@
 //! The memory limit of a cluster: all nodes give up the same keys, and a key that is read through any node stays.
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
@@ -39,7 +39,7 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
         // Times of use are kept in seconds.
         let newest = format!("cold:{}", n - 1);
         let mut idle = || writer.call(&["OBJECT", "IDLETIME", &newest]).ok();
-        until("a second has passed", COMES_UP, || {
+        until("a second has passed", STARTUP_TIMEOUT, || {
             idle().filter(|idle| matches!(idle, Value::Integer(1..))).map(drop)
         });
     }
@@ -57,14 +57,14 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
 }
 
 #[test]
-fn writes_are_refused_on_every_node_where_nothing_can_go() {
+fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut writer = cluster.client(cluster.follower());
     let limit = (BASE_BYTES + 20_000).to_string();
     assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory", &limit]).as_deref(), Some("OK"));
     let value = "x".repeat(1000);
     let mut n = 0;
-    let refusal = until("the limit is reached", COMES_UP, || {
+    let refusal = until("the limit is reached", STARTUP_TIMEOUT, || {
         n += 1;
         match writer.call(&["SET", &format!("key:{n}"), &value]) {
             Ok(Value::Error(text)) => Some(String::from_utf8_lossy(&text).into_owned()),
@@ -78,11 +78,11 @@ fn writes_are_refused_on_every_node_where_nothing_can_go() {
             Ok(Value::Error(text)) => text.starts_with(b"OOM ").then_some(()),
             _ => None,
         };
-        until("every node refuses", COMES_UP, refused);
+        until("every node refuses", STARTUP_TIMEOUT, refused);
         assert_eq!(cluster.client(node).text(&["GET", "key:1"]).as_deref(), Some(&*value), "reads go on");
     }
     // A policy, and there is room again.
     assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]).as_deref(), Some("OK"));
     let taken = || writer.text(&["SET", "one more", &value]).filter(|reply| reply == "OK");
-    until("there is room", COMES_UP, taken);
+    until("there is room", STARTUP_TIMEOUT, taken);
 }

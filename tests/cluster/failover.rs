@@ -3,12 +3,12 @@
 use quorate_resp::Value;
 use quorate_testkit::Cluster;
 
-use crate::load::{Load, check_counter, check_written, create_and_read, increments, noted_writes};
+use crate::load::{Load, check_counter, check_written, create_and_read, increments, recorded_writes};
 use crate::{QUORATE, calm, count};
 
 /// Commands are linearizable over all nodes, and executed exactly once, while leaders die.
 #[test]
-fn what_one_node_creates_another_reads_at_once_while_leaders_are_killed() {
+fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (pairs, kills) = (count(3_000, 100_000), count(3, 10));
     let share = pairs / kills;
@@ -34,8 +34,8 @@ fn what_one_node_creates_another_reads_at_once_while_leaders_are_killed() {
         pairs.wait(share);
         counter.wait_more(10);
         let (pairs, counter) = (pairs.stop(), counter.stop());
-        pairs.untroubled();
-        counter.untroubled();
+        pairs.assert_no_errors();
+        counter.assert_no_errors();
         read += pairs.acknowledged;
         counted += counter.acknowledged;
         let value = cluster.client(leader).text(&["GET", "counter"]);
@@ -52,7 +52,7 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
     let written = crate::load::Written::default();
     for (round, order) in [[2, 0, 1], [1, 2, 0]].into_iter().enumerate() {
         let writers = (0..6)
-            .map(|w| noted_writes(&cluster, w % 3, &format!("{round}.{w}"), &written))
+            .map(|w| recorded_writes(&cluster, w % 3, &format!("{round}.{w}"), &written))
             .collect::<Vec<_>>();
         let writers = Load::start(writers);
         writers.wait(count(600, 20_000));
@@ -71,7 +71,7 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
 
 /// Clients see no error, and no old data, though a leader does not know that it leads no more.
 #[test]
-fn a_leader_that_pauses_is_replaced_and_shows_nothing_old_when_it_goes_on() {
+fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let leader = cluster.leader();
     let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
@@ -108,6 +108,6 @@ fn a_leader_that_pauses_is_replaced_and_shows_nothing_old_when_it_goes_on() {
         assert_eq!(writer.receive().expect("a reply"), Value::Integer(2));
     }
     let tally = counter.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 }

@@ -38,18 +38,18 @@ fn every_node_answers_the_golden_scripts_to_the_letter() {
             let (script, was_cut) = without_long_waits(&script);
             cut += usize::from(was_cut);
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let ask = || {
-                let mut target = Through::connect(&cluster, node, defaults);
+            let attempt = || {
+                let mut target = NodeTarget::connect(&cluster, node, defaults);
                 let began = Instant::now();
                 let answered = replay(&script, &mut target);
                 let answered = answered.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
                 difference(&script, &answered, began.elapsed() - target.scripted)
             };
-            let mut difference = ask();
+            let mut difference = attempt();
             for _ in 1..TRIES_MAX {
                 let Some(text) = difference.take_if(|_| depends_on_time(&script)) else { break };
                 println!("again, as time may have passed: node {node}, {name}: {text}");
-                difference = ask();
+                difference = attempt();
             }
             steps += script.lines().filter(|line| line.starts_with('>')).count();
             marked += script.lines().filter(|line| line.starts_with(">!") || line.starts_with(">~!")).count();
@@ -86,9 +86,9 @@ fn without_long_waits(script: &str) -> (String, bool) {
 
 /// Whether a reply of the script may be another one if time passes between two steps.
 fn depends_on_time(script: &str) -> bool {
-    let tells =
+    let markers =
         ["TTL", "EXPIRE", "IDLE", " EX ", " PX ", "EXAT", "PXAT", "SETEX", "time +", "XADD", "LASTSAVE"];
-    tells.iter().any(|word| script.contains(word))
+    markers.iter().any(|word| script.contains(word))
 }
 
 /// The first line that differs, events left out, with the request that it belongs to. In the script no time `passed`.
@@ -122,7 +122,7 @@ fn differs_by_time(request: &str, expected: &str, got: &str, passed: Duration) -
 }
 
 #[test]
-fn only_what_counts_time_may_differ_by_it() {
+fn only_time_replies_may_differ_by_elapsed_time() {
     let passed = Duration::from_millis(1_200);
     let differs = |expected, got| differs_by_time("> TTL a", expected, got, passed);
     assert!(differs("(integer) 50", "(integer) 48"));
@@ -133,23 +133,23 @@ fn only_what_counts_time_may_differ_by_it() {
 }
 
 /// A node, over one connection.
-struct Through {
+struct NodeTarget {
     client: Client,
     /// So long the script had it wait.
     scripted: Duration,
 }
 
-impl Through {
+impl NodeTarget {
     /// Connects to an emptied cluster with the settings that it started with.
-    fn connect(cluster: &Cluster, node: usize, defaults: &Settings) -> Through {
+    fn connect(cluster: &Cluster, node: usize, defaults: &Settings) -> NodeTarget {
         let mut client = cluster.client(node);
-        begin_anew(&mut client, defaults);
-        Through { client, scripted: Duration::ZERO }
+        reset_server(&mut client, defaults);
+        NodeTarget { client, scripted: Duration::ZERO }
     }
 }
 
 /// Empties what a client is connected to and puts all settings back, for a connection that speaks RESP3.
-pub(crate) fn begin_anew(client: &mut Client, defaults: &Settings) {
+pub(crate) fn reset_server(client: &mut Client, defaults: &Settings) {
     let now = settings(client);
     let changed = defaults.iter().filter(|(name, value)| now.get(*name) != Some(value));
     let resets = changed.map(|(name, value)| vec!["CONFIG", "SET", name, value]);
@@ -171,7 +171,7 @@ pub(crate) fn settings(client: &mut Client) -> Settings {
     all.chunks_exact(2).map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
 }
 
-impl Target for Through {
+impl Target for NodeTarget {
     fn request(&mut self, args: &[Vec<u8>]) -> (Value, Vec<String>) {
         let reply = self.client.call_bytes(args).unwrap_or_else(|error| {
             let args: Vec<_> = args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();

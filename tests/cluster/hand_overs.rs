@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::blocking::{wait_until_blocked, wait_until_info};
 use crate::health::proxy::{Fault, Proxy};
@@ -12,7 +12,7 @@ use crate::{QUORATE, calm, count};
 
 /// Nobody is told of anything in the meantime: the node has died, and its clients are still in line.
 #[test]
-fn jobs_that_a_dead_nodes_clients_were_in_line_for_go_to_those_who_live_in_their_old_order() {
+fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let jobs = 20;
     for round in 0..count(2, 20) {
@@ -42,7 +42,7 @@ fn jobs_that_a_dead_nodes_clients_were_in_line_for_go_to_those_who_live_in_their
             producer.text(&["XADD", "stream", &format!("{}-1", job + 1), "job", &job.to_string()]);
         }
         let all: Vec<String> = (0..jobs).map(|job| job.to_string()).collect();
-        until("all jobs are back", COMES_UP, || {
+        until("all jobs are back", STARTUP_TIMEOUT, || {
             let list = strings(producer.call(&["LRANGE", "jobs", "0", "-1"]));
             let set = strings(producer.call(&["ZRANGE", "set", "0", "-1"]));
             let pending = producer.call(&["XPENDING", "stream", "g"]).expect("a reply");
@@ -109,7 +109,7 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
             producer.integer(&["RPUSH", "jobs", &job.to_string()]);
         }
         let all: BTreeSet<String> = (0..per_round).map(|job| job.to_string()).collect();
-        until("all jobs are there", COMES_UP, || {
+        until("all jobs are there", STARTUP_TIMEOUT, || {
             let left = strings(producer.call(&["LRANGE", "jobs", "0", "-1"]));
             assert!(left.len() <= per_round, "none is there twice: {left:?}");
             (left.into_iter().collect::<BTreeSet<_>>() == all).then_some(())
@@ -123,15 +123,15 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
 #[test]
 fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    let (slow, asked) = (cluster.follower(), cluster.leader());
+    let (slow, leader) = (cluster.follower(), cluster.leader());
     let mut waiting = cluster.client(slow);
     waiting.send(&[&["BLPOP", "jobs", "0"]]).expect("an open connection");
     wait_until_blocked(&cluster, slow, 1);
     cluster.pause(slow, true);
-    let mut producer = cluster.client(asked);
+    let mut producer = cluster.client(leader);
     producer.integer(&["RPUSH", "jobs", "one"]);
     wait_until_info(&mut producer, "quorate_hand_overs:1");
-    let mut other = cluster.client(asked);
+    let mut other = cluster.client(leader);
     assert_eq!(strings(other.call(&["BLPOP", "jobs", "0"])), ["jobs", "one"]);
     cluster.pause(slow, false);
     // It waits anew, and gets what comes now.
@@ -150,7 +150,7 @@ fn copies_left_after_a_partition(mode: &str) -> i64 {
     let (node, leader) = (cluster.follower(), cluster.leader());
     let (mut worker, mut producer) = (cluster.client(node), cluster.client(leader));
     assert_eq!(producer.text(&["CONFIG", "SET", "blocking-pop-delivery", mode]).as_deref(), Some("OK"));
-    let reply = until("an element is delivered while no confirmation can leave", COMES_UP, || {
+    let reply = until("an element is delivered while no confirmation can leave", STARTUP_TIMEOUT, || {
         worker.send(&[&["BLPOP", "semaphore", "0"]]).expect("an open connection");
         wait_until_info(&mut producer, "quorate_waiters:1");
         set_fault(Fault::BlockForwardedWrites);
@@ -189,7 +189,7 @@ fn at_most_once_never_requeues_a_delivered_element_after_a_partition() {
 
 /// What is received is forgotten soon, and costs a busy cluster no entry of its own.
 #[test]
-fn receipts_ride_on_what_is_sent_anyway() {
+fn delivery_acks_piggyback_on_other_entries() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (mut producer, jobs) = (cluster.client(0), 500);
     let applied = |client: &mut Client| -> i64 {

@@ -5,7 +5,7 @@ pub(crate) mod proxy;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Client, Cluster, until};
 use serde_json::{Value as Json, json};
 
@@ -25,9 +25,9 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
         wait_not_ready(&cluster, node, "a majority of the voters must run");
     }
     let url = cluster.nodes[follower].admin.to_string();
-    let health = cluster.program().args(["health", "--url", &url]).output().expect("it runs");
+    let health = cluster.binary_command().args(["health", "--url", &url]).output().expect("it runs");
     assert_eq!(health.status.code(), Some(4));
-    until("the Sentinel port names no master", COMES_UP, || {
+    until("the Sentinel port names no master", STARTUP_TIMEOUT, || {
         master_port(&mut sentinel).is_none().then_some(())
     });
 
@@ -44,9 +44,9 @@ fn a_follower_that_reaches_a_leader_without_a_quorum_is_not_ready() {
 #[test]
 fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&WITH_SENTINEL));
-    cluster.give(2, &["--hold-max", "4s"]);
+    cluster.add_args(2, &["--hold-max", "4s"]);
     let proxies = Proxy::start_all(&mut cluster);
-    lead(&cluster, 0);
+    make_leader(&cluster, 0);
     let mut sentinel = sentinel(&cluster, 2);
     proxies[2].set(Fault::BlockLog);
     assert_eq!(cluster.client(0).text(&["SET", "key", "new"]).as_deref(), Some("OK"));
@@ -54,7 +54,7 @@ fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
     wait_not_ready(&cluster, 2, "too far behind the leader");
     let reply = format!("{:?}", cluster.client(2).call(&["GET", "key"]));
     assert!(reply.contains("CLUSTERDOWN") && reply.contains("too far behind the leader"), "{reply}");
-    until("the Sentinel port names another node", COMES_UP, || {
+    until("the Sentinel port names another node", STARTUP_TIMEOUT, || {
         (master_port(&mut sentinel)? != cluster.nodes[2].resp.port().to_string()).then_some(())
     });
     wait_connected_slaves(&cluster, 0, 1);
@@ -70,7 +70,7 @@ fn a_follower_that_falls_behind_is_not_ready_and_says_why() {
 fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
     let proxies = Proxy::start_all(&mut cluster);
-    lead(&cluster, 0);
+    make_leader(&cluster, 0);
     cluster.kill(2);
     proxies[2].set(Fault::DelayLog(Duration::from_millis(1800)));
     let (mut writer, reader) = (cluster.client(0), cluster.nodes[2].resp);
@@ -78,14 +78,14 @@ fn a_follower_with_a_steady_lag_serves_reads_and_blames_no_clock() {
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| {
             for _ in 0..3 {
-                until("the lagging node serves a read", COMES_UP, || {
+                until("the lagging node serves a read", STARTUP_TIMEOUT, || {
                     let reply = Client::connect(reader).ok()?.call(&["GET", "counter"]).ok()?;
                     matches!(reply, Value::Bulk(_)).then_some(())
                 });
             }
         });
         // `until` paces the writes.
-        until("the reads end", COMES_UP * 3, || {
+        until("the reads end", STARTUP_TIMEOUT * 3, || {
             writer.integer(&["INCR", "counter"]);
             reading.is_finished().then_some(())
         });
@@ -100,7 +100,7 @@ fn no_node_is_ready_while_heartbeats_flow_and_nothing_commits() {
     let mut writer = cluster.client(cluster.leader());
     proxies.iter().for_each(|proxy| proxy.set(Fault::BlockLog));
     writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
-    until("no node is ready", COMES_UP, || {
+    until("no node is ready", STARTUP_TIMEOUT, || {
         cluster.nodes.iter().all(|node| node.get("/readyz").is_err()).then_some(())
     });
     proxies.iter().for_each(|proxy| proxy.set(Fault::None));
@@ -115,7 +115,7 @@ fn a_follower_that_cannot_forward_writes_is_not_ready() {
     proxies.iter().for_each(|proxy| proxy.set(Fault::BlockForwardedWrites));
     let mut writer = cluster.client(follower);
     writer.send(&[&["SET", "key", "value"]]).expect("it is sent");
-    until("a follower is not ready", COMES_UP, || {
+    until("a follower is not ready", STARTUP_TIMEOUT, || {
         let mut causes = cluster.nodes.iter().filter_map(|node| node.get("/readyz").err());
         causes.any(|cause| cause.contains("writes from this node do not reach the log")).then_some(())
     });
@@ -131,7 +131,7 @@ fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
         cluster.kill(i);
         cluster.lose_disk(i);
         cluster.spawn(i);
-        until("the node is ready", COMES_UP, || cluster.nodes[i].get("/readyz").ok());
+        until("the node is ready", STARTUP_TIMEOUT, || cluster.nodes[i].get("/readyz").ok());
         let status = status(&cluster, i);
         assert_eq!(status["nodes"][(1001 + i).to_string()]["voter"], true, "{status}");
     }
@@ -139,7 +139,7 @@ fn disks_can_be_replaced_one_after_another_as_soon_as_each_node_is_ready() {
 }
 
 #[test]
-fn a_dead_node_is_no_connected_replica() {
+fn a_dead_node_is_not_a_connected_replica() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&WITH_SENTINEL));
     wait_connected_slaves(&cluster, 0, 2);
     cluster.kill(2);
@@ -150,7 +150,7 @@ fn a_dead_node_is_no_connected_replica() {
     let Ok(Value::Array(role)) = client.call(&["ROLE"]) else { panic!("a role") };
     assert!(matches!(&role[2], Value::Array(replicas) if replicas.len() == 1), "{role:?}");
     let mut sentinel = sentinel(&cluster, 0);
-    until("the Sentinel port counts one replica", COMES_UP, || {
+    until("the Sentinel port counts one replica", STARTUP_TIMEOUT, || {
         sentinel.text(&["INFO", "sentinel"])?.contains(",slaves=1,").then_some(())
     });
     cluster.spawn(2);
@@ -172,7 +172,7 @@ fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
             assert_eq!(counter.integer(&["PUBLISH", "channel", "hello"]), 1);
             cluster.kill(dying);
             let killed = Instant::now();
-            until("it is forgotten", COMES_UP, || {
+            until("it is forgotten", STARTUP_TIMEOUT, || {
                 (counter.integer(&["PUBLISH", "channel", "hello"]) == 0).then_some(())
             });
             let took = killed.elapsed();
@@ -190,12 +190,12 @@ fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
 fn nodes_added_to_peers_are_named_until_they_are_promoted() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
     let all = peers(&cluster, &[0, 1, 2]);
-    cluster.give(1, &["--peers", &peers(&cluster, &[1])]);
+    cluster.add_args(1, &["--peers", &peers(&cluster, &[1])]);
     cluster.spawn(1);
     cluster.wait_ready();
     assert_eq!(cluster.client(1).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
     cluster.stop(1);
-    cluster.give(1, &["--peers", &all]);
+    cluster.add_args(1, &["--peers", &all]);
     (0..3).for_each(|i| cluster.spawn(i));
     cluster.wait_ready();
     assert_eq!(cluster.client(0).text(&["GET", "key"]).as_deref(), Some("value"));
@@ -204,17 +204,17 @@ fn nodes_added_to_peers_are_named_until_they_are_promoted() {
     let url = cluster.nodes[1].admin.to_string();
     let run = |words: &[&str]| {
         let output =
-            cluster.program().args(["cluster", "--url", &url]).args(words).output().expect("it runs");
+            cluster.binary_command().args(["cluster", "--url", &url]).args(words).output().expect("it runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let table = run(&["status"]);
     assert!(table.contains("failures tolerated: 0\n") && table.contains("cluster promote 1 3\n"), "{table}");
     run(&["promote", "1", "3", "--wait", "60s"]);
-    until("the cluster survives a failure", COMES_UP, || {
+    until("the cluster survives a failure", STARTUP_TIMEOUT, || {
         let table = run(&["status"]);
         (table.contains("failures tolerated: 1\n") && !table.contains("promote")).then_some(())
     });
-    until("JSON says the same", COMES_UP, || {
+    until("JSON says the same", STARTUP_TIMEOUT, || {
         run(&["status", "--json"]).contains(r#""failures_tolerated":1"#).then_some(())
     });
 }
@@ -256,10 +256,10 @@ fn grown(formed: u32, joined: usize) -> Cluster {
     assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));
     let nodes: Vec<_> = (0..joined).map(|_| cluster.join() + 1).collect();
     cluster.wait_ready();
-    until("they are promoted", COMES_UP, || {
+    until("they are promoted", STARTUP_TIMEOUT, || {
         cluster.nodes[0].request("POST", "/v1/voters", Some(json!({ "nodes": nodes }))).ok()
     });
-    until("all know it", COMES_UP, || {
+    until("all know it", STARTUP_TIMEOUT, || {
         (0..cluster.nodes.len()).all(|i| status(&cluster, i)["joint"] == false).then_some(())
     });
     cluster
@@ -270,12 +270,12 @@ fn peers(cluster: &Cluster, listed: &[usize]) -> String {
     entries.join(",")
 }
 
-fn status(cluster: &Cluster, asked: usize) -> Json {
-    cluster.nodes[asked].get("/v1/cluster").expect("a status")
+fn status(cluster: &Cluster, i: usize) -> Json {
+    cluster.nodes[i].get("/v1/cluster").expect("a status")
 }
 
-fn lead(cluster: &Cluster, i: usize) {
-    until("the node leads", COMES_UP, || {
+fn make_leader(cluster: &Cluster, i: usize) {
+    until("the node leads", STARTUP_TIMEOUT, || {
         cluster.nodes[i].request("POST", "/v1/leader/transfer", Some(json!({ "to": i + 1 }))).ok()?;
         (cluster.leader() == i).then_some(())
     });
@@ -283,25 +283,25 @@ fn lead(cluster: &Cluster, i: usize) {
 
 /// Waits until `/readyz` and the log both name this cause.
 fn wait_not_ready(cluster: &Cluster, i: usize, cause: &str) {
-    until(&format!("node {i} is not ready: {cause}"), COMES_UP, || {
+    until(&format!("node {i} is not ready: {cause}"), STARTUP_TIMEOUT, || {
         cluster.nodes[i].get("/readyz").err().filter(|why| why.contains(cause))
     });
     cluster.wait_logged(i, cause);
 }
 
-fn wait_tolerated(cluster: &Cluster, asked: usize, failures: u64) {
-    until(&format!("the cluster survives {failures} more failures"), COMES_UP, || {
-        (status(cluster, asked)["failures_tolerated"] == failures).then_some(())
+fn wait_tolerated(cluster: &Cluster, i: usize, failures: u64) {
+    until(&format!("the cluster survives {failures} more failures"), STARTUP_TIMEOUT, || {
+        (status(cluster, i)["failures_tolerated"] == failures).then_some(())
     });
 }
 
-fn wait_connected_slaves(cluster: &Cluster, asked: usize, count: usize) {
-    let (mut client, line) = (cluster.client(asked), format!("connected_slaves:{count}\r\n"));
-    until(&line, COMES_UP, || client.text(&["INFO", "replication"])?.contains(&line).then_some(()));
+fn wait_connected_slaves(cluster: &Cluster, i: usize, count: usize) {
+    let (mut client, line) = (cluster.client(i), format!("connected_slaves:{count}\r\n"));
+    until(&line, STARTUP_TIMEOUT, || client.text(&["INFO", "replication"])?.contains(&line).then_some(()));
 }
 
 fn sentinel(cluster: &Cluster, i: usize) -> Client {
-    until("the node announces its Sentinel port", COMES_UP, || {
+    until("the node announces its Sentinel port", STARTUP_TIMEOUT, || {
         let status = status(cluster, i);
         Client::connect(status["nodes"][(i + 1).to_string()]["addresses"]["sentinel"].as_str()?.parse().ok()?)
             .ok()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm, count};
 
@@ -17,7 +17,7 @@ fn popped(key: &str, element: &str) -> Value {
 }
 
 fn wait_until_info(client: &mut Client, line: &str) {
-    until(line, COMES_UP, || {
+    until(line, STARTUP_TIMEOUT, || {
         let info = client.text(&["INFO", "everything"]).expect("a text");
         info.lines().any(|found| found == line).then_some(())
     });
@@ -25,7 +25,7 @@ fn wait_until_info(client: &mut Client, line: &str) {
 
 /// What a client keeps is never out of date unnoticed: each change that anybody makes anywhere is told once.
 #[test]
-fn a_client_that_tracks_is_told_of_each_change_on_another_node_while_the_leader_dies() {
+fn a_tracking_client_gets_every_invalidation_while_the_leader_dies() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let leader = cluster.leader();
     let (near, far) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -38,7 +38,7 @@ fn a_client_that_tracks_is_told_of_each_change_on_another_node_while_the_leader_
         client.call(&["HELLO", "3"]).expect("a greeting");
         assert_eq!(client.text(options).as_deref(), Some("OK"));
     }
-    let told = |key: &str| Value::Push(vec![bulk("invalidate"), Value::Array(vec![bulk(key)])]);
+    let invalidation = |key: &str| Value::Push(vec![bulk("invalidate"), Value::Array(vec![bulk(key)])]);
     let rounds = count(60, 3_000);
     for round in 0..rounds {
         if round == rounds / 3 {
@@ -49,8 +49,8 @@ fn a_client_that_tracks_is_told_of_each_change_on_another_node_while_the_leader_
         let expected = round.checked_sub(7).map_or(Value::Null, |before| bulk(&before.to_string()));
         assert_eq!(kept, expected, "{key}");
         assert_eq!(writer.text(&["SET", &key, &value]).as_deref(), Some("OK"));
-        assert_eq!(tracker.receive().expect("a push"), told(&key), "round {round}");
-        assert_eq!(prefixes.receive().expect("a push"), told(&key), "round {round}");
+        assert_eq!(tracker.receive().expect("a push"), invalidation(&key), "round {round}");
+        assert_eq!(prefixes.receive().expect("a push"), invalidation(&key), "round {round}");
     }
 }
 
@@ -79,7 +79,7 @@ fn a_reader_that_waits_on_a_follower_misses_no_entry_while_the_leader_dies() {
 
 /// A pause holds up requests of one node's clients; who waits already is served, and who is held up comes to it.
 #[test]
-fn a_pause_loses_nobody_who_waits() {
+fn client_pause_loses_no_blocked_client() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (mut early, mut late, mut pauser) = (cluster.client(0), cluster.client(0), cluster.client(0));
     early.send(&[&["BLPOP", "queue", "0"]]).expect("an open connection");
@@ -116,7 +116,7 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     waiting.send(&[&["BLPOP", "queue", "0"]]).expect("an open connection");
     wait_until_info(&mut client, "quorate_waiters:1");
     let large = "x".repeat(100_000);
-    until("the others' logs begin after what the late node has", COMES_UP, || {
+    until("the others' logs begin after what the late node has", STARTUP_TIMEOUT, || {
         assert_eq!(client.text(&["SET", "large", &large]).as_deref(), Some("OK"));
         let begins = |i: usize| cluster.nodes[i].get("/v1/node").ok()?["first_log"].as_u64();
         [leader, third].iter().all(|i| begins(*i).is_some_and(|first| first > missed_from + 1)).then_some(())
@@ -126,7 +126,7 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     cluster.wait_ready();
 
     let mut producer = cluster.client(late);
-    until("the late node has caught up", COMES_UP, || {
+    until("the late node has caught up", STARTUP_TIMEOUT, || {
         (producer.text(&["GET", "last"]).as_deref() == Some("1")).then_some(())
     });
     assert!(deaf.receive().is_err(), "a subscriber of the late node has missed messages, and learns of it");
@@ -161,7 +161,7 @@ fn clients_of_all_nodes_are_seen_from_each() {
     }
     for client in &mut clients {
         let id = |line: &str| line.strip_prefix("id=")?.split(' ').next().map(str::to_owned);
-        until("all are seen", COMES_UP, || {
+        until("all are seen", STARTUP_TIMEOUT, || {
             let list = client.text(&["CLIENT", "LIST", "TYPE", "normal"]).expect("a list");
             let ids: BTreeSet<_> = list.lines().filter_map(id).collect();
             let is_there = |node: usize| list.contains(&format!(" name=worker{node} "));
@@ -181,7 +181,7 @@ fn clients_of_all_nodes_are_seen_from_each() {
 fn client_kill_maxage_closes_the_old_connections_of_all_nodes() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut old: Vec<_> = (0..3).map(|node| cluster.client(node)).collect();
-    until("all three connections are a second old", COMES_UP, || {
+    until("all three connections are a second old", STARTUP_TIMEOUT, || {
         let is_old =
             |client: &mut Client| !client.text(&["CLIENT", "INFO"]).expect("a line").contains(" age=0 ");
         old.iter_mut().all(is_old).then_some(())

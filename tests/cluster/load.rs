@@ -14,7 +14,7 @@ use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, until};
 
 /// How long a load may stand still before a test gives up.
-const STANDS_STILL: Duration = Duration::from_secs(90);
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What one step of a worker came to.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) enum Step {
     /// The write took effect, or the read was right.
     Acknowledged,
     /// An error reply: no effect, now or later.
-    Refused(String),
+    Rejected(String),
     /// The connection broke.
     Unknown(String),
 }
@@ -36,7 +36,7 @@ pub(crate) struct Tally {
     pub(crate) acknowledged: u64,
     pub(crate) unknown: u64,
     /// What went wrong, in words.
-    pub(crate) trouble: Vec<String>,
+    pub(crate) errors: Vec<String>,
 }
 
 /// Tells workers to end, at the latest when it is dropped: a test that fails leaves nobody behind who keeps the machine
@@ -45,26 +45,26 @@ pub(crate) struct Tally {
 pub(crate) struct Stop(Arc<AtomicBool>);
 
 impl Stop {
-    pub(crate) fn tell(&self) {
+    pub(crate) fn set(&self) {
         self.0.store(true, Ordering::SeqCst);
     }
 
     /// What a worker looks at: true once it is to end.
-    pub(crate) fn told(&self) -> Arc<AtomicBool> {
+    pub(crate) fn flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.0)
     }
 }
 
 impl Drop for Stop {
     fn drop(&mut self) {
-        self.tell();
+        self.set();
     }
 }
 
 /// Workers, each on a thread of its own.
 pub(crate) struct Load {
     stop: Stop,
-    eased: Arc<AtomicBool>,
+    throttled: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
     threads: Vec<JoinHandle<Tally>>,
 }
@@ -72,20 +72,20 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn start(workers: impl IntoIterator<Item = Worker>) -> Load {
         let (stop, acknowledged) = (Stop::default(), Arc::new(AtomicU64::new(0)));
-        let eased = Arc::new(AtomicBool::new(false));
+        let throttled = Arc::new(AtomicBool::new(false));
         let threads = workers
             .into_iter()
             .map(|worker| {
-                let (stop, eased, acknowledged) = (stop.told(), eased.clone(), acknowledged.clone());
-                std::thread::spawn(move || run(worker, &stop, &eased, &acknowledged))
+                let (stop, throttled, acknowledged) = (stop.flag(), throttled.clone(), acknowledged.clone());
+                std::thread::spawn(move || run(worker, &stop, &throttled, &acknowledged))
             })
             .collect();
-        Load { stop, eased, acknowledged, threads }
+        Load { stop, throttled, acknowledged, threads }
     }
 
     /// From here on each worker rests between two steps: for a test that waits for something else.
-    pub(crate) fn ease(&self) {
-        self.eased.store(true, Ordering::SeqCst);
+    pub(crate) fn throttle(&self) {
+        self.throttled.store(true, Ordering::SeqCst);
     }
 
     /// What was acknowledged so far.
@@ -97,7 +97,7 @@ impl Load {
     pub(crate) fn wait(&self, steps: u64) {
         while self.acknowledged() < steps {
             let before = self.acknowledged();
-            until("the load goes on", STANDS_STILL, || {
+            until("the load goes on", STALL_TIMEOUT, || {
                 let ended = self.threads.iter().any(JoinHandle::is_finished);
                 (ended || self.acknowledged() > before).then_some(())
             });
@@ -112,13 +112,13 @@ impl Load {
 
     /// Ends the load; every worker finishes what it does.
     pub(crate) fn stop(self) -> Tally {
-        self.stop.tell();
+        self.stop.set();
         let mut sum = Tally::default();
         for thread in self.threads {
             let tally = thread.join().expect("a worker saw what must not be");
             sum.acknowledged += tally.acknowledged;
             sum.unknown += tally.unknown;
-            sum.trouble.extend(tally.trouble);
+            sum.errors.extend(tally.errors);
         }
         sum
     }
@@ -126,31 +126,31 @@ impl Load {
 
 impl Tally {
     /// Asserts that no client met an error.
-    pub(crate) fn untroubled(&self) {
-        assert!(self.trouble.is_empty(), "clients of undisturbed nodes met errors: {:?}", self.trouble);
+    pub(crate) fn assert_no_errors(&self) {
+        assert!(self.errors.is_empty(), "clients of undisturbed nodes met errors: {:?}", self.errors);
     }
 }
 
-fn run(mut worker: Worker, stop: &AtomicBool, eased: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
+fn run(mut worker: Worker, stop: &AtomicBool, throttled: &AtomicBool, acknowledged: &AtomicU64) -> Tally {
     let mut tally = Tally::default();
     while !stop.load(Ordering::SeqCst) {
-        if eased.load(Ordering::SeqCst) {
+        if throttled.load(Ordering::SeqCst) {
             std::thread::park_timeout(Duration::from_millis(20));
         }
-        let trouble = match worker() {
+        let error = match worker() {
             Step::Acknowledged => {
                 tally.acknowledged += 1;
                 acknowledged.fetch_add(1, Ordering::SeqCst);
                 continue;
             }
-            Step::Refused(text) => format!("refused: {text}"),
+            Step::Rejected(text) => format!("refused: {text}"),
             Step::Unknown(text) => {
                 tally.unknown += 1;
                 format!("closed: {text}")
             }
         };
-        if tally.trouble.len() < 10 {
-            tally.trouble.push(trouble);
+        if tally.errors.len() < 10 {
+            tally.errors.push(error);
         }
     }
     tally
@@ -158,14 +158,14 @@ fn run(mut worker: Worker, stop: &AtomicBool, eased: &AtomicBool, acknowledged: 
 
 /// A connection that is made when it is needed, and again after it broke.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct Reconnecting {
     address: SocketAddr,
     client: Option<Client>,
 }
 
-impl Line {
-    pub(crate) fn new(cluster: &Cluster, node: usize) -> Line {
-        Line { address: cluster.nodes[node].resp, client: None }
+impl Reconnecting {
+    pub(crate) fn new(cluster: &Cluster, node: usize) -> Reconnecting {
+        Reconnecting { address: cluster.nodes[node].resp, client: None }
     }
 
     pub(crate) fn call(&mut self, args: &[&str]) -> io::Result<Value> {
@@ -186,7 +186,7 @@ impl Line {
     /// A write; `good` says whether its reply is right.
     pub(crate) fn step(&mut self, args: &[&str], good: impl FnOnce(&Value) -> bool) -> Step {
         match self.call(args) {
-            Ok(Value::Error(text)) => Step::Refused(String::from_utf8_lossy(&text).into_owned()),
+            Ok(Value::Error(text)) => Step::Rejected(String::from_utf8_lossy(&text).into_owned()),
             Ok(reply) => {
                 assert!(good(&reply), "{args:?} at {} gave {reply:?}", self.address);
                 Step::Acknowledged
@@ -199,7 +199,7 @@ impl Line {
 /// One client for each of these nodes, which increments `key`; no client may ever see the counter go back.
 pub(crate) fn increments(cluster: &Cluster, nodes: &[usize], key: &'static str) -> Vec<Worker> {
     let worker = |node: &usize| -> Worker {
-        let mut line = Line::new(cluster, *node);
+        let mut line = Reconnecting::new(cluster, *node);
         let mut last = 0;
         Box::new(move || {
             line.step(&["INCR", key], |reply| {
@@ -216,7 +216,8 @@ pub(crate) fn increments(cluster: &Cluster, nodes: &[usize], key: &'static str) 
 /// A client that creates keys of its own on one node and reads each on another at once, and counts a key that is
 /// not there as a failure of the test.
 pub(crate) fn create_and_read(cluster: &Cluster, create_on: usize, read_on: usize, name: &str) -> Worker {
-    let (mut writer, mut reader) = (Line::new(cluster, create_on), Line::new(cluster, read_on));
+    let (mut writer, mut reader) =
+        (Reconnecting::new(cluster, create_on), Reconnecting::new(cluster, read_on));
     let name = name.to_owned();
     let mut i = 0_u64;
     Box::new(move || {
@@ -224,7 +225,7 @@ pub(crate) fn create_and_read(cluster: &Cluster, create_on: usize, read_on: usiz
         let (key, value) = (format!("pair:{name}:{i}"), format!("{name} {i}"));
         match writer.step(&["SET", &key, &value, "NX"], |reply| *reply == ok()) {
             Step::Acknowledged => {}
-            trouble => return trouble,
+            failure => return failure,
         }
         reader.step(&["GET", &key], |reply| *reply == Value::Bulk(value.clone().into()))
     })
@@ -234,8 +235,8 @@ pub(crate) fn create_and_read(cluster: &Cluster, create_on: usize, read_on: usiz
 pub(crate) type Written = Arc<Mutex<HashMap<String, String>>>;
 
 /// A client that writes keys of its own to one node and notes those that were acknowledged.
-pub(crate) fn noted_writes(cluster: &Cluster, node: usize, name: &str, written: &Written) -> Worker {
-    let mut line = Line::new(cluster, node);
+pub(crate) fn recorded_writes(cluster: &Cluster, node: usize, name: &str, written: &Written) -> Worker {
+    let mut line = Reconnecting::new(cluster, node);
     let (name, written) = (name.to_owned(), written.clone());
     let mut i = 0_u64;
     Box::new(move || {

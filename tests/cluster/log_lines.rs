@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::pipe;
 use std::os::fd::OwnedFd;
 
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
@@ -30,10 +30,10 @@ fn stop(mut cluster: Cluster) {
 }
 
 #[test]
-fn a_log_on_a_full_disk_holds_up_nobody_and_is_counted() {
+fn a_log_on_a_full_disk_does_not_block_and_counts_dropped_lines() {
     let cluster = check(|| File::options().write(true).open("/dev/full").expect("Linux has one").into());
     let running = (0..3).find(|node| cluster.is_running(*node)).expect("two of them");
-    let dropped = until("lines are dropped", COMES_UP, || {
+    let dropped = until("lines are dropped", STARTUP_TIMEOUT, || {
         let metrics = cluster.nodes[running].get("/metrics").ok()?;
         let line =
             metrics.as_str()?.lines().find(|line| line.starts_with("quorate_log_lines_dropped_total "))?;
@@ -44,12 +44,12 @@ fn a_log_on_a_full_disk_holds_up_nobody_and_is_counted() {
 }
 
 #[test]
-fn a_log_whose_reader_has_gone_holds_up_nobody() {
+fn a_closed_log_pipe_does_not_block() {
     stop(check(|| pipe().expect("a pipe").1.into()));
 }
 
 #[test]
-fn a_log_whose_reader_sleeps_holds_up_nobody() {
+fn a_full_log_pipe_does_not_block() {
     let (_reader, writer) = pipe().expect("a pipe");
     // Full from the beginning.
     let mut filler = File::from(OwnedFd::from(writer.try_clone().expect("a second handle")));

@@ -1,7 +1,7 @@
 //! Nodes come and go while clients work.
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Client, Cluster, until};
 use serde_json::{Value as Json, json};
 
@@ -17,7 +17,7 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     load.wait(steps);
     let (fourth, fifth) = (cluster.join(), cluster.join());
     let joined = [fourth as u64 + 1, fifth as u64 + 1];
-    until("both are learners that serve", COMES_UP, || {
+    until("both are learners that serve", STARTUP_TIMEOUT, || {
         let status = cluster.nodes[1].get("/v1/cluster").ok()?;
         joined.iter().all(|id| status["nodes"][id.to_string()]["role"] == "learner").then_some(())
     });
@@ -26,11 +26,11 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     // One voter more would be an even number of them.
     let even = cluster.nodes[0].request("POST", &format!("/v1/nodes/{}/promote", joined[0]), None);
     assert!(even.as_ref().is_err_and(|refusal| refusal.starts_with("409")), "{even:?}");
-    told(&cluster, fifth, "POST", "/v1/voters", Some(json!({ "nodes": joined })));
+    retry_request(&cluster, fifth, "POST", "/v1/voters", Some(json!({ "nodes": joined })));
     assert_eq!(voters(&cluster, 0), [1, 2, 3, 4, 5]);
     load.wait_more(steps);
     let tally = load.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2, 3, 4], "counter", &tally);
 
     let leader = cluster.leader();
@@ -41,10 +41,10 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     let alone = cluster.nodes[stay[0]].request("DELETE", &format!("/v1/nodes/{}", leader + 1), None);
     assert!(alone.as_ref().is_err_and(|refusal| refusal.starts_with("409")), "four voters: {alone:?}");
     let both = format!("/v1/nodes?nodes={},{}", leader + 1, other + 1);
-    told(&cluster, fourth, "DELETE", &both, None);
+    retry_request(&cluster, fourth, "DELETE", &both, None);
     load.wait_more(steps);
     let tally = load.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &stay, "second", &tally);
     let expected: Vec<_> = stay.iter().map(|i| *i as u64 + 1).collect();
     assert_eq!(voters(&cluster, stay[0]), expected);
@@ -73,31 +73,31 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
     // Without it the new voters have no majority, and the first step is not committed.
     cluster.kill(away);
     let (url, id) = (cluster.nodes[leader].admin.to_string(), (demoted + 1).to_string());
-    let mut asking = cluster.program();
+    let mut asking = cluster.binary_command();
     asking.args(["cluster", "--url", &url, "demote", &id, "--force", "--wait", "60s"]);
     let mut asking = asking.spawn().expect("it starts");
-    until("the change has begun", COMES_UP, || is_joint(&cluster)?.then_some(()));
+    until("the change has begun", STARTUP_TIMEOUT, || is_joint(&cluster)?.then_some(()));
     asking.kill().and_then(|()| asking.wait()).expect("it is a child");
     cluster.kill(leader);
     cluster.spawn(leader);
     cluster.spawn(away);
-    until("the change is finished", COMES_UP, || (!is_joint(&cluster)?).then_some(()));
-    told(&cluster, away, "POST", &format!("/v1/nodes/{id}/promote"), None);
-    until("all vote again", COMES_UP, || (voters(&cluster, demoted).len() == 3).then_some(()));
+    until("the change is finished", STARTUP_TIMEOUT, || (!is_joint(&cluster)?).then_some(()));
+    retry_request(&cluster, away, "POST", &format!("/v1/nodes/{id}/promote"), None);
+    until("all vote again", STARTUP_TIMEOUT, || (voters(&cluster, demoted).len() == 3).then_some(()));
 }
 
 /// The node has found out that it is no member: it is not ready, refuses clients with the reason, is alive all the
 /// same, and has no connection to any other node.
 fn check_removed(cluster: &Cluster, gone: usize) {
     let node = &cluster.nodes[gone];
-    until("a removed node notices", COMES_UP, || {
+    until("a removed node notices", STARTUP_TIMEOUT, || {
         let unready = node.get("/readyz").err()?;
         unready.contains("has been removed from its cluster").then_some(())
     });
     node.get("/livez").expect("it is alive");
     let status = node.get("/v1/cluster").expect("a status");
-    let told = &status["nodes"][(gone + 1).to_string()];
-    assert_eq!((&told["role"], &status["quorum"]), (&json!("outsider"), &json!(false)), "{status}");
+    let member = &status["nodes"][(gone + 1).to_string()];
+    assert_eq!((&member["role"], &status["quorum"]), (&json!("outsider"), &json!(false)), "{status}");
     let refused = node.request("POST", "/v1/leader/transfer", None);
     assert!(refused.as_ref().is_err_and(|text| text.starts_with("503")), "{refused:?}");
     let answer = Client::connect(node.resp).and_then(|mut client| client.call(&["SET", "second", "0"]));
@@ -105,7 +105,7 @@ fn check_removed(cluster: &Cluster, gone: usize) {
     assert!(text.contains("CLUSTERDOWN This node has been removed"), "{text}");
     let pid = node.get("/v1/node").expect("a report")["pid"].as_u64().expect("a process id");
     let peers: Vec<_> = cluster.nodes.iter().map(|node| node.peer.port()).collect();
-    until("a removed node keeps no connection to another", COMES_UP, || {
+    until("a removed node keeps no connection to another", STARTUP_TIMEOUT, || {
         let held = connections(pid);
         held.iter().all(|port| !peers.contains(port)).then_some(())
     });
@@ -129,9 +129,9 @@ fn connections(pid: u64) -> Vec<u16> {
 }
 
 /// Tells the admin API of a node something until it is done: what is busy or has not caught up may be asked again.
-fn told(cluster: &Cluster, node: usize, method: &str, path: &str, body: Option<Json>) -> Json {
+fn retry_request(cluster: &Cluster, node: usize, method: &str, path: &str, body: Option<Json>) -> Json {
     let mut last = String::new();
-    let done = until_or(COMES_UP, || match cluster.nodes[node].request(method, path, body.clone()) {
+    let done = until_or(STARTUP_TIMEOUT, || match cluster.nodes[node].request(method, path, body.clone()) {
         Ok(done) => Some(done),
         Err(refusal) => {
             last = refusal;
@@ -153,8 +153,8 @@ fn until_or<T>(within: std::time::Duration, mut condition: impl FnMut() -> Optio
 }
 
 /// The ids of the voters, as a node tells.
-fn voters(cluster: &Cluster, asked: usize) -> Vec<u64> {
-    let status = cluster.nodes[asked].get("/v1/cluster").expect("a status");
+fn voters(cluster: &Cluster, i: usize) -> Vec<u64> {
+    let status = cluster.nodes[i].get("/v1/cluster").expect("a status");
     let nodes = status["nodes"].as_object().expect("members by id");
     let mut ids: Vec<_> =
         nodes.values().filter(|node| node["voter"] == true).filter_map(|node| node["id"].as_u64()).collect();

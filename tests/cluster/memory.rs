@@ -1,7 +1,7 @@
 //! Nodes that come near to the memory that they may have refuse more data together, before the system ends them.
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Cluster, until};
+use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm};
 
@@ -11,25 +11,27 @@ fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
     let mut client = cluster.client(0);
     let value = "x".repeat(1 << 20);
     let mut number = 0;
-    let refusal = until("a refusal", COMES_UP * 2, || {
+    let refusal = until("a refusal", STARTUP_TIMEOUT * 2, || {
         number += 1;
         assert!(number < 1000, "five times the memory was taken");
-        refused(client.call(&["SET", &number.to_string(), &value]))
+        error_text(client.call(&["SET", &number.to_string(), &value]))
     });
     assert!(refusal.starts_with("OOM"), "{refusal}");
     // All of them know, and serve what adds nothing.
     for node in 0..3 {
         let mut client = cluster.client(node);
-        until("a refusal", COMES_UP, || refused(client.call(&["SET", "1", &value])));
+        until("a refusal", STARTUP_TIMEOUT, || error_text(client.call(&["SET", "1", &value])));
         assert_eq!(client.integer(&["STRLEN", "1"]), 1 << 20);
         assert_eq!(client.integer(&["EXISTS", "1"]), 1);
     }
     client.call(&["FLUSHALL"]).expect("what makes room is let in");
-    until("room for data", COMES_UP, || refused(client.call(&["SET", "a", "b"])).is_none().then_some(()));
+    until("room for data", STARTUP_TIMEOUT, || {
+        error_text(client.call(&["SET", "a", "b"])).is_none().then_some(())
+    });
 }
 
 /// The text of a refusal.
-fn refused(reply: std::io::Result<Value>) -> Option<String> {
+fn error_text(reply: std::io::Result<Value>) -> Option<String> {
     match reply.expect("the node lives") {
         Value::Error(text) => Some(String::from_utf8_lossy(&text).into_owned()),
         _ => None,

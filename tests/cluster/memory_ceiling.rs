@@ -5,7 +5,7 @@ mod extremes;
 use std::fs;
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm};
 
@@ -124,7 +124,7 @@ fn a_command_beyond_the_ceiling_is_rejected_without_effect() {
 }
 
 #[test]
-fn what_a_script_occupies_counts() {
+fn script_memory_counts_towards_the_ceiling() {
     let cluster = capped(3);
     let mut client = cluster.client(0);
     fill(&mut client);
@@ -183,13 +183,15 @@ fn commands_add_up_in_a_transaction_and_memory_can_be_freed_at_the_ceiling() {
     assert_eq!(client.integer(&["EXPIRE", "k1", "100"]), 1);
     let script = "for i = 2, 99 do redis.call('DEL', 'k' .. i) end return 1";
     assert_eq!(client.integer(&["EVAL", script, "0"]), 1);
-    until("room for data", COMES_UP, || (!is_oom(&call(&mut client, "SET small value"))).then_some(()));
+    until("room for data", STARTUP_TIMEOUT, || {
+        (!is_oom(&call(&mut client, "SET small value"))).then_some(())
+    });
 }
 
 #[test]
 fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
-    cluster.give(2, &["--process-memory-max", "128mb"]);
+    cluster.add_args(2, &["--process-memory-max", "128mb"]);
     (0..3).for_each(|node| cluster.spawn(node));
     cluster.wait_ready();
     assert!(takes_string(&mut cluster.client(0), 24) && !takes_string(&mut cluster.client(0), 80));
@@ -198,16 +200,16 @@ fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
     cluster.kill(2);
     for node in 0..2 {
         let mut client = cluster.client(node);
-        until("a snapshot", COMES_UP, || call(&mut client, "SAVE").as_error().is_none().then_some(()));
+        until("a snapshot", STARTUP_TIMEOUT, || call(&mut client, "SAVE").as_error().is_none().then_some(()));
     }
-    let file = cluster.folder().join("backup");
-    let mut backup = cluster.program();
+    let file = cluster.dir().join("backup");
+    let mut backup = cluster.binary_command();
     backup.arg("backup").arg(&file).args(["--url", &format!("http://{}", cluster.nodes[0].admin)]);
     let output = backup.output().expect("the binary runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     cluster.kill_all();
     (0..2).for_each(|node| cluster.spawn(node));
-    until("two ready nodes", COMES_UP, || {
+    until("two ready nodes", STARTUP_TIMEOUT, || {
         cluster.nodes[..2]
             .iter()
             .all(|node| node.get("/v1/node").is_ok_and(|report| report["ready"] == true))
@@ -215,14 +217,14 @@ fn the_ceiling_follows_the_smallest_voter_through_restarts_and_a_restore() {
     });
     assert!(!takes_string(&mut cluster.client(0), 80));
 
-    cluster.give(2, &["--process-memory-max", CAP.0]);
+    cluster.add_args(2, &["--process-memory-max", CAP.0]);
     cluster.spawn(2);
     cluster.wait_ready();
     assert!(takes_string(&mut cluster.client(2), 80) && !takes_string(&mut cluster.client(2), 200));
 
     // The limits in the backup are those of other hosts.
     let mut restored = Cluster::prepare(QUORATE, 1, &calm(&["--process-memory-max", CAP.0]));
-    let mut restore = restored.program();
+    let mut restore = restored.binary_command();
     let output = restore.arg("restore").arg(&file).args(restored.flags(0)).output().expect("the binary runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     restored.spawn(0);

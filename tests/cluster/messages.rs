@@ -67,7 +67,7 @@ fn a_message_reaches_the_subscribers_of_all_nodes_and_counts_them() {
 }
 
 #[test]
-fn messages_stand_in_the_order_of_the_log_among_writes() {
+fn messages_are_ordered_with_writes() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut listener = cluster.client(0);
     subscribe(&mut listener, &["SUBSCRIBE", "steps"]);
@@ -113,7 +113,7 @@ fn subscribers_of_surviving_nodes_miss_nothing_while_the_leader_dies() {
 }
 
 #[test]
-fn keyspace_events_are_told_on_every_node() {
+fn keyspace_events_are_delivered_on_every_node() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut writer = cluster.client(0);
     assert_eq!(writer.text(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]).as_deref(), Some("OK"));
@@ -131,7 +131,7 @@ fn keyspace_events_are_told_on_every_node() {
 }
 
 #[test]
-fn a_subscriber_that_does_not_read_is_cut_off_and_counted_no_more() {
+fn a_slow_subscriber_is_disconnected_and_no_longer_counted() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let mut publisher = cluster.client(1);
     let limit = &["CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0"];

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Client, Cluster, until};
 
 use crate::QUORATE;
@@ -12,7 +12,7 @@ use crate::QUORATE;
 const HOLD: Duration = Duration::from_secs(2);
 
 #[test]
-fn a_node_whose_peers_are_dead_answers_nothing_and_serves_when_they_are_back() {
+fn a_node_with_dead_peers_serves_nothing_until_they_restart() {
     let mut cluster = Cluster::start(QUORATE, 3, &["--hold-max", "2s"]);
     for left in [cluster.leader(), cluster.follower()] {
         let others: Vec<_> = (0..3).filter(|i| *i != left).collect();
@@ -20,17 +20,17 @@ fn a_node_whose_peers_are_dead_answers_nothing_and_serves_when_they_are_back() {
         for other in &others {
             cluster.kill(*other);
         }
-        let unknown = answers_nothing(&cluster, left);
+        let unknown = assert_unavailable(&cluster, left);
         for other in &others {
             cluster.spawn(*other);
         }
         cluster.wait_ready();
-        serves(&cluster, left, before, unknown);
+        assert_recovered(&cluster, left, before, unknown);
     }
 }
 
 #[test]
-fn a_node_whose_peers_are_silent_answers_nothing_and_serves_when_they_go_on() {
+fn a_node_with_paused_peers_serves_nothing_until_they_resume() {
     let cluster = Cluster::start(QUORATE, 3, &["--hold-max", "2s"]);
     for left in [cluster.leader(), cluster.follower()] {
         let others: Vec<_> = (0..3).filter(|i| *i != left).collect();
@@ -38,16 +38,16 @@ fn a_node_whose_peers_are_silent_answers_nothing_and_serves_when_they_go_on() {
         for other in &others {
             cluster.pause(*other, true);
         }
-        let unknown = answers_nothing(&cluster, left);
+        let unknown = assert_unavailable(&cluster, left);
         for other in &others {
             cluster.pause(*other, false);
         }
-        serves(&cluster, left, before, unknown);
+        assert_recovered(&cluster, left, before, unknown);
     }
 }
 
 #[test]
-fn a_connection_that_asked_for_local_reads_is_told_when_they_grow_too_old() {
+fn local_reads_fail_beyond_the_staleness_limit() {
     let cluster = Cluster::start(QUORATE, 3, &["--staleness-max", "3s"]);
     let left = cluster.follower();
     let before = incremented(&cluster, left);
@@ -58,7 +58,7 @@ fn a_connection_that_asked_for_local_reads_is_told_when_they_grow_too_old() {
         cluster.pause(other, true);
     }
     // What it knows may be shown for a while, and is right: nobody could change it.
-    until("local reads are refused", COMES_UP, || match client.call(&["GET", "counter"]) {
+    until("local reads are refused", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => Some(()),
         Ok(Value::Bulk(text)) if text == before.to_string().as_bytes() => None,
         other => panic!("a local read gave {other:?}"),
@@ -66,11 +66,11 @@ fn a_connection_that_asked_for_local_reads_is_told_when_they_grow_too_old() {
     for other in (0..3).filter(|i| *i != left) {
         cluster.pause(other, false);
     }
-    serves(&cluster, left, before, 0);
+    assert_recovered(&cluster, left, before, 0);
 }
 
 /// Asserts that reads are refused, and writes refused or closed; returns how many of the latter may take effect.
-fn answers_nothing(cluster: &Cluster, node: usize) -> i64 {
+fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
     let mut unknown = 0;
     for round in 0..2 {
         let address = cluster.nodes[node].resp;
@@ -101,7 +101,7 @@ fn answers_nothing(cluster: &Cluster, node: usize) -> i64 {
 /// The counter after one more increment; refusals, which the short hold makes likely on a busy machine, are repeated.
 fn incremented(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
-    until("a node with a quorum takes a write", COMES_UP, || match client.call(&["INCR", "counter"]) {
+    until("a node with a quorum takes a write", STARTUP_TIMEOUT, || match client.call(&["INCR", "counter"]) {
         Ok(Value::Integer(now)) => Some(now),
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
         other => panic!("INCR gave {other:?} with a quorum"),
@@ -111,7 +111,7 @@ fn incremented(cluster: &Cluster, node: usize) -> i64 {
 /// What a node reads, refusals repeated.
 fn seen(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
-    until("a node with a quorum reads", COMES_UP, || match client.call(&["GET", "counter"]) {
+    until("a node with a quorum reads", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
         Ok(Value::Bulk(text)) => String::from_utf8_lossy(&text).parse().ok(),
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => None,
         other => panic!("GET gave {other:?} with a quorum"),
@@ -119,7 +119,7 @@ fn seen(cluster: &Cluster, node: usize) -> i64 {
 }
 
 /// Asserts that the node is back without help, with all that was acknowledged and nothing that was refused.
-fn serves(cluster: &Cluster, node: usize, before: i64, unknown: i64) {
+fn assert_recovered(cluster: &Cluster, node: usize, before: i64, unknown: i64) {
     let now = incremented(cluster, node);
     let right = before + 1..=before + 1 + unknown;
     assert!(right.contains(&now), "the counter shows {now} instead of {right:?}");

@@ -2,15 +2,15 @@
 
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm};
 
 /// Waits until every node says that all of them are where they are.
 fn wait_until_known(cluster: &Cluster) {
-    until("each node knows where all are", COMES_UP, || {
-        let is_right = |asked: usize| {
-            let status = cluster.nodes[asked].get("/v1/cluster").ok()?;
+    until("each node knows where all are", STARTUP_TIMEOUT, || {
+        let is_right = |reporter: usize| {
+            let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
             let nodes = status["nodes"].as_object()?.values();
             let found = |node: &serde_json::Value| {
                 let i = usize::try_from(node["number"].as_u64()?).ok()? - 1;
@@ -81,7 +81,7 @@ fn a_port_may_have_several_addresses() {
         ("--peer-bind", format!("{peer} {}", second(peer))),
     ];
     for (flag, list) in &lists {
-        cluster.give(0, &[flag, list]);
+        cluster.add_args(0, &[flag, list]);
     }
     cluster.spawn(0);
     cluster.wait_ready();

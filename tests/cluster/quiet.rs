@@ -1,7 +1,7 @@
 //! What a node's log tells while another node is away: that it is, and that it is back. Nothing else.
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
@@ -14,23 +14,27 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let number = cluster.nodes[leader].number;
-    let told = |cluster: &Cluster, what: &str| {
+    let count_lines = |cluster: &Cluster, what: &str| {
         let lines = cluster.log_tail(number);
         lines.lines().filter(|line| line.contains(what)).count()
     };
     let about = format!("node={}", follower + 1);
 
     cluster.kill(follower);
-    until("the leader misses the node", COMES_UP, || (told(&cluster, "peer unreachable") > 0).then_some(()));
+    until("the leader misses the node", STARTUP_TIMEOUT, || {
+        (count_lines(&cluster, "peer unreachable") > 0).then_some(())
+    });
     let mut client = cluster.client(leader);
     for _ in 0..SECONDS {
         // It begins and ends with an entry of the log.
         assert_eq!(client.call(&["BLPOP", "nothing", "1"]).ok(), Some(Value::Null), "the cluster goes on");
     }
-    assert_eq!(told(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));
-    assert_eq!(told(&cluster, &about), 1, "{}", cluster.log_tail(number));
+    assert_eq!(count_lines(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));
+    assert_eq!(count_lines(&cluster, &about), 1, "{}", cluster.log_tail(number));
 
     cluster.spawn(follower);
-    until("the leader hears of it", COMES_UP, || (told(&cluster, "peer reachable again") > 0).then_some(()));
-    assert_eq!(told(&cluster, &about), 2, "{}", cluster.log_tail(number));
+    until("the leader hears of it", STARTUP_TIMEOUT, || {
+        (count_lines(&cluster, "peer reachable again") > 0).then_some(())
+    });
+    assert_eq!(count_lines(&cluster, &about), 2, "{}", cluster.log_tail(number));
 }

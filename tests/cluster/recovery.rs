@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Client, Cluster, until};
 use serde_json::{Value as Json, json};
 
@@ -67,7 +67,7 @@ fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
     cluster.spawn(follower);
     // Both stand for election meanwhile.
     let since = reported_uptime(&cluster, follower);
-    until("two election timeouts pass", COMES_UP, || {
+    until("two election timeouts pass", STARTUP_TIMEOUT, || {
         (reported_uptime(&cluster, follower) > since + 3).then_some(())
     });
     cluster.spawn(leader);
@@ -77,7 +77,7 @@ fn a_corrupt_last_record_does_not_lose_a_write_that_another_disk_holds() {
 }
 
 fn reported_uptime(cluster: &Cluster, node: usize) -> u64 {
-    until("the node reports", COMES_UP, || {
+    until("the node reports", STARTUP_TIMEOUT, || {
         cluster.nodes[node].get("/v1/node").ok()?["uptime_seconds"].as_u64()
     })
 }
@@ -136,7 +136,7 @@ fn a_torn_write_does_not_make_a_majority_wait() {
 }
 
 fn recover(cluster: &Cluster, node: usize, file: &Path, more: &[&str]) -> Output {
-    let mut command = cluster.program();
+    let mut command = cluster.binary_command();
     command.arg("recover").args([&cluster.nodes[node].data, file]).args(more).output().expect("it runs")
 }
 
@@ -150,7 +150,7 @@ fn restored(file: &Path) -> Cluster {
     let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
     printed(
         &cluster
-            .program()
+            .binary_command()
             .arg("restore")
             .arg(file)
             .arg("--json")
@@ -179,7 +179,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn a_sole_survivor_is_recovered_with_its_last_write_and_left_unchanged() {
     for engine in ["wal", "sled"] {
         let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-engine", engine]));
-        let (survivor, file) = (cluster.follower(), cluster.folder().join("backup"));
+        let (survivor, file) = (cluster.follower(), cluster.dir().join("backup"));
         set(&cluster, survivor, "in the snapshot", "1");
         cluster.nodes[survivor].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
         let running = recover(&cluster, survivor, &file, &[]);
@@ -210,7 +210,7 @@ fn a_log_that_is_corrupt_in_the_middle_is_recovered_up_to_the_damage() {
     }
     cluster.kill(0);
     flip_bit(&cluster, 0, "second");
-    let file = cluster.folder().join("backup");
+    let file = cluster.dir().join("backup");
     let failed = recover(&cluster, 0, &file, &[]);
     let message = String::from_utf8_lossy(&failed.stderr);
     assert!(failed.status.code() == Some(1) && !file.exists(), "{message}");
@@ -227,7 +227,7 @@ fn a_write_that_the_memory_ceiling_rejected_is_not_recovered() {
     let reply = cluster.client(0).call(&["SETBIT", "rejected", "4000000000", "1"]).expect("a reply");
     assert!(matches!(reply, Value::Error(_)), "{reply:?}");
     cluster.kill(0);
-    let report = printed(&recover(&cluster, 0, &cluster.folder().join("backup"), &["--json"]));
+    let report = printed(&recover(&cluster, 0, &cluster.dir().join("backup"), &["--json"]));
     assert_eq!((&report["keys"], &report["index"]), (&json!(1), &report["last"]));
 }
 
@@ -253,7 +253,7 @@ impl Limited {
     }
 
     fn dies(mut self) {
-        let status = until("the node dies", COMES_UP, || self.0.try_wait().expect("our child"));
+        let status = until("the node dies", STARTUP_TIMEOUT, || self.0.try_wait().expect("our child"));
         assert_eq!(status.code(), None, "it is ended by a signal");
     }
 }
@@ -267,9 +267,9 @@ impl Drop for Limited {
 #[test]
 fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
     let cluster = Cluster::prepare(QUORATE, 1, &calm(&["--threads", "1", "--process-memory-max", "8gb"]));
-    let log = cluster.folder().join("limited.log");
+    let log = cluster.dir().join("limited.log");
     let node = Limited::start(&cluster, &log);
-    until("it serves", COMES_UP, || cluster.nodes[0].get("/readyz").ok());
+    until("it serves", STARTUP_TIMEOUT, || cluster.nodes[0].get("/readyz").ok());
     set(&cluster, 0, "before", "v");
     assert!(cluster.client(0).call(&["SETBIT", "fatal", "4294967295", "1"]).is_err());
     node.dies();
@@ -280,7 +280,7 @@ fn a_crash_loop_names_its_entry_and_the_data_before_it_is_recovered() {
     let index = number_after(&logged, "crashed while applying entry ");
     assert!(logged.contains(&format!("FILE --before {index}`")), "{logged}");
 
-    let file = cluster.folder().join("backup");
+    let file = cluster.dir().join("backup");
     let report = printed(&recover(&cluster, 0, &file, &["--before", &index, "--json"]));
     assert_eq!(report["index"].as_u64().map(|last| (last + 1).to_string()), Some(index));
     let new = restored(&file);
@@ -298,11 +298,11 @@ fn sigterm_ends_a_node_that_replays_its_log() {
     }
     cluster.stop(0);
     for (round, phase) in ["", "recovering the data", "recovering the data"].into_iter().enumerate() {
-        let log = cluster.folder().join(format!("start-{round}.log"));
+        let log = cluster.dir().join(format!("start-{round}.log"));
         cluster.spawn_logging_to(0, File::create(&log).expect("a log"));
         let has_begun =
             || fs::read_to_string(&log).is_ok_and(|text| !text.is_empty() && text.contains(phase));
-        until("the start has begun", COMES_UP, || has_begun().then_some(()));
+        until("the start has begun", STARTUP_TIMEOUT, || has_begun().then_some(()));
         cluster.stop(0);
     }
     cluster.spawn(0);
@@ -355,7 +355,7 @@ fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
     cluster.stop(node);
     (0..4).for_each(|_| set_mib(&mut client, "page"));
     cluster.nodes[leader].request("POST", "/v1/snapshots", Some(json!({}))).expect("snapshots");
-    until("the log is purged", COMES_UP, || {
+    until("the log is purged", STARTUP_TIMEOUT, || {
         (reported(&cluster, leader, "first_log") > last + 2).then_some(())
     });
     restart(&mut cluster, node);

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 use serde_json::Value as Json;
 
-use crate::load::{Load, Written, check_counter, check_written, increments, noted_writes};
+use crate::load::{Load, Written, check_counter, check_written, increments, recorded_writes};
 use crate::{QUORATE, calm, count};
 
 /// No operator is needed.
@@ -19,10 +19,11 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
     let rounds = count(2, 6);
     for (round, order) in (0..rounds).zip([[1, 0, 2], [2, 1, 0], [0, 2, 1]].into_iter().cycle()) {
         let name = format!("{round}");
-        let load =
-            Load::start((0..3).map(|node| noted_writes(&cluster, node, &format!("{name}.{node}"), &written)));
+        let load = Load::start(
+            (0..3).map(|node| recorded_writes(&cluster, node, &format!("{name}.{node}"), &written)),
+        );
         load.wait(60);
-        load.stop().untroubled();
+        load.stop().assert_no_errors();
         for node in order {
             if round % 2 == 0 { cluster.stop(node) } else { cluster.kill(node) }
         }
@@ -40,12 +41,12 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
 
 /// A node without one of its tasks would look alive and do nothing; its supervisor can only start what has ended.
 #[test]
-fn a_node_that_loses_a_task_ends_with_a_message_and_its_clients_cluster_goes_on() {
+fn a_node_that_loses_a_critical_task_exits_and_the_cluster_continues() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--enable-debug-command", "yes"]));
     for task in ["leader", "client port", "openraft::core::raft_core::RaftCore"] {
         let leader = cluster.leader();
         assert_eq!(cluster.client(leader).text(&["DEBUG", "PANIC", task]).as_deref(), Some("OK"));
-        let status = until("it ends", COMES_UP, || cluster.status(leader));
+        let status = until("it ends", STARTUP_TIMEOUT, || cluster.exit_status(leader));
         assert_eq!(status.code(), Some(1), "{task}: {}", cluster.log_tail(leader as u32 + 1));
         cluster.wait_logged(leader, &format!("the task {task:?} was cancelled"));
         cluster.kill(leader);
@@ -59,10 +60,10 @@ fn a_node_that_loses_a_task_ends_with_a_message_and_its_clients_cluster_goes_on(
 
 /// An image of a disk, taken while its node stood: the node has written, voted and confirmed since.
 #[test]
-fn a_node_whose_disk_was_put_back_comes_back_as_one_that_lost_it() {
+fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let node = cluster.follower();
-    let image = cluster.folder().join("image");
+    let image = cluster.dir().join("image");
     cluster.stop(node);
     copy(&cluster.nodes[node].data, &image);
     cluster.spawn(node);
@@ -81,10 +82,10 @@ fn a_node_whose_disk_was_put_back_comes_back_as_one_that_lost_it() {
 
 /// A disk that has never done what it had confirmed. The ledger, which knows better, is gone.
 #[test]
-fn a_node_that_has_lost_what_it_had_confirmed_comes_back_as_one_that_lost_its_disk() {
+fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let (node, leader) = (cluster.follower(), cluster.leader());
-    let (data, image) = (cluster.nodes[node].data.clone(), cluster.folder().join("image"));
+    let (data, image) = (cluster.nodes[node].data.clone(), cluster.dir().join("image"));
     cluster.kill(node);
     copy(&data.join("log"), &image);
     cluster.spawn(node);
@@ -106,7 +107,7 @@ fn a_node_that_has_lost_what_it_had_confirmed_comes_back_as_one_that_lost_its_di
 }
 
 #[test]
-fn a_node_whose_log_is_damaged_says_what_to_do() {
+fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let node = cluster.follower();
     for n in 1..=100 {
@@ -121,7 +122,7 @@ fn a_node_whose_log_is_damaged_says_what_to_do() {
     bytes[middle] ^= 1;
     std::fs::write(&segment, bytes).expect("it is written");
     cluster.spawn(node);
-    until("the node has ended", COMES_UP, || cluster.has_ended(node).then_some(()));
+    until("the node has ended", STARTUP_TIMEOUT, || cluster.has_exited(node).then_some(()));
     cluster.wait_logged(node, "is corrupt at byte");
     cluster.wait_logged(node, "restart the node with an empty directory");
     // So it is done.
@@ -136,7 +137,7 @@ fn a_node_whose_log_is_damaged_says_what_to_do() {
 #[test]
 fn a_copy_of_a_running_node_ends_and_says_why() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
-    let copied = cluster.folder().join("copy");
+    let copied = cluster.dir().join("copy");
     cluster.stop(0);
     copy(&cluster.nodes[0].data, &copied);
     cluster.spawn(0);
@@ -147,9 +148,9 @@ fn a_copy_of_a_running_node_ends_and_says_why() {
             clone.args([port, "127.0.0.1:0"]);
         }
         let ended = clone.arg("--data-dir").arg(&copied).output().expect("it starts");
-        let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-        assert_eq!(ended.status.code(), Some(1), "{said}");
-        assert!(said.contains("another process is running as this node"), "{said}");
+        let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+        assert_eq!(ended.status.code(), Some(1), "{stderr}");
+        assert!(stderr.contains("another process is running as this node"), "{stderr}");
         for node in 0..3 {
             assert!(cluster.client(node).integer(&["INCR", "n"]) > 0);
         }
@@ -181,7 +182,7 @@ fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote()
         assert_eq!(cluster.client(lost).text(&["GET", "key"]).as_deref(), Some("value"));
         assert_eq!(cluster.nodes[lost].get("/v1/cluster").expect("a status")["cluster"], id);
         // Its new life takes the place of the old one before it loses its disk again.
-        until("three voters", COMES_UP, || {
+        until("three voters", STARTUP_TIMEOUT, || {
             let status = cluster.nodes[1].get("/v1/cluster").ok()?;
             let nodes = status["nodes"].as_object()?;
             (nodes.len() == 3 && nodes.values().all(|node| node["voter"] == true)).then_some(())
@@ -204,7 +205,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     cluster.lose_disk(lost);
     load.wait_more(50);
     cluster.spawn(lost);
-    let new = until("the node is a voter under a new id", COMES_UP, || {
+    let new = until("the node is a voter under a new id", STARTUP_TIMEOUT, || {
         let status = cluster.nodes[others[0]].get("/v1/cluster").ok()?;
         let mut of_number = members(&status).filter(|node| node["number"] == cluster.nodes[lost].number);
         let node = of_number.next()?;
@@ -215,7 +216,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     cluster.wait_ready();
     load.wait_more(50);
     let tally = load.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 
     // Its vote counts: with one of the others dead, the majority is it and the one left.
@@ -225,7 +226,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     let more = Load::start(increments(&cluster, &left, "second"));
     more.wait(20);
     let tally = more.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &left, "second", &tally);
 }
 
@@ -237,8 +238,8 @@ fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop
     second.args(["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"]);
     let second = second.stdin(std::process::Stdio::null()).output().expect("the program starts");
     assert!(!second.status.success(), "two processes share a data directory");
-    let said = String::from_utf8_lossy(&second.stderr);
-    assert!(said.contains("in use by process"), "no clear message: {said}");
+    let stderr = String::from_utf8_lossy(&second.stderr);
+    assert!(stderr.contains("in use by process"), "no clear message: {stderr}");
     assert_eq!(cluster.client(0).integer(&["INCR", "counter"]), 1, "the first is not disturbed");
 
     for expected in 2..=count(4, 20) {
@@ -265,7 +266,7 @@ fn members(status: &Json) -> impl Iterator<Item = &Json> {
 }
 
 /// The id of a node, as another tells.
-fn id_of(cluster: &Cluster, asked: usize, node: usize) -> Option<u64> {
-    let status = cluster.nodes[asked].get("/v1/cluster").ok()?;
+fn id_of(cluster: &Cluster, reporter: usize, node: usize) -> Option<u64> {
+    let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
     members(&status).find(|member| member["number"] == cluster.nodes[node].number)?["id"].as_u64()
 }

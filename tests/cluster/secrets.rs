@@ -5,14 +5,14 @@ use quorate_testkit::Cluster;
 use crate::{QUORATE, calm};
 
 #[test]
-fn a_new_secret_takes_the_place_of_the_old_one_without_a_restart() {
+fn the_secret_is_rotated_without_a_restart() {
     let (old, new) = ("the-old-secret-of-all", "the-new-secret-of-all");
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
-    let files = [0, 1, 2].map(|i| cluster.folder().join(format!("secret-{i}")));
+    let files = [0, 1, 2].map(|i| cluster.dir().join(format!("secret-{i}")));
     let write = |i: usize, text: String| std::fs::write(&files[i], text).expect("it writes");
     for (i, file) in files.iter().enumerate() {
         write(i, format!("{old}\n"));
-        cluster.give(i, &["--secret-file", &file.display().to_string()]);
+        cluster.add_args(i, &["--secret-file", &file.display().to_string()]);
         cluster.spawn(i);
     }
     cluster.wait_ready();

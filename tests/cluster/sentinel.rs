@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 use redis::Commands;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 
@@ -50,9 +50,9 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
     let sentinels = sentinels(&cluster);
     let leader = cluster.leader();
     let survivor = (leader + 1) % 3;
-    let mut asked = Client::connect(sentinels[survivor]).expect("a Sentinel port");
+    let mut sentinel = Client::connect(sentinels[survivor]).expect("a Sentinel port");
     until("the leader is the master", Duration::from_secs(30), || {
-        (master(&mut asked)? == cluster.nodes[leader].resp).then_some(())
+        (master(&mut sentinel)? == cluster.nodes[leader].resp).then_some(())
     });
     assert_eq!((role(&cluster, leader), role(&cluster, survivor)), ("master".into(), "slave".into()));
     // A replica by name only: it writes as every node does.
@@ -73,7 +73,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
     };
     let now = cluster.leader();
     assert_eq!(successor, cluster.nodes[now].resp.to_string());
-    assert_eq!(master(&mut asked), Some(cluster.nodes[now].resp));
+    assert_eq!(master(&mut sentinel), Some(cluster.nodes[now].resp));
     assert_eq!(cluster.client(now).text(&["GET", "through"]).as_deref(), Some("a replica"));
     assert_eq!(role(&cluster, now), "master");
 }
@@ -137,21 +137,23 @@ fn clients_are_sent_to_the_port_that_a_node_has_since_its_last_start() {
     let mut cluster =
         Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0", "--roles", "leader"]));
     let moved = cluster.follower();
-    let mut asked = Client::connect(sentinels(&cluster)[(moved + 1) % 3]).expect("a Sentinel port");
+    let mut sentinel = Client::connect(sentinels(&cluster)[(moved + 1) % 3]).expect("a Sentinel port");
     cluster.stop(moved);
     cluster.move_clients(moved);
     cluster.spawn(moved);
     cluster.wait_ready();
     let address = cluster.nodes[moved].resp.to_string();
-    until("the node is found at its new port", COMES_UP, || {
-        let replicas = asked.call(&["SENTINEL", "REPLICAS", "mymaster"]).expect("a list");
+    until("the node is found at its new port", STARTUP_TIMEOUT, || {
+        let replicas = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]).expect("a list");
         format!("{replicas:?}").contains(&address).then_some(())
     });
 }
 
 /// What the replica at this address is said to be.
-fn flags(asked: &mut Client, address: &str) -> Option<String> {
-    let Ok(Value::Array(replicas)) = asked.call(&["SENTINEL", "REPLICAS", "mymaster"]) else { return None };
+fn flags(sentinel: &mut Client, address: &str) -> Option<String> {
+    let Ok(Value::Array(replicas)) = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]) else {
+        return None;
+    };
     replicas.iter().find_map(|replica| {
         let Value::Array(fields) = replica else { return None };
         let text = |value: &Value| match value {
@@ -165,13 +167,13 @@ fn flags(asked: &mut Client, address: &str) -> Option<String> {
 }
 
 #[test]
-fn a_node_that_takes_no_clients_is_no_replica_for_them() {
+fn a_draining_node_is_reported_as_a_down_replica() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&["--sentinel-bind", "127.0.0.1:0"]));
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let address = cluster.nodes[follower].resp.to_string();
-    let mut asked = Client::connect(sentinels(&cluster)[leader]).expect("a Sentinel port");
+    let mut sentinel = Client::connect(sentinels(&cluster)[leader]).expect("a Sentinel port");
     let mut becomes = |expected: &str| {
-        until(expected, COMES_UP, || (flags(&mut asked, &address)? == expected).then_some(()));
+        until(expected, STARTUP_TIMEOUT, || (flags(&mut sentinel, &address)? == expected).then_some(()));
     };
     becomes("slave");
     let status = cluster.nodes[leader].get("/v1/cluster").expect("a status");

@@ -5,7 +5,7 @@ mod relay;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use self::relay::Network;
@@ -36,7 +36,7 @@ fn writes_and_failover_work_with_round_trips_of_200_ms_and_longer_ones_are_logge
     assert_eq!(client.text(&["GET", "n"]).as_deref(), Some("3"));
 
     network.set_round_trip(Duration::from_millis(260));
-    until("a warning about the round trip", COMES_UP, || {
+    until("a warning about the round trip", STARTUP_TIMEOUT, || {
         (0..3).any(|i| cluster.has_logged(i, "the round trip to a peer is too long")).then_some(())
     });
 }

@@ -3,11 +3,11 @@
 //! Only root can mount small volumes; `crates/raft/tests/cluster/space.rs` has the same scenarios on simulated disks.
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use crate::disk::SmallDisks;
-use crate::load::{Line, Load, Worker, ok};
+use crate::load::{Load, Reconnecting, Worker, ok};
 use crate::{calm, count};
 
 const PAGE_BYTES: u64 = 250_000;
@@ -29,17 +29,17 @@ fn start(engine: &'static str) -> Option<(SmallDisks, Cluster)> {
 /// Overwrites a few pages through these nodes, `times` the size of a volume in all. No client may see an error.
 fn overwrite(cluster: &Cluster, nodes: &[usize], times: u64) {
     let worker = |node: &usize| -> Worker {
-        let (mut line, key) = (Line::new(cluster, *node), format!("page:{node}"));
+        let (mut line, key) = (Reconnecting::new(cluster, *node), format!("page:{node}"));
         let page = "x".repeat(PAGE_BYTES as usize);
         Box::new(move || line.step(&["SET", &key, &page], |reply| *reply == ok()))
     };
     let load = Load::start(nodes.iter().chain(nodes).map(worker));
     load.wait(times * volume_bytes() / PAGE_BYTES);
-    load.stop().untroubled();
+    load.stop().assert_no_errors();
 }
 
 fn wait_writable(cluster: &Cluster, node: usize) {
-    until(&format!("node {node} accepts writes"), COMES_UP, || {
+    until(&format!("node {node} accepts writes"), STARTUP_TIMEOUT, || {
         cluster.client(node).call(&["SET", "writable", "1"]).is_ok_and(|reply| reply == ok()).then_some(())
     });
 }
@@ -67,7 +67,7 @@ fn the_sled_log_stays_within_its_volume_and_recovers_from_a_full_one() {
     while client.call(&["RPUSH", "list", &page]).is_ok_and(|reply| matches!(reply, Value::Integer(_))) {
         acknowledged += 1;
     }
-    (0..3).for_each(|node| disks.make_room(node));
+    (0..3).for_each(|node| disks.free_space(node));
     (0..3).for_each(|node| wait_writable(&cluster, node));
     cluster.kill_all();
     (0..3).for_each(|node| cluster.spawn(node));
@@ -83,7 +83,7 @@ fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_s
     let page = "x".repeat(PAGE_BYTES as usize);
     let leader = cluster.leader();
     let mut pages = 0;
-    let refusal = until("a rejected write", COMES_UP, || {
+    let refusal = until("a rejected write", STARTUP_TIMEOUT, || {
         (0..3).for_each(|node| disks.fill(node));
         pages += 1;
         match cluster.client(leader).call(&["SET", &format!("page:{pages}"), &page]) {
@@ -97,12 +97,12 @@ fn volumes_that_others_have_filled_reject_writes_and_still_elect_a_leader_that_s
     cluster.kill(leader);
     let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
     for node in &others {
-        until(&format!("node {node} serves reads"), COMES_UP, || {
+        until(&format!("node {node} serves reads"), STARTUP_TIMEOUT, || {
             let reply = cluster.client(*node).call(&["GET", "kept"]);
             reply.is_ok_and(|reply| reply == Value::Bulk("1".into())).then_some(())
         });
     }
-    (0..3).for_each(|node| disks.make_room(node));
+    (0..3).for_each(|node| disks.free_space(node));
     others.iter().for_each(|node| wait_writable(&cluster, *node));
 }
 

@@ -1,7 +1,7 @@
 //! A node that missed more than the log keeps.
 
 use quorate_resp::Value;
-use quorate_testkit::process::COMES_UP;
+use quorate_testkit::process::STARTUP_TIMEOUT;
 use quorate_testkit::{Cluster, until};
 
 use crate::load::{Load, Worker, check_counter, increments, ok};
@@ -26,7 +26,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
         let key = format!("large:{i}");
         assert_eq!(client.call(&["SET", &key, &large]).expect("an undisturbed node"), ok());
     }
-    until("the others' logs begin after what the late node has", COMES_UP, || {
+    until("the others' logs begin after what the late node has", STARTUP_TIMEOUT, || {
         let begins = |i: &usize| cluster.nodes[*i].get("/v1/node").ok()?["first_log"].as_u64();
         others.iter().all(|i| begins(i).is_some_and(|first| first > missed_from + 1)).then_some(())
     });
@@ -43,7 +43,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     assert_eq!(client.integer(&["DBSIZE"]), i64::try_from(keys).expect("few") + 2);
     counter.wait_more(10);
     let tally = counter.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 
     // It writes as well, and what it has is on its own disk.
@@ -54,7 +54,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     let writer = Load::start([writer]);
     writer.wait(10);
     let tally = writer.stop();
-    tally.untroubled();
+    tally.assert_no_errors();
     cluster.kill_all();
     for node in [late, others[1]] {
         cluster.spawn(node);

@@ -7,26 +7,26 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_resp::Value;
-use quorate_testkit::{Authority, COMES_UP, Client, Cluster, Valid, until};
+use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until};
 use quorate_tls::{BlockingStream, ClientOptions};
 
 use crate::{QUORATE, calm};
 
 /// Where each node has files of its own.
-fn files(folder: &Path, i: usize) -> [String; 2] {
-    ["crt", "key"].map(|kind| folder.join(format!("node{i}.{kind}")).display().to_string())
+fn files(dir: &Path, i: usize) -> [String; 2] {
+    ["crt", "key"].map(|kind| dir.join(format!("node{i}.{kind}")).display().to_string())
 }
 
 /// Three nodes with a certificate each, and the CA of these.
 pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(more));
-    let folder = cluster.folder().to_owned();
-    let trusted = ca.write(&folder, "ca").display().to_string();
+    let dir = cluster.dir().to_owned();
+    let trusted = ca.write(&dir, "ca").display().to_string();
     for i in 0..3 {
-        ca.issue(&folder, &format!("node{i}"), &["127.0.0.1"], Valid::Now);
-        let [cert, key] = files(&folder, i);
+        ca.issue(&dir, &format!("node{i}"), &["127.0.0.1"], Valid::Now);
+        let [cert, key] = files(&dir, i);
         let given = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &trusted];
-        cluster.give(i, &given);
+        cluster.add_args(i, &given);
     }
     cluster
 }
@@ -43,8 +43,8 @@ fn write(client: &mut Client, key: &str, value: &str) {
 }
 
 /// What a node knows of why another does not answer.
-fn trouble(cluster: &Cluster, asked: usize, about: usize) -> Option<String> {
-    let status = cluster.nodes[asked].get("/v1/cluster").ok()?;
+fn peer_error(cluster: &Cluster, reporter: usize, about: usize) -> Option<String> {
+    let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
     let number = cluster.nodes[about].number.to_string();
     status["nodes"][&number]["trouble"].as_str().map(str::to_owned).filter(|text| !text.is_empty())
 }
@@ -59,7 +59,7 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     let bad = cluster.follower();
     let good: Vec<_> = (0..3).filter(|i| *i != bad).collect();
     let mut client = cluster.client(good[0]);
-    let folder = cluster.folder().to_owned();
+    let dir = cluster.dir().to_owned();
     let name = format!("node{bad}");
     type Case<'a> = (&'a Authority, &'a str, Valid, &'a str, &'a str);
     let cases: [Case<'_>; 3] = [
@@ -75,11 +75,11 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     ];
     for (round, (ca, host, valid, others_say, it_says)) in cases.into_iter().enumerate() {
         cluster.stop(bad);
-        ca.issue(&folder, &name, &[host], valid);
+        ca.issue(&dir, &name, &[host], valid);
         cluster.spawn(bad);
         for i in &good {
-            until(&format!("node at {i} knows: {others_say}"), COMES_UP, || {
-                trouble(&cluster, *i, bad).filter(|text| text.contains(others_say))
+            until(&format!("node at {i} knows: {others_say}"), STARTUP_TIMEOUT, || {
+                peer_error(&cluster, *i, bad).filter(|text| text.contains(others_say))
             });
             cluster.wait_logged(*i, others_say);
         }
@@ -88,25 +88,25 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
             cluster.wait_logged(bad, it_says);
         }
         write(&mut client, "round", &round.to_string());
-        ours.issue(&folder, &name, &["127.0.0.1"], Valid::Now);
+        ours.issue(&dir, &name, &["127.0.0.1"], Valid::Now);
         cluster.reload(bad);
         cluster.wait_ready();
         assert_eq!(cluster.client(bad).text(&["GET", "round"]), Some(round.to_string()));
-        until("nobody has trouble with it", COMES_UP, || {
-            good.iter().all(|i| trouble(&cluster, *i, bad).is_none()).then_some(())
+        until("nobody has trouble with it", STARTUP_TIMEOUT, || {
+            good.iter().all(|i| peer_error(&cluster, *i, bad).is_none()).then_some(())
         });
     }
 }
 
 /// From plain connections to TLS and nothing else, one node after the other, while a client goes on writing.
 #[test]
-fn a_living_cluster_moves_to_tls() {
+fn a_running_cluster_migrates_to_tls() {
     let ca = Authority::new("ours");
     let mut cluster = prepare(&ca, &[]);
-    let secret = cluster.folder().join("secret");
+    let secret = cluster.dir().join("secret");
     std::fs::write(&secret, "a secret that all nodes share\n".replace(' ', "-")).expect("it writes");
     for i in 0..3 {
-        cluster.give(i, &["--secret-file", &secret.display().to_string()]);
+        cluster.add_args(i, &["--secret-file", &secret.display().to_string()]);
     }
     start(&mut cluster);
     let mut round = 0;
@@ -114,7 +114,7 @@ fn a_living_cluster_moves_to_tls() {
         for i in 0..3 {
             let mut client = cluster.client((i + 1) % 3);
             cluster.stop(i);
-            cluster.give(i, &["--peer-tls", mode]);
+            cluster.add_args(i, &["--peer-tls", mode]);
             write(&mut client, "moved", "away");
             cluster.spawn(i);
             cluster.wait_ready();
@@ -125,9 +125,9 @@ fn a_living_cluster_moves_to_tls() {
     }
     // A node without TLS is not let in any more, and both sides say why.
     cluster.stop(2);
-    cluster.give(2, &["--peer-tls", "no"]);
+    cluster.add_args(2, &["--peer-tls", "no"]);
     cluster.spawn(2);
-    until("node 3 is refused", COMES_UP, || {
+    until("node 3 is refused", STARTUP_TIMEOUT, || {
         let says = |i: usize, text: &str| cluster.has_logged(i, text);
         (says(0, "the peer connected in plaintext, but this node requires TLS")
             && says(0, "the peer closed the connection during the handshake"))
@@ -146,7 +146,7 @@ pub(crate) fn port(cluster: &Cluster, i: usize) -> u16 {
 pub(crate) fn tls_client(cluster: &Cluster, i: usize, host: &str) -> std::io::Result<BlockingStream> {
     let stream = TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port(cluster, i))))?;
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
-    let ca = Some(cluster.folder().join("ca.crt"));
+    let ca = Some(cluster.dir().join("ca.crt"));
     let client = quorate_tls::Client::load(&ClientOptions { ca, certificate: None }).expect("good files");
     client.connect_blocking(host, stream)
 }
@@ -167,7 +167,7 @@ fn metric(cluster: &Cluster, i: usize, name: &str) -> Option<i64> {
 
 /// Metrics and logs tell administrators of a certificate that is about to expire, and of clients that are turned away.
 #[test]
-fn certificates_that_end_and_refused_clients_are_told() {
+fn certificate_expiry_and_failed_handshakes_are_reported() {
     let ca = Authority::new("ours");
     let more = ["--tls-port", "127.0.0.1:0", "--tls-auth-clients", "no", "--peer-tls", "yes"];
     let mut cluster = prepare(&ca, &more);
@@ -189,12 +189,12 @@ fn certificates_that_end_and_refused_clients_are_told() {
 
     assert_eq!((refused("clients"), refused("peers")), (Some(0), Some(0)));
     assert!(tls_client(&cluster, 0, "elsewhere.example").is_err(), "the client refuses the certificate");
-    until("the refused client is counted", COMES_UP, || (refused("clients") == Some(1)).then_some(()));
+    until("the refused client is counted", STARTUP_TIMEOUT, || (refused("clients") == Some(1)).then_some(()));
     cluster.wait_logged(0, "TLS: client handshake failed");
 
-    ca.issue(cluster.folder(), "node0", &["127.0.0.1"], Valid::Past);
+    ca.issue(cluster.dir(), "node0", &["127.0.0.1"], Valid::Past);
     cluster.reload(0);
-    until("the log warns of the end", COMES_UP, || {
+    until("the log warns of the end", STARTUP_TIMEOUT, || {
         cluster.has_logged(0, "TLS: the node's certificate expired").then_some(())
     });
     assert!(left("clients", "own").is_some_and(|left| left < 0));
@@ -206,20 +206,21 @@ fn certificates_of_clients_ports_are_renewed_without_a_restart() {
     let ca = Authority::new("ours");
     let mut cluster = prepare(&ca, &["--tls-port", "127.0.0.1:0", "--tls-auth-clients", "no"]);
     start(&mut cluster);
-    let folder = cluster.folder().to_owned();
+    let dir = cluster.dir().to_owned();
     let mut old = tls_client(&cluster, 0, "127.0.0.1").expect("a handshake");
     ping(&mut old);
-    ca.issue(&folder, "node0", &["renewed.example"], Valid::Now);
+    ca.issue(&dir, "node0", &["renewed.example"], Valid::Now);
     cluster.reload(0);
-    let mut new =
-        until("the new certificate is used", COMES_UP, || tls_client(&cluster, 0, "renewed.example").ok());
+    let mut new = until("the new certificate is used", STARTUP_TIMEOUT, || {
+        tls_client(&cluster, 0, "renewed.example").ok()
+    });
     ping(&mut new);
     ping(&mut old);
 
-    std::fs::write(folder.join("node0.key"), "no key").expect("it writes");
+    std::fs::write(dir.join("node0.key"), "no key").expect("it writes");
     cluster.reload(0);
-    let told = "cannot reload the certificate files; keeping the previous ones";
-    until("the log tells of the bad file", COMES_UP, || cluster.has_logged(0, told).then_some(()));
+    let message = "cannot reload the certificate files; keeping the previous ones";
+    until("the log tells of the bad file", STARTUP_TIMEOUT, || cluster.has_logged(0, message).then_some(()));
     ping(&mut tls_client(&cluster, 0, "renewed.example").expect("the old one is still used"));
     ping(&mut old);
 }

@@ -5,7 +5,7 @@ mod scripts;
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster};
 
-use crate::load::{Line, Load, Step, Worker};
+use crate::load::{Load, Reconnecting, Step, Worker};
 use crate::{QUORATE, calm, count};
 
 /// What a client of one node changes, a watching client of any other sees.
@@ -66,7 +66,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
         audits.wait_more(10);
         let (counters, accounts, audits) = (counters.stop(), accounts.stop(), audits.stop());
         for tally in [&counters, &accounts, &audits] {
-            tally.untroubled();
+            tally.assert_no_errors();
         }
         counted += counters.acknowledged;
         for node in 0..3 {
@@ -108,11 +108,13 @@ fn call(client: &mut Client, args: &[&str]) -> Value {
 }
 
 /// A step from the replies of requests in turn: the first error or broken connection, else the last reply.
-fn in_turn(line: &mut Line, requests: &[&[&str]]) -> Result<Value, Step> {
+fn in_turn(line: &mut Reconnecting, requests: &[&[&str]]) -> Result<Value, Step> {
     let mut last = Value::Null;
     for request in requests {
         last = match line.call(request) {
-            Ok(Value::Error(text)) => return Err(Step::Refused(String::from_utf8_lossy(&text).into_owned())),
+            Ok(Value::Error(text)) => {
+                return Err(Step::Rejected(String::from_utf8_lossy(&text).into_owned()));
+            }
             Ok(reply) => reply,
             Err(error) => return Err(Step::Unknown(error.to_string())),
         };
@@ -122,7 +124,7 @@ fn in_turn(line: &mut Line, requests: &[&[&str]]) -> Result<Value, Step> {
 
 /// Adds one to a counter that others add to as well; tries until nobody was faster.
 fn counter(cluster: &Cluster, node: usize) -> Worker {
-    let mut line = Line::new(cluster, node);
+    let mut line = Reconnecting::new(cluster, node);
     let mut step = move || loop {
         let value = match in_turn(&mut line, &[&["WATCH", "counter"], &["GET", "counter"]])? {
             Value::Bulk(bytes) => String::from_utf8_lossy(&bytes).parse::<u64>().expect("a counter"),
@@ -138,7 +140,7 @@ fn counter(cluster: &Cluster, node: usize) -> Worker {
 
 /// Moves from one account to the other.
 fn transfer(cluster: &Cluster, node: usize, worker: usize) -> Worker {
-    let mut line = Line::new(cluster, node);
+    let mut line = Reconnecting::new(cluster, node);
     let amount = (worker + 1).to_string();
     Box::new(move || {
         let requests: [&[&str]; 4] =
@@ -149,7 +151,7 @@ fn transfer(cluster: &Cluster, node: usize, worker: usize) -> Worker {
 
 /// Sees both accounts at one point, in a transaction that only reads, and in one that writes as well.
 fn audit(cluster: &Cluster, node: usize) -> Worker {
-    let mut line = Line::new(cluster, node);
+    let mut line = Reconnecting::new(cluster, node);
     let mut writes = false;
     Box::new(move || {
         writes = !writes;

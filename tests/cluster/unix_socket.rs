@@ -20,9 +20,9 @@ fn ask(path: &Path, requests: &str) -> String {
 #[test]
 fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown() {
     let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&["--unixsocketperm", "770"]));
-    let path = cluster.folder().join("redis.sock");
+    let path = cluster.dir().join("redis.sock");
     let name = path.display().to_string();
-    cluster.give(0, &["--unixsocket", &name]);
+    cluster.add_args(0, &["--unixsocket", &name]);
     cluster.spawn(0);
     cluster.wait_ready();
     assert_eq!(path.metadata().expect("the socket file").permissions().mode() & 0o777, 0o770);
@@ -34,7 +34,7 @@ fn a_node_serves_its_socket_replaces_it_after_a_crash_and_removes_it_at_shutdown
 
     cluster.kill(0);
     assert!(path.exists());
-    cluster.give(0, &["--resp-bind", ""]);
+    cluster.add_args(0, &["--resp-bind", ""]);
     cluster.spawn(0);
     cluster.wait_ready();
     assert_eq!(ask(&path, "GET k"), "$1|v|+OK|");

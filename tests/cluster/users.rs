@@ -34,7 +34,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
         for node in 0..3 {
             // A node may be a moment behind the one that was told.
             let mut client =
-                until("the node asks for the password", quorate_testkit::process::COMES_UP, || {
+                until("the node asks for the password", quorate_testkit::process::STARTUP_TIMEOUT, || {
                     let mut client = cluster.client(node);
                     matches!(client.call(&["PING"]), Ok(Value::Error(_))).then_some(client)
                 });
@@ -58,7 +58,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     let mut client = cluster.client(2);
     ok(&mut client, &["AUTH", "default", secret]);
     ok(&mut client, &["CONFIG", "SET", "requirepass", ""]);
-    until("no password is asked for", quorate_testkit::process::COMES_UP, || {
+    until("no password is asked for", quorate_testkit::process::STARTUP_TIMEOUT, || {
         matches!(cluster.client(0).call(&["GET", "key"]), Ok(Value::Bulk(_))).then_some(())
     });
 }
@@ -76,7 +76,7 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     for round in 0..2 {
         for node in 0..3 {
             let mut client = cluster.client(node);
-            until("the node knows the user", quorate_testkit::process::COMES_UP, || {
+            until("the node knows the user", quorate_testkit::process::STARTUP_TIMEOUT, || {
                 client.text(&["AUTH", "ann", "a-password"])
             });
             ok(&mut client, &["SET", "ann:1", "x"]);
@@ -105,10 +105,12 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     ok(&mut elsewhere, &["AUTH", "ann", "a-password"]);
     let mut admin = cluster.client(0);
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
-    until("the deleted user's connection to another node ends", quorate_testkit::process::COMES_UP, || {
-        elsewhere.call(&["GET", "ann:1"]).is_err().then_some(())
-    });
-    until("the user is gone on every node", quorate_testkit::process::COMES_UP, || {
+    until(
+        "the deleted user's connection to another node ends",
+        quorate_testkit::process::STARTUP_TIMEOUT,
+        || elsewhere.call(&["GET", "ann:1"]).is_err().then_some(()),
+    );
+    until("the user is gone on every node", quorate_testkit::process::STARTUP_TIMEOUT, || {
         let reply = cluster.client(2).call(&["AUTH", "ann", "a-password"]);
         matches!(reply, Ok(Value::Error(text)) if text.starts_with(b"WRONGPASS ")).then_some(())
     });
@@ -116,13 +118,13 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
 
 /// A node that was down when a user went goes by its own disk until it hears from a leader: that must let nobody in.
 #[test]
-fn nobody_logs_in_on_a_restarted_node_by_what_was_changed_while_it_was_down() {
+fn a_restarted_node_accepts_no_stale_credentials() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--hold-max", "2s"]));
     let late = cluster.follower();
     let others: Vec<_> = (0..3).filter(|node| *node != late).collect();
     let mut admin = cluster.client(others[0]);
     ok(&mut admin, &["ACL", "SETUSER", "ann", "on", ">a-password", "~*", "+@all"]);
-    until("the node knows the user", quorate_testkit::process::COMES_UP, || {
+    until("the node knows the user", quorate_testkit::process::STARTUP_TIMEOUT, || {
         cluster.client(late).text(&["AUTH", "ann", "a-password"])
     });
     cluster.kill(late);
@@ -139,21 +141,21 @@ fn nobody_logs_in_on_a_restarted_node_by_what_was_changed_while_it_was_down() {
         assert!(text.starts_with("LOADING ") || text.starts_with("CLUSTERDOWN "), "{args:?}: {text}");
         text
     };
-    until("the node has waited for a leader long enough", quorate_testkit::process::COMES_UP, || {
+    until("the node has waited for a leader long enough", quorate_testkit::process::STARTUP_TIMEOUT, || {
         for args in [&["AUTH", "ann", "a-password"][..], &["HELLO", "3", "AUTH", "ann", "a-password"]] {
             refused(&mut early, args);
         }
         // When it was stopped it was open.
         let mut client = cluster.client(late);
-        let told = client.text(&["INFO"]).expect("what clients wait by");
-        assert!(told.contains("loading:1") && !told.contains("keys="), "{told}");
+        let info = client.text(&["INFO"]).expect("what clients wait by");
+        assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
         refused(&mut client, &["MONITOR"]);
         refused(&mut client, &["GET", "key"]).starts_with("CLUSTERDOWN ").then_some(())
     });
     assert!(cluster.nodes[late].get("/readyz").is_err(), "it is not ready");
 
     others.iter().for_each(|node| cluster.pause(*node, false));
-    until("the node has heard from a leader", quorate_testkit::process::COMES_UP, || {
+    until("the node has heard from a leader", quorate_testkit::process::STARTUP_TIMEOUT, || {
         let text = error(&mut cluster.client(late), &["AUTH", "ann", "a-password"]);
         text.starts_with("WRONGPASS ").then_some(())
     });
@@ -166,9 +168,9 @@ fn nobody_logs_in_on_a_restarted_node_by_what_was_changed_while_it_was_down() {
 
 /// A cluster that begins with a password was never open, and an administrator's later word stays.
 #[test]
-fn a_password_from_a_file_is_put_in_place_once() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let file = folder.path().join("password");
+fn a_password_file_sets_only_the_initial_password() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("password");
     std::fs::write(&file, "the first one\n").expect("a file");
     let file = file.to_str().expect("a path of text");
     let flags = [&calm(&[])[..], &["--requirepass-file", file]].concat();
@@ -188,10 +190,11 @@ fn a_password_from_a_file_is_put_in_place_once() {
         cluster.wait_ready();
         for node in 0..3 {
             // A node that comes back may be a moment behind the others.
-            until("the node knows the last word", quorate_testkit::process::COMES_UP, || {
+            until("the node knows the last word", quorate_testkit::process::STARTUP_TIMEOUT, || {
                 let mut client = cluster.client(node);
-                let asked: &[&str] = if password.is_empty() { &["GET", "key"] } else { &["AUTH", password] };
-                matches!(client.call(asked), Ok(Value::Bulk(_) | Value::Simple(_))).then_some(())
+                let request: &[&str] =
+                    if password.is_empty() { &["GET", "key"] } else { &["AUTH", password] };
+                matches!(client.call(request), Ok(Value::Bulk(_) | Value::Simple(_))).then_some(())
             });
             let mut client = cluster.client(node);
             if password.is_empty() {

@@ -46,7 +46,7 @@ fn a_wait_for_all_nodes_ends_when_all_have_it() {
 
 /// A client that waits hears what it is subscribed to at once, and its reply has its place among that.
 #[test]
-fn messages_and_the_reply_of_one_who_waits_keep_the_order_of_the_log() {
+fn a_blocked_clients_messages_and_reply_keep_log_order() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     for node in 0..3 {
         let mut waiting = cluster.client(node);
@@ -57,7 +57,7 @@ fn messages_and_the_reply_of_one_who_waits_keep_the_order_of_the_log() {
             waiting.send(&[&["BLPOP", "queue", "0"], &["ECHO", "behind"]]).expect("an open connection");
             wait_until_blocked(&cluster, node, 1);
             producer.call(&["PUBLISH", "news", "alone"]).expect("a reply");
-            assert_eq!(told(&mut waiting), "alone");
+            assert_eq!(next_message(&mut waiting), "alone");
             let number = round.to_string();
             let changes: [&[&str]; 3] =
                 [&["PUBLISH", "news", "early"], &["RPUSH", "queue", &number], &["PUBLISH", "news", "late"]];
@@ -67,7 +67,7 @@ fn messages_and_the_reply_of_one_who_waits_keep_the_order_of_the_log() {
             } else {
                 changes.iter().for_each(|change| drop(producer.call(change).expect("a reply")));
             }
-            assert_eq!(told(&mut waiting), "early", "node {node}, round {round}");
+            assert_eq!(next_message(&mut waiting), "early", "node {node}, round {round}");
             let popped = ["queue", &number].map(|part| Value::Bulk(part.to_owned().into())).to_vec();
             assert_eq!(
                 waiting.receive().expect("a reply"),
@@ -83,7 +83,7 @@ fn messages_and_the_reply_of_one_who_waits_keep_the_order_of_the_log() {
     }
 }
 
-fn told(client: &mut Client) -> String {
+fn next_message(client: &mut Client) -> String {
     text(&client.receive().expect("a push"))
 }
 

@@ -133,7 +133,7 @@ impl BenchArgs {
         let Servers { addresses, user, password, tls } =
             Servers::read(&self.addresses, self.user.as_deref(), &self.password, &self.tls)?;
         let target =
-            Target { addresses, user, password, db: self.db, resp3: self.resp3, time_max: self.timeout, tls };
+            Target { addresses, user, password, db: self.db, resp3: self.resp3, timeout: self.timeout, tls };
         let options = Options {
             target,
             profile: self.profile.clone(),
@@ -156,7 +156,7 @@ impl BenchArgs {
             verifies: self.verify,
             seed: self.seed,
         };
-        Plan::make(options).map_err(crate::usage)
+        Plan::new(options).map_err(crate::usage)
     }
 }
 
@@ -177,11 +177,11 @@ pub(crate) fn run(args: &BenchArgs) -> Result<(), Failure> {
     } else {
         output::text(&report.text());
     }
-    if !report.holds() {
+    if !report.is_valid() {
         let reason = anyhow!("verification failed: the stored data does not match the acknowledged writes");
         return Err(Failure { reported: !args.json, ..Failure::new(Code::Failed, reason) });
     }
-    if !report.is_answered() {
+    if !report.has_successes() {
         return Err(Failure::new(Code::Unavailable, anyhow!("no request succeeded")));
     }
     Ok(())

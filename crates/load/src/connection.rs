@@ -23,8 +23,8 @@ use crate::reply::{Reply, Scanner};
 /// How much is read at once, in bytes.
 const READ_BYTES: usize = 64 * 1024;
 /// Between two attempts to connect, at first and at most.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(20);
+const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// Where and as whom to connect.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ pub struct Target {
     /// Whether to speak RESP3.
     pub resp3: bool,
     /// How long a connection attempt or a reply may take.
-    pub time_max: Duration,
+    pub timeout: Duration,
     /// What TLS is spoken with, if it is.
     pub tls: Option<Client>,
 }
@@ -80,7 +80,7 @@ impl Connection {
     /// Nobody answers there in time, or the server refuses the user: `PermissionDenied`.
     pub async fn open(target: &Target, address: &str) -> io::Result<Self> {
         let late = || io::Error::new(io::ErrorKind::TimedOut, format!("timed out connecting to {address}"));
-        let opened = timeout(target.time_max, Self::greet(target, address)).await;
+        let opened = timeout(target.timeout, Self::handshake(target, address)).await;
         opened.map_err(|_| late())?
     }
 
@@ -92,7 +92,7 @@ impl Connection {
         attempts: &mut Attempts,
     ) -> Option<(Self, usize)> {
         let count = target.addresses.len();
-        let mut pause = PAUSE_MIN;
+        let mut backoff = RECONNECT_BACKOFF_MIN;
         for attempt in 0.. {
             let number = (from + attempt) % count;
             match Self::open(target, &target.addresses[number]).await {
@@ -104,14 +104,14 @@ impl Connection {
             }
             // One round over all addresses at once: the next node is there when one is not.
             if (attempt + 1) % count == 0 {
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
             }
         }
         None
     }
 
-    async fn greet(target: &Target, address: &str) -> io::Result<Self> {
+    async fn handshake(target: &Target, address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let stream = match &target.tls {
@@ -160,9 +160,9 @@ impl Connection {
 
     /// Makes sure that a server is there that speaks RESP and lets this user in. Error replies to a load would only be
     /// counted.
-    pub(crate) async fn check(&mut self, time_max: Duration) -> io::Result<()> {
+    pub(crate) async fn check(&mut self, reply_timeout: Duration) -> io::Result<()> {
         request(&mut self.out, &["PING"]);
-        let replies = self.exchange(1, time_max).await.map_err(|error| match error.kind() {
+        let replies = self.exchange(1, reply_timeout).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => {
                 io::Error::other("the server sent an invalid RESP reply; use its port for Redis clients")
             }
@@ -186,19 +186,19 @@ impl Connection {
             if self.find()?.is_some() {
                 return Ok(());
             }
-            self.turn().await?;
+            self.transfer().await?;
         }
     }
 
     /// Sends and receives what is possible now; waits until something is.
-    pub(crate) async fn turn(&mut self) -> io::Result<()> {
+    pub(crate) async fn transfer(&mut self) -> io::Result<()> {
         if let Stream::Tls(_) = self.stream {
             return poll_fn(|context| self.poll_tls(context)).await;
         }
-        self.turn_plain().await
+        self.transfer_plain().await
     }
 
-    async fn turn_plain(&mut self) -> io::Result<()> {
+    async fn transfer_plain(&mut self) -> io::Result<()> {
         let Stream::Plain(stream) = &self.stream else { return Ok(()) };
         loop {
             let mut moved = false;
@@ -217,7 +217,7 @@ impl Connection {
                 self.out.clear();
                 self.sent = 0;
             }
-            make_room(&mut self.input, &mut self.at);
+            compact_and_reserve(&mut self.input, &mut self.at);
             match stream.try_read_buf(&mut self.input) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
@@ -260,7 +260,7 @@ impl Connection {
             self.out.clear();
             self.sent = 0;
         }
-        make_room(&mut self.input, &mut self.at);
+        compact_and_reserve(&mut self.input, &mut self.at);
         let before = self.input.len();
         self.input.resize(before + READ_BYTES, 0);
         let mut buffer = ReadBuf::new(&mut self.input[before..]);
@@ -311,7 +311,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is of no use any more, and what became of the requests is unknown.
-    pub async fn exchange(&mut self, count: usize, time_max: Duration) -> io::Result<Replies> {
+    pub async fn exchange(&mut self, count: usize, reply_timeout: Duration) -> io::Result<Replies> {
         let mut replies = Replies::default();
         let all = async {
             for _ in 0..count {
@@ -322,13 +322,13 @@ impl Connection {
             }
             io::Result::Ok(())
         };
-        timeout(time_max, all).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        timeout(reply_timeout, all).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         Ok(replies)
     }
 }
 
 /// Drops what has been taken from the input, and makes room for a read.
-fn make_room(input: &mut Vec<u8>, at: &mut usize) {
+fn compact_and_reserve(input: &mut Vec<u8>, at: &mut usize) {
     if *at > 0 {
         input.drain(..*at);
         *at = 0;

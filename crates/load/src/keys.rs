@@ -85,9 +85,9 @@ impl Keys {
     }
 
     /// Gray et al., "Quickly generating billion-record synthetic databases", 1994, section 3.2.
-    fn zipf(&self, part: f64) -> u64 {
+    fn zipf(&self, uniform: f64) -> u64 {
         let n = self.count as f64;
-        let scaled = part * self.zeta;
+        let scaled = uniform * self.zeta;
         if scaled < 1.0 {
             return 0;
         }
@@ -95,7 +95,7 @@ impl Keys {
             return 1.min(self.count - 1);
         }
         let eta = (1.0 - (2.0 / n).powf(1.0 - THETA)) / (1.0 - zeta(2.min(self.count)) / self.zeta);
-        let rank = n * (eta * part - eta + 1.0).powf(1.0 / (1.0 - THETA));
+        let rank = n * (eta * uniform - eta + 1.0).powf(1.0 / (1.0 - THETA));
         (rank as u64).min(self.count - 1)
     }
 }
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_and_picked() {
+    fn sizes_are_parsed_and_picked() {
         let mut chance = Chance::new(1, 1);
         let fixed: Sizes = "128".parse().expect("a size");
         assert_eq!((fixed.pick(&mut chance), fixed.max()), (128, 128));

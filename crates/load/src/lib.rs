@@ -16,9 +16,9 @@
 //! caused (`pace`).
 
 mod connection;
+mod driver;
 mod encode;
 mod keys;
-mod load;
 mod mix;
 mod nodeapi;
 mod pace;

@@ -29,34 +29,34 @@ const KNOWN: &[(&str, &str)] = &[
 
 /// What keys hold.
 #[derive(Debug, PartialEq, Eq)]
-struct Holds {
+struct KeyType {
     /// How the names of its commands begin.
     commands: &'static [&'static str],
     /// What stands in a key's name behind the prefix, unless the prefix was given: a load that finds keys of another
     /// kind, left by the one before, measures error replies.
     infix: &'static str,
     /// The command that makes one.
-    make: &'static str,
+    create: &'static str,
 }
 
 /// The first that fits counts, the last fits all.
-const HOLDS: &[Holds] = &[
-    Holds { commands: &["h"], infix: "hash:", make: "HSET __key__ field __data__" },
-    Holds {
+const KEY_TYPES: &[KeyType] = &[
+    KeyType { commands: &["h"], infix: "hash:", create: "HSET __key__ field __data__" },
+    KeyType {
         commands: &["lp", "ll", "lr", "li", "ls", "lt", "lm", "rp", "blm", "blp", "brp"],
         infix: "list:",
-        make: "LPUSH __key__ __data__",
+        create: "LPUSH __key__ __data__",
     },
-    Holds {
+    KeyType {
         commands: &["sa", "sc", "sd", "si", "sm", "sp", "sr", "ss", "su"],
         infix: "set:",
-        make: "SADD __key__ __data__",
+        create: "SADD __key__ __data__",
     },
-    Holds { commands: &["z", "bz", "geo"], infix: "zset:", make: "ZADD __key__ 1 __data__" },
-    Holds { commands: &["x"], infix: "stream:", make: "XADD __key__ * field __data__" },
-    Holds { commands: &["pf"], infix: "hll:", make: "PFADD __key__ __data__" },
-    Holds { commands: &["incr", "decr"], infix: "counter:", make: "SET __key__ 0" },
-    Holds { commands: &[""], infix: "", make: "SET __key__ __data__" },
+    KeyType { commands: &["z", "bz", "geo"], infix: "zset:", create: "ZADD __key__ 1 __data__" },
+    KeyType { commands: &["x"], infix: "stream:", create: "XADD __key__ * field __data__" },
+    KeyType { commands: &["pf"], infix: "hll:", create: "PFADD __key__ __data__" },
+    KeyType { commands: &["incr", "decr"], infix: "counter:", create: "SET __key__ 0" },
+    KeyType { commands: &[""], infix: "", create: "SET __key__ __data__" },
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,8 +73,8 @@ pub(crate) struct Template {
     pub(crate) name: String,
     parts: Vec<Part>,
     weight: u64,
-    /// What the keys of the command hold, as a place in [`HOLDS`].
-    holds: usize,
+    /// What the keys of the command hold, as a place in [`KEY_TYPES`].
+    key_type: usize,
     infix: &'static str,
 }
 
@@ -86,12 +86,12 @@ pub(crate) struct Mix {
     /// What each request ends with.
     then: Option<Template>,
     /// Whether what a key holds is part of its name.
-    names_tell: bool,
+    typed_names: bool,
 }
 
 /// Keys and values to fill in.
 #[derive(Debug, Clone)]
-pub(crate) struct Material {
+pub(crate) struct Dataset {
     pub(crate) keys: Keys,
     pub(crate) sizes: Sizes,
     /// At least twice the longest value.
@@ -99,7 +99,7 @@ pub(crate) struct Material {
 }
 
 impl Template {
-    fn parse(line: &str, weight: u64, names_tell: bool) -> Result<Self, String> {
+    fn parse(line: &str, weight: u64, typed_names: bool) -> Result<Self, String> {
         let args: Vec<&str> = line.split_whitespace().collect();
         let name =
             args.first().ok_or("empty command: expected a command such as \"GET __key__\"")?.to_lowercase();
@@ -131,19 +131,19 @@ impl Template {
         if !text.is_empty() {
             parts.push(Part::Text(text));
         }
-        let fits = |holds: &Holds| holds.commands.iter().any(|begins| name.starts_with(begins));
-        let holds = HOLDS.iter().position(fits).expect("the last one fits all");
-        let infix = if names_tell { HOLDS[holds].infix } else { "" };
-        Ok(Self { name, parts, weight, holds, infix })
+        let fits = |holds: &KeyType| holds.commands.iter().any(|begins| name.starts_with(begins));
+        let key_type = KEY_TYPES.iter().position(fits).expect("the last one fits all");
+        let infix = if typed_names { KEY_TYPES[key_type].infix } else { "" };
+        Ok(Self { name, parts, weight, key_type, infix })
     }
 
     /// Appends the command, with the key of that number.
-    pub(crate) fn write(&self, out: &mut Vec<u8>, key: u64, material: &Material, chance: &mut Chance) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>, key: u64, dataset: &Dataset, chance: &mut Chance) {
         for part in &self.parts {
             match part {
                 Part::Text(text) => out.extend_from_slice(text),
                 Part::Key => {
-                    let prefix = material.keys.prefix.as_bytes();
+                    let prefix = dataset.keys.prefix.as_bytes();
                     header(out, b'$', prefix.len() + self.infix.len() + KEY_DIGITS);
                     out.extend_from_slice(prefix);
                     out.extend_from_slice(self.infix.as_bytes());
@@ -151,9 +151,9 @@ impl Template {
                     out.extend_from_slice(b"\r\n");
                 }
                 Part::Data => {
-                    let size = material.sizes.pick(chance);
-                    let from = chance.below((material.filler.len() - size) as u64 + 1) as usize;
-                    bulk(out, &material.filler[from..from + size]);
+                    let size = dataset.sizes.pick(chance);
+                    let from = chance.below((dataset.filler.len() - size) as u64 + 1) as usize;
+                    bulk(out, &dataset.filler[from..from + size]);
                 }
             }
         }
@@ -161,9 +161,9 @@ impl Template {
 }
 
 impl Mix {
-    /// Of `set=1,get=10` and of lines such as `SET __key__ __data__` or `3=INCR __key__`. With `names_tell` keys that hold
+    /// Of `set=1,get=10` and of lines such as `SET __key__ __data__` or `3=INCR __key__`. With `typed_names` keys that hold
     /// something else have other names.
-    pub(crate) fn parse(names: Option<&str>, lines: &[String], names_tell: bool) -> Result<Self, String> {
+    pub(crate) fn parse(names: Option<&str>, lines: &[String], typed_names: bool) -> Result<Self, String> {
         let mut templates = Vec::new();
         let weight = |text: &str| match text.parse::<u32>() {
             Ok(weight) if weight > 0 => Ok(u64::from(weight)),
@@ -179,25 +179,25 @@ impl Mix {
                     known.join(", ")
                 ));
             };
-            templates.push(Template::parse(line, weight(share)?, names_tell)?);
+            templates.push(Template::parse(line, weight(share)?, typed_names)?);
         }
         for line in lines {
             let (share, line) = match line.split_once('=') {
                 Some((share, rest)) if share.bytes().all(|byte| byte.is_ascii_digit()) => (share, rest),
                 _ => ("1", line.as_str()),
             };
-            templates.push(Template::parse(line, weight(share)?, names_tell)?);
+            templates.push(Template::parse(line, weight(share)?, typed_names)?);
         }
         let weights = templates.iter().map(|template| template.weight).sum();
         if weights == 0 {
             return Err("no command to send: use --profile, --mix or --command".into());
         }
-        Ok(Self { templates, weights, then: None, names_tell })
+        Ok(Self { templates, weights, then: None, typed_names })
     }
 
     /// Has each request end with one more command, for the same key.
-    pub(crate) fn follow(&mut self, line: &str) -> Result<(), String> {
-        self.then = Some(Template::parse(line, 1, self.names_tell)?);
+    pub(crate) fn follow_with(&mut self, line: &str) -> Result<(), String> {
+        self.then = Some(Template::parse(line, 1, self.typed_names)?);
         Ok(())
     }
 
@@ -212,11 +212,11 @@ impl Mix {
         kind: usize,
         out: &mut Vec<u8>,
         key: u64,
-        material: &Material,
+        dataset: &Dataset,
         chance: &mut Chance,
     ) {
         for template in [&self.templates[kind]].into_iter().chain(&self.then) {
-            template.write(out, key, material, chance);
+            template.write(out, key, dataset, chance);
         }
     }
 
@@ -236,13 +236,13 @@ impl Mix {
     }
 
     /// The commands that make what this load reads, for one key.
-    pub(crate) fn filling(&self) -> Result<Vec<Template>, String> {
-        let mut kinds: Vec<_> = self.templates.iter().map(|template| template.holds).collect();
+    pub(crate) fn prefill_templates(&self) -> Result<Vec<Template>, String> {
+        let mut kinds: Vec<_> = self.templates.iter().map(|template| template.key_type).collect();
         kinds.sort_unstable();
         kinds.dedup();
         // One name is one key, which holds one thing.
-        kinds.truncate(if self.names_tell { kinds.len() } else { 1 });
-        kinds.into_iter().map(|kind| Template::parse(HOLDS[kind].make, 1, self.names_tell)).collect()
+        kinds.truncate(if self.typed_names { kinds.len() } else { 1 });
+        kinds.into_iter().map(|kind| Template::parse(KEY_TYPES[kind].create, 1, self.typed_names)).collect()
     }
 }
 
@@ -251,16 +251,16 @@ mod tests {
     use super::*;
     use crate::keys::{Pattern, filler};
 
-    fn material() -> Material {
+    fn dataset() -> Dataset {
         let sizes: Sizes = "3".parse().expect("a size");
-        Material { keys: Keys::new("k:".into(), 10, Pattern::Random), sizes, filler: filler(64, 1) }
+        Dataset { keys: Keys::new("k:".into(), 10, Pattern::Random), sizes, filler: filler(64, 1) }
     }
 
     #[test]
     fn templates_are_filled_in() {
         let mix = Mix::parse(Some("set"), &["2=HSET __key__ f=1 __data__".into()], false).expect("a mix");
         let (mut out, mut chance) = (Vec::new(), Chance::new(1, 1));
-        mix.templates[0].write(&mut out, 7, &material(), &mut chance);
+        mix.templates[0].write(&mut out, 7, &dataset(), &mut chance);
         let text = String::from_utf8(out).expect("text");
         assert!(text.starts_with("*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\n"), "{text}");
         assert_eq!(text.len(), "*3\r\n$3\r\nSET\r\n$14\r\nk:000000000007\r\n$3\r\nabc\r\n".len());
@@ -269,23 +269,23 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_is_sent_with_each_request() {
+    fn follow_up_is_sent_with_each_request() {
         let mut mix = Mix::parse(Some("get,del"), &[], false).expect("a mix");
         assert_eq!(mix.replies(), 1);
-        mix.follow("WAIT 1 0").expect("a command");
+        mix.follow_with("WAIT 1 0").expect("a command");
         assert_eq!(mix.replies(), 2);
         let (mut out, mut chance) = (Vec::new(), Chance::new(1, 1));
-        mix.write(1, &mut out, 7, &material(), &mut chance);
+        mix.write(1, &mut out, 7, &dataset(), &mut chance);
         let text = String::from_utf8(out).expect("text");
         assert_eq!(
             text,
             "*2\r\n$3\r\nDEL\r\n$14\r\nk:000000000007\r\n*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
         );
-        assert!(mix.follow(" ").is_err());
+        assert!(mix.follow_with(" ").is_err());
     }
 
     #[test]
-    fn what_is_no_command_is_refused() {
+    fn invalid_commands_are_rejected() {
         for (names, lines) in [
             (Some("nonsense"), vec![]),
             (Some("set=0"), vec![]),
@@ -299,14 +299,14 @@ mod tests {
         assert_eq!(both.templates.iter().map(|t| t.name.as_str()).collect::<Vec<_>>(), ["set", "get", "set"]);
     }
     #[test]
-    fn keys_that_hold_something_else_have_other_names() {
-        let names = |lines: &[&str], names_tell: bool| {
+    fn keys_of_different_types_have_different_names() {
+        let names = |lines: &[&str], typed_names: bool| {
             let lines: Vec<_> = lines.iter().map(|line| (*line).to_owned()).collect();
-            let mix = Mix::parse(None, &lines, names_tell).expect("a mix");
+            let mix = Mix::parse(None, &lines, typed_names).expect("a mix");
             let mut chance = Chance::new(1, 1);
             let name = |template: &Template| {
                 let mut out = Vec::new();
-                template.write(&mut out, 7, &material(), &mut chance);
+                template.write(&mut out, 7, &dataset(), &mut chance);
                 let text = String::from_utf8(out).expect("text");
                 text.split("\r\n").find(|part| part.starts_with("k:")).unwrap_or_default().to_owned()
             };
@@ -324,9 +324,9 @@ mod tests {
         assert_eq!(names(&lines, true), expected);
         assert_eq!(names(&lines, false), ["k:000000000007"; 5]);
 
-        let fills = |names_tell| {
-            let mix = Mix::parse(Some("get,hget,hgetall"), &[], names_tell).expect("a mix");
-            let filling = mix.filling().expect("commands");
+        let fills = |typed_names| {
+            let mix = Mix::parse(Some("get,hget,hgetall"), &[], typed_names).expect("a mix");
+            let filling = mix.prefill_templates().expect("commands");
             filling.into_iter().map(|template| template.name).collect::<Vec<_>>()
         };
         assert_eq!((fills(true), fills(false)), (vec!["hset".into(), "set".into()], vec!["hset".to_owned()]));

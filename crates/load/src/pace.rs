@@ -21,19 +21,19 @@ pub(crate) struct Run {
     /// The end, in microseconds after the start.
     end: AtomicU64,
     /// Until then nothing is counted.
-    pub(crate) warm: Duration,
+    pub(crate) warm_up: Duration,
     pub(crate) pause: Pause,
     stopped: AtomicBool,
 }
 
 impl Run {
     /// A run that begins now.
-    pub(crate) fn new(warm: Duration, measured: Option<Duration>) -> Self {
-        let end = measured.map_or(u64::MAX / 4, |time| crate::tally::micros(warm + time));
+    pub(crate) fn new(warm_up: Duration, measured: Option<Duration>) -> Self {
+        let end = measured.map_or(u64::MAX / 4, |time| crate::tally::micros(warm_up + time));
         Self {
             started: Instant::now(),
             end: AtomicU64::new(end),
-            warm,
+            warm_up,
             pause: Pause::default(),
             stopped: AtomicBool::new(false),
         }
@@ -57,8 +57,8 @@ impl Run {
     }
 
     /// Whether what is answered at `now` counts.
-    pub(crate) fn counts(&self, now: Instant) -> bool {
-        now >= self.started + self.warm
+    pub(crate) fn is_measuring(&self, now: Instant) -> bool {
+        now >= self.started + self.warm_up
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Schedule {
     interval: Option<Duration>,
     next: Instant,
     /// Since when one more could have been sent.
-    free: Instant,
+    free_since: Instant,
 }
 
 /// A request's time, as its delay is counted.
@@ -82,10 +82,11 @@ pub(crate) struct Due {
 
 impl Schedule {
     /// For one of `of` connections that share `rate` requests a second, and take turns.
-    pub(crate) fn new(rate: Option<f64>, number: usize, of: usize, start: Instant) -> Self {
-        let interval = rate.map(|rate| Duration::from_secs_f64(of as f64 / rate));
-        let offset = interval.map_or(Duration::ZERO, |interval| interval.mul_f64(number as f64 / of as f64));
-        Self { interval, next: start + offset, free: start }
+    pub(crate) fn new(rate: Option<f64>, number: usize, total: usize, start: Instant) -> Self {
+        let interval = rate.map(|rate| Duration::from_secs_f64(total as f64 / rate));
+        let offset =
+            interval.map_or(Duration::ZERO, |interval| interval.mul_f64(number as f64 / total as f64));
+        Self { interval, next: start + offset, free_since: start }
     }
 
     /// When the next is due; none: at once.
@@ -95,7 +96,7 @@ impl Schedule {
 
     /// From now on there is room for one more.
     pub(crate) fn freed(&mut self, now: Instant) {
-        self.free = now;
+        self.free_since = now;
     }
 
     /// Takes the next request, which is sent at `now`, if it is due.
@@ -106,8 +107,8 @@ impl Schedule {
         }
         let due = self.next;
         self.next += interval;
-        if due < self.free {
-            Some(Due { from: due, late: Some(now - self.free.min(now)) })
+        if due < self.free_since {
+            Some(Due { from: due, late: Some(now - self.free_since.min(now)) })
         } else {
             Some(Due { from: now, late: Some(now - due) })
         }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wait_that_the_server_caused_counts_and_our_own_lateness_does_not() {
+    fn latency_includes_server_stalls_but_not_generator_lag() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         // 2 connections, 200 a second together: every 10 ms each, the second one 5 ms after the first.

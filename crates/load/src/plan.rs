@@ -5,14 +5,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::connection::Target;
 use crate::keys::{Keys, Pattern, Sizes, filler};
-use crate::mix::{Material, Mix};
+use crate::mix::{Dataset, Mix};
 use crate::nodeapi::{self, PROFILES, Profile};
 use crate::tally::Names;
 
 /// The most connections of one run.
 const CONNECTIONS_MAX: usize = 100_000;
 /// How long a run takes that is bounded neither by time nor by number.
-const DURATION: Duration = Duration::from_secs(10);
+const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 /// What values of a site are cut from, in bytes.
 const SITE_FILLER_BYTES: usize = 1 << 20;
 
@@ -64,7 +64,7 @@ pub struct Options {
 
 /// What is sent.
 #[derive(Debug)]
-pub(crate) enum Kind {
+pub(crate) enum Workload {
     /// Commands without a meaning.
     Commands(Arc<Mix>),
     /// The model of a site.
@@ -74,7 +74,7 @@ pub(crate) enum Kind {
 /// A whole run.
 #[derive(Debug)]
 pub struct Plan {
-    pub(crate) kind: Kind,
+    pub(crate) workload: Workload,
     /// What reports call it.
     pub(crate) title: String,
     pub(crate) target: Target,
@@ -85,7 +85,7 @@ pub struct Plan {
     pub(crate) duration: Option<Duration>,
     pub(crate) requests: Option<u64>,
     pub(crate) warm_up: Duration,
-    pub(crate) material: Arc<Material>,
+    pub(crate) dataset: Arc<Dataset>,
     pub(crate) site_filler: Arc<Vec<u8>>,
     pub(crate) names: Names,
     pub(crate) seed: u64,
@@ -100,25 +100,25 @@ impl Plan {
     ///
     /// # Errors
     /// A sentence on what is contradictory or unknown.
-    pub fn make(options: Options) -> Result<Self, String> {
+    pub fn new(options: Options) -> Result<Self, String> {
         if options.target.addresses.is_empty() {
             return Err("no server address given".into());
         }
         let profile = options.profile.as_deref();
         let site = profile.and_then(|name| PROFILES.iter().find(|site| site.name.eq_ignore_ascii_case(name)));
-        let (kind, names, title) = match site {
-            Some(site) => (Kind::Site(*site), nodeapi::names(), site.name.to_owned()),
+        let (workload, names, title) = match site {
+            Some(site) => (Workload::Site(*site), nodeapi::names(), site.name.to_owned()),
             None => {
                 let chosen = profile.or(options.mix.as_deref());
                 let chosen = chosen.or_else(|| options.commands.is_empty().then_some("set"));
                 let mut mix = Mix::parse(chosen, &options.commands, options.key_prefix.is_none())?;
                 if let Some(line) = &options.then {
-                    mix.follow(line)?;
+                    mix.follow_with(line)?;
                 }
                 let requests: Vec<_> = mix.templates.iter().map(|template| template.name.clone()).collect();
                 let title = requests.join(", ")
                     + &options.then.iter().map(|then| format!("; {then}")).collect::<String>();
-                (Kind::Commands(Arc::new(mix)), Names { requests, operations: Vec::new() }, title)
+                (Workload::Commands(Arc::new(mix)), Names { requests, operations: Vec::new() }, title)
             }
         };
         if options.verifies && site.is_none() {
@@ -147,16 +147,16 @@ impl Plan {
         let prefix = options.key_prefix.as_deref().unwrap_or(if site.is_some() { "m:" } else { "key:" });
         let filler_bytes = 2 * options.sizes.max() + 4096;
         Ok(Self {
-            kind,
+            workload,
             title,
             connections,
             threads,
             pipeline: options.pipeline as usize,
             rate: options.rate.or(own),
-            duration: options.duration.or(options.requests.is_none().then_some(DURATION)),
+            duration: options.duration.or(options.requests.is_none().then_some(DEFAULT_DURATION)),
             requests: options.requests,
             warm_up: options.warm_up,
-            material: Arc::new(Material {
+            dataset: Arc::new(Dataset {
                 keys: Keys::new(prefix.to_owned(), options.keys, options.key_pattern),
                 sizes: options.sizes,
                 filler: filler(filler_bytes, options.seed),

@@ -24,17 +24,17 @@ pub struct Report {
     pub(crate) rate: Option<f64>,
     pub(crate) seconds: f64,
     /// All requests.
-    pub(crate) total: Line,
-    pub(crate) requests: BTreeMap<String, Line>,
+    pub(crate) total: Row,
+    pub(crate) requests: BTreeMap<String, Row>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) operations: BTreeMap<String, Line>,
+    pub(crate) operations: BTreeMap<String, Row>,
     /// Error replies by their first word.
     pub(crate) errors: BTreeMap<String, u64>,
     pub(crate) reconnects: u64,
     pub(crate) refused_connections: u64,
     pub(crate) longest_pause_ms: f64,
     /// By how much this program was late in sending.
-    pub(crate) lateness: Option<Delays>,
+    pub(crate) lateness: Option<Latencies>,
     pub(crate) bytes_sent: u64,
     pub(crate) bytes_received: u64,
     /// Seconds of processor time that this program took.
@@ -50,17 +50,17 @@ pub struct Report {
 
 /// Of one kind of request or operation.
 #[derive(Debug, Serialize)]
-pub(crate) struct Line {
+pub(crate) struct Row {
     pub(crate) per_second: f64,
     pub(crate) ok: u64,
     pub(crate) errors: u64,
     pub(crate) unknown: u64,
-    pub(crate) delays: Option<Delays>,
+    pub(crate) delays: Option<Latencies>,
 }
 
 /// Milliseconds.
 #[derive(Debug, Serialize)]
-pub(crate) struct Delays {
+pub(crate) struct Latencies {
     mean: f64,
     min: f64,
     p50: f64,
@@ -90,9 +90,9 @@ fn millis(micros: u64) -> f64 {
     micros as f64 / 1000.0
 }
 
-impl Delays {
+impl Latencies {
     pub(crate) fn of(histogram: &Histogram) -> Option<Self> {
-        let at = |part: f64| millis(histogram.value_at_quantile(part));
+        let at = |quantile: f64| millis(histogram.value_at_quantile(quantile));
         (!histogram.is_empty()).then(|| Self {
             mean: (histogram.mean() / 10.0).round() / 100.0,
             min: millis(histogram.min()),
@@ -107,44 +107,44 @@ impl Delays {
     }
 }
 
-impl Line {
+impl Row {
     fn of(count: &Count, seconds: f64) -> Self {
         Self {
             per_second: (count.answered() as f64 / seconds.max(0.001) * 10.0).round() / 10.0,
             ok: count.ok,
             errors: count.errors,
             unknown: count.unknown,
-            delays: Delays::of(&count.delays),
+            delays: Latencies::of(&count.latencies),
         }
     }
 }
 
 /// Lines of all kinds that occurred.
-pub(crate) fn lines(names: &[String], counts: &[Count], seconds: f64) -> BTreeMap<String, Line> {
+pub(crate) fn rows(names: &[String], counts: &[Count], seconds: f64) -> BTreeMap<String, Row> {
     let mut sums: BTreeMap<String, Count> = BTreeMap::new();
     for (name, count) in names.iter().zip(counts) {
         if count.answered() + count.unknown == 0 {
             continue;
         }
         let sum = sums.entry(name.clone()).or_default();
-        sum.delays.add(&count.delays).expect("the histogram grows as needed");
+        sum.latencies.add(&count.latencies).expect("the histogram grows as needed");
         sum.ok += count.ok;
         sum.errors += count.errors;
         sum.unknown += count.unknown;
     }
-    sums.into_iter().map(|(name, sum)| (name, Line::of(&sum, seconds))).collect()
+    sums.into_iter().map(|(name, sum)| (name, Row::of(&sum, seconds))).collect()
 }
 
 /// The line of all requests.
-pub(crate) fn total(tally: &Tally, seconds: f64) -> Line {
-    Line::of(&tally.total(), seconds)
+pub(crate) fn total(tally: &Tally, seconds: f64) -> Row {
+    Row::of(&tally.total(), seconds)
 }
 
 impl Second {
     /// What was counted in the second that ended `at` seconds after the start.
     pub(crate) fn of(tally: &Tally, at: Duration) -> Self {
         let total = tally.total();
-        let value = |part: f64| millis(total.delays.value_at_quantile(part));
+        let value = |quantile: f64| millis(total.latencies.value_at_quantile(quantile));
         Self {
             at: (at.as_secs_f64() * 10.0).round() / 10.0,
             answered: total.answered(),
@@ -152,12 +152,12 @@ impl Second {
             unknown: total.unknown,
             p50_ms: value(0.5),
             p99_ms: value(0.99),
-            max_ms: millis(total.delays.max()),
+            max_ms: millis(total.latencies.max()),
         }
     }
 
     /// The live line.
-    pub(crate) fn live(&self, sum: &Count) -> String {
+    pub(crate) fn progress_line(&self, sum: &Count) -> String {
         format!(
             "{:7.1} s {:>9}/s  p50 {:.2} ms  p99 {:.2} ms  max {:.1} ms  {} errors, {} unknown",
             self.at, self.answered, self.p50_ms, self.p99_ms, self.max_ms, sum.errors, sum.unknown
@@ -168,14 +168,14 @@ impl Second {
 impl Report {
     /// Whether any request was answered well.
     #[must_use]
-    pub fn is_answered(&self) -> bool {
+    pub fn has_successes(&self) -> bool {
         self.total.ok > 0
     }
 
     /// Whether all that was acknowledged is there, and nothing twice or refused; also if nobody asked.
     #[must_use]
-    pub fn holds(&self) -> bool {
-        self.verified.as_ref().is_none_or(Verified::holds)
+    pub fn is_valid(&self) -> bool {
+        self.verified.as_ref().is_none_or(Verified::is_valid)
     }
 
     /// For people.
@@ -239,7 +239,7 @@ impl Report {
     }
 }
 
-fn row(out: &mut String, name: &str, line: &Line) {
+fn row(out: &mut String, name: &str, line: &Row) {
     let _ = write!(
         out,
         "{name:<12} {:>10.1} {:>10} {:>7} {:>8}",
@@ -288,33 +288,33 @@ fn verified_text(out: &mut String, verified: &Verified) {
 fn distribution(count: &Count) -> String {
     let mut out =
         format!("{:>12} {:>14} {:>10} {:>14}\n\n", "Value", "Percentile", "TotalCount", "1/(1-Percentile)");
-    for step in count.delays.iter_quantiles(5) {
-        let part = step.quantile_iterated_to();
+    for step in count.latencies.iter_quantiles(5) {
+        let quantile = step.quantile_iterated_to();
         let _ = write!(
             out,
-            "{:>12.3} {part:>14.12} {:>10}",
+            "{:>12.3} {quantile:>14.12} {:>10}",
             millis(step.value_iterated_to()),
-            count.delays.count_between(0, step.value_iterated_to())
+            count.latencies.count_between(0, step.value_iterated_to())
         );
-        if part < 1.0 {
-            let _ = write!(out, " {:>14.2}", 1.0 / (1.0 - part));
+        if quantile < 1.0 {
+            let _ = write!(out, " {:>14.2}", 1.0 / (1.0 - quantile));
         }
         out.push('\n');
     }
     let _ = writeln!(
         out,
         "#[Mean    = {:>12.3}, StdDeviation   = {:>12.3}]\n#[Max     = {:>12.3}, Total count    = {:>12}]",
-        count.delays.mean() / 1000.0,
-        count.delays.stdev() / 1000.0,
-        millis(count.delays.max()),
-        count.delays.len()
+        count.latencies.mean() / 1000.0,
+        count.latencies.stdev() / 1000.0,
+        millis(count.latencies.max()),
+        count.latencies.len()
     );
     out
 }
 
 /// For the names of what is counted.
-pub(crate) fn by_name(tally: &Tally, names: &Names, seconds: f64) -> [BTreeMap<String, Line>; 2] {
-    [lines(&names.requests, &tally.requests, seconds), lines(&names.operations, &tally.operations, seconds)]
+pub(crate) fn by_name(tally: &Tally, names: &Names, seconds: f64) -> [BTreeMap<String, Row>; 2] {
+    [rows(&names.requests, &tally.requests, seconds), rows(&names.operations, &tally.operations, seconds)]
 }
 
 #[cfg(test)]
@@ -325,7 +325,7 @@ mod tests {
     fn a_distribution_names_every_step_up_to_the_slowest() {
         let mut count = Count::default();
         for value in 1..=1000 {
-            count.delay(value * 1000);
+            count.record_latency(value * 1000);
         }
         let text = distribution(&count);
         assert!(text.contains("Percentile") && text.contains("Total count    =         1000"), "{text}");
@@ -338,11 +338,11 @@ mod tests {
         let mut tally = Tally::new(&names);
         tally.requests[0].ok = 10;
         tally.requests[2].ok = 10;
-        tally.requests[2].delay(2000);
+        tally.requests[2].record_latency(2000);
         let [requests, operations] = by_name(&tally, &names, 2.0);
         assert_eq!((requests.len(), operations.len()), (1, 0));
         assert_eq!((requests["set"].ok, requests["set"].per_second), (20, 10.0));
-        let live = Second::of(&tally, Duration::from_secs(1)).live(&tally.total());
+        let live = Second::of(&tally, Duration::from_secs(1)).progress_line(&tally.total());
         assert!(live.contains("20/s") && live.contains("0 errors"), "{live}");
     }
 }

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::pace::Run;
-use crate::plan::{Kind, Plan};
-use crate::report::{Delays, Report, Second};
+use crate::plan::{Plan, Workload};
+use crate::report::{Latencies, Report, Second};
 use crate::tally::Tally;
 use crate::{nodeapi, report, worker};
 
@@ -48,25 +48,25 @@ pub enum Error {
 pub async fn run(
     plan: &Arc<Plan>,
     stop: impl Future<Output = ()>,
-    live: impl FnMut(Option<&str>),
+    on_progress: impl FnMut(Option<&str>),
 ) -> Result<Report, Error> {
     let mut first = first_connection(plan).await?;
     let mut base = None;
-    match &plan.kind {
-        Kind::Commands(mix) if plan.prefills => {
+    match &plan.workload {
+        Workload::Commands(mix) if plan.prefills => {
             worker::prefill(plan, mix, &mut first).await.map_err(Error::Prepare)?;
         }
-        Kind::Commands(_) => {}
-        Kind::Site(_) => {
-            let read = nodeapi::Base::read(&plan.target, &plan.material.keys.prefix, &mut first).await;
+        Workload::Commands(_) => {}
+        Workload::Site(_) => {
+            let read = nodeapi::Baseline::read(&plan.target, &plan.dataset.keys.prefix, &mut first).await;
             base = Some(read.map_err(Error::Prepare)?);
-            let prepared = nodeapi::prepare(&plan.target, &plan.material.keys.prefix, &mut first).await;
+            let prepared = nodeapi::prepare(&plan.target, &plan.dataset.keys.prefix, &mut first).await;
             prepared.map_err(Error::Prepare)?;
         }
     }
     drop(first);
 
-    let cpu_before = processor_seconds();
+    let cpu_before = cpu_seconds();
     let run = Arc::new(Run::new(plan.warm_up, plan.duration));
     let (sender, receiver) = unbounded_channel();
     let workers: Vec<_> = (0..plan.threads)
@@ -74,13 +74,13 @@ pub async fn run(
         .collect::<std::io::Result<_>>()
         .map_err(Error::Thread)?;
     drop(sender);
-    let (tally, each_second) = collect(&run, receiver, stop, live).await;
+    let (tally, each_second) = collect(&run, receiver, stop, on_progress).await;
     let now = Instant::now();
     // Of a load that is bounded by a number of requests the end is now.
     let end = if run.end() < now { run.end() } else { now };
-    run.pause.note(end - run.started);
-    let seconds = end.duration_since(run.started + run.warm.min(end - run.started)).as_secs_f64();
-    let cpu = processor_seconds().zip(cpu_before).map(|(after, before)| after - before);
+    run.pause.record(end - run.started);
+    let seconds = end.duration_since(run.started + run.warm_up.min(end - run.started)).as_secs_f64();
+    let cpu = cpu_seconds().zip(cpu_before).map(|(after, before)| after - before);
 
     let mut ledger = nodeapi::ledger();
     for worker in workers {
@@ -88,7 +88,7 @@ pub async fn run(
     }
     let mut verified = None;
     if let (true, Some(base)) = (plan.verifies, base) {
-        let prefix = &plan.material.keys.prefix;
+        let prefix = &plan.dataset.keys.prefix;
         verified = Some(nodeapi::verify(&plan.target, prefix, &plan.label, &base, ledger).await);
     }
     let [requests, operations] = report::by_name(&tally, &plan.names, seconds);
@@ -104,7 +104,7 @@ pub async fn run(
         total: report::total(&tally, seconds),
         requests,
         operations,
-        lateness: tally.lateness.as_ref().and_then(Delays::of),
+        lateness: tally.lateness.as_ref().and_then(Latencies::of),
         errors: tally.errors,
         reconnects: tally.reconnects,
         refused_connections: tally.refused,
@@ -124,7 +124,7 @@ async fn first_connection(plan: &Plan) -> Result<Connection, Error> {
     let mut failure = None;
     for address in &plan.target.addresses {
         let opened = match Connection::open(&plan.target, address).await {
-            Ok(mut connection) => connection.check(plan.target.time_max).await.map(|()| connection),
+            Ok(mut connection) => connection.check(plan.target.timeout).await.map(|()| connection),
             Err(error) => Err(error),
         };
         match opened {
@@ -142,7 +142,7 @@ async fn collect(
     run: &Run,
     mut deltas: UnboundedReceiver<Tally>,
     stop: impl Future<Output = ()>,
-    mut live: impl FnMut(Option<&str>),
+    mut on_progress: impl FnMut(Option<&str>),
 ) -> (Tally, Vec<Second>) {
     let mut sum: Option<Tally> = None;
     let mut second: Option<Tally> = None;
@@ -159,12 +159,12 @@ async fn collect(
                 },
                 None => break,
             },
-            _ = tick.tick() => take_second(run, &mut sum, &mut second, &mut seconds, &mut live),
+            _ = tick.tick() => take_second(run, &mut sum, &mut second, &mut seconds, &mut on_progress),
             () = &mut stop, if !run.was_stopped() => run.stop(),
         }
     }
-    take_second(run, &mut sum, &mut second, &mut seconds, &mut live);
-    live(None);
+    take_second(run, &mut sum, &mut second, &mut seconds, &mut on_progress);
+    on_progress(None);
     (sum.unwrap_or_default(), seconds)
 }
 
@@ -173,7 +173,7 @@ fn take_second(
     sum: &mut Option<Tally>,
     second: &mut Option<Tally>,
     seconds: &mut Vec<Second>,
-    live: &mut impl FnMut(Option<&str>),
+    on_progress: &mut impl FnMut(Option<&str>),
 ) {
     let Some(delta) = second.take() else { return };
     let line = Second::of(&delta, run.started.elapsed());
@@ -181,14 +181,14 @@ fn take_second(
         Some(sum) => sum.add(&delta),
         None => *sum = Some(delta),
     }
-    live(Some(&line.live(&sum.as_ref().map(Tally::total).unwrap_or_default())));
+    on_progress(Some(&line.progress_line(&sum.as_ref().map(Tally::total).unwrap_or_default())));
     if seconds.len() < report::SECONDS_MAX {
         seconds.push(line);
     }
 }
 
 /// What this process has used of processors. The kernel counts it in hundredths on every architecture.
-fn processor_seconds() -> Option<f64> {
+fn cpu_seconds() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);

@@ -16,7 +16,7 @@ use hdrhistogram::Histogram;
 /// The most kinds of error that are told apart; the rest is counted as `…`.
 const ERROR_KINDS_MAX: usize = 32;
 /// The longest delay that is told apart: a day, in microseconds.
-const DELAY_MICROS_MAX: u64 = 86_400_000_000;
+const LATENCY_MICROS_MAX: u64 = 86_400_000_000;
 /// Significant decimal digits of a delay.
 const DIGITS: u8 = 3;
 
@@ -24,7 +24,7 @@ const DIGITS: u8 = 3;
 #[derive(Debug, Clone)]
 pub(crate) struct Count {
     /// Microseconds.
-    pub(crate) delays: Histogram<u64>,
+    pub(crate) latencies: Histogram<u64>,
     pub(crate) ok: u64,
     pub(crate) errors: u64,
     pub(crate) unknown: u64,
@@ -33,21 +33,21 @@ pub(crate) struct Count {
 impl Default for Count {
     fn default() -> Self {
         let delays = Histogram::new(DIGITS).expect("so many digits are allowed");
-        Self { delays, ok: 0, errors: 0, unknown: 0 }
+        Self { latencies: delays, ok: 0, errors: 0, unknown: 0 }
     }
 }
 
 impl Count {
     fn add(&mut self, other: &Self) {
-        self.delays.add(&other.delays).expect("the histogram grows as needed");
+        self.latencies.add(&other.latencies).expect("the histogram grows as needed");
         self.ok += other.ok;
         self.errors += other.errors;
         self.unknown += other.unknown;
     }
 
     /// Notes one delay, in microseconds.
-    pub(crate) fn delay(&mut self, micros: u64) {
-        self.delays.record(micros.min(DELAY_MICROS_MAX)).expect("the histogram grows as needed");
+    pub(crate) fn record_latency(&mut self, micros: u64) {
+        self.latencies.record(micros.min(LATENCY_MICROS_MAX)).expect("the histogram grows as needed");
     }
 
     /// Answered requests.
@@ -105,8 +105,8 @@ impl Tally {
 
     /// Notes by how much a request was sent after its time, for no fault of the server.
     pub(crate) fn late(&mut self, by: Duration) {
-        let lateness = self.lateness.get_or_insert_with(|| Count::default().delays);
-        lateness.record(micros(by).min(DELAY_MICROS_MAX)).expect("the histogram grows as needed");
+        let lateness = self.lateness.get_or_insert_with(|| Count::default().latencies);
+        lateness.record(micros(by).min(LATENCY_MICROS_MAX)).expect("the histogram grows as needed");
     }
 
     /// Adds what another has counted.
@@ -120,7 +120,7 @@ impl Tally {
             *self.errors.entry(word.clone()).or_default() += count;
         }
         if let Some(from) = &other.lateness {
-            let to = self.lateness.get_or_insert_with(|| Count::default().delays);
+            let to = self.lateness.get_or_insert_with(|| Count::default().latencies);
             to.add(from).expect("the histogram grows as needed");
         }
         self.reconnects += other.reconnects;
@@ -140,8 +140,8 @@ impl Tally {
 }
 
 /// A delay as histograms have it.
-pub(crate) fn micros(delay: Duration) -> u64 {
-    u64::try_from(delay.as_micros()).unwrap_or(u64::MAX)
+pub(crate) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The longest time in which nobody of all connections got an answer.
@@ -154,7 +154,7 @@ pub(crate) struct Pause {
 
 impl Pause {
     /// An answer came, or the run ends, at this time of the run.
-    pub(crate) fn note(&self, at: Duration) {
+    pub(crate) fn record(&self, at: Duration) {
         let at = micros(at).max(1);
         let last = self.last.fetch_max(at, Ordering::Relaxed);
         if last > 0 && at > last {
@@ -176,18 +176,18 @@ mod tests {
         let names = Names { requests: vec!["set".into(), "get".into()], operations: vec![] };
         let (mut a, mut b) = (Tally::new(&names), Tally::new(&names));
         a.requests[0].ok = 3;
-        a.requests[0].delay(100);
+        a.requests[0].record_latency(100);
         b.requests[0].unknown = 1;
         b.requests[1].errors = 2;
-        b.requests[1].delay(5_000_000);
+        b.requests[1].record_latency(5_000_000);
         b.error(b"OOM command not allowed");
         b.error(b"OOM again");
         b.late(Duration::from_millis(2));
         a.add(&b);
         let total = a.total();
         assert_eq!((total.ok, total.errors, total.unknown, total.answered()), (3, 2, 1, 5));
-        assert_eq!((total.delays.len(), a.errors["OOM"]), (2, 2));
-        assert!(total.delays.max() >= 5_000_000);
+        assert_eq!((total.latencies.len(), a.errors["OOM"]), (2, 2));
+        assert!(total.latencies.max() >= 5_000_000);
         for kind in 0..100 {
             a.error(format!("KIND{kind} text").as_bytes());
         }
@@ -195,10 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_pause_is_between_answers_of_anybody() {
+    fn longest_pause_spans_all_connections() {
         let pause = Pause::default();
         for at in [10, 30, 20, 31, 90, 95] {
-            pause.note(Duration::from_millis(at));
+            pause.record(Duration::from_millis(at));
         }
         assert_eq!(pause.longest(), Duration::from_millis(59));
     }

@@ -11,16 +11,16 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::LocalSet;
 
 use crate::connection::Connection;
+use crate::driver::{Driver, Shared};
 use crate::keys::Chance;
-use crate::load::{Load, Shared};
 use crate::mix::Mix;
 use crate::nodeapi::{self, Ledger, Site, State};
 use crate::pace::{Budget, Run};
-use crate::plan::{Kind, Plan};
+use crate::plan::{Plan, Workload};
 use crate::tally::Tally;
 
 /// How often a thread hands over what it has counted.
-const HAND_OVER_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Keys that are written at once before the run.
 const PREFILL_BATCH: u64 = 500;
 
@@ -40,10 +40,10 @@ pub(crate) fn start(
 
 async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSender<Tally>) -> Ledger {
     let tally = Rc::new(RefCell::new(Tally::new(&plan.names)));
-    let hand_over = {
+    let reporter = {
         let (tally, plan, sender) = (Rc::clone(&tally), Arc::clone(&plan), sender.clone());
         tokio::task::spawn_local(async move {
-            let mut tick = tokio::time::interval(HAND_OVER_EVERY);
+            let mut tick = tokio::time::interval(REPORT_INTERVAL);
             loop {
                 tick.tick().await;
                 let counted = std::mem::replace(&mut *tally.borrow_mut(), Tally::new(&plan.names));
@@ -63,29 +63,29 @@ async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSe
     let addresses = plan.target.addresses.len();
     let mut ledger = nodeapi::ledger();
     let mut tasks = Vec::new();
-    match &plan.kind {
-        Kind::Commands(mix) => {
+    match &plan.workload {
+        Workload::Commands(mix) => {
             let shared = Rc::new(Shared {
                 target,
                 run,
                 mix: Arc::clone(mix),
-                material: Arc::clone(&plan.material),
+                material: Arc::clone(&plan.dataset),
                 pipeline: plan.pipeline,
                 budget,
                 tally: Rc::clone(&tally),
             });
             for number in numbers {
-                let load = Load::new(Rc::clone(&shared), number, plan.connections, plan.rate, plan.seed);
-                tasks.push(tokio::task::spawn_local(load.run(number % addresses)));
+                let driver = Driver::new(Rc::clone(&shared), number, plan.connections, plan.rate, plan.seed);
+                tasks.push(tokio::task::spawn_local(driver.run(number % addresses)));
             }
             join(tasks).await;
         }
-        Kind::Site(profile) => {
+        Workload::Site(profile) => {
             let site = Rc::new(Site {
                 target,
                 run,
                 profile: *profile,
-                prefix: plan.material.keys.prefix.clone(),
+                prefix: plan.dataset.keys.prefix.clone(),
                 label: plan.label.clone(),
                 thread,
                 threads: plan.threads,
@@ -108,7 +108,7 @@ async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSe
             ledger = std::mem::take(&mut site.state.borrow_mut().ledger);
         }
     }
-    hand_over.abort();
+    reporter.abort();
     // A receiver that has gone has no use for it.
     let _ = sender.send(tally.take());
     ledger
@@ -122,18 +122,18 @@ async fn join(tasks: Vec<tokio::task::JoinHandle<()>>) {
 
 /// Writes every key once.
 pub(crate) async fn prefill(plan: &Plan, mix: &Mix, connection: &mut Connection) -> io::Result<()> {
-    let templates = mix.filling().map_err(io::Error::other)?;
+    let templates = mix.prefill_templates().map_err(io::Error::other)?;
     let mut chance = Chance::new(plan.seed, 0);
     let mut key = 0;
-    while key < plan.material.keys.count {
-        let end = (key + PREFILL_BATCH).min(plan.material.keys.count);
+    while key < plan.dataset.keys.count {
+        let end = (key + PREFILL_BATCH).min(plan.dataset.keys.count);
         for key in key..end {
             for template in &templates {
-                template.write(&mut connection.out, key, &plan.material, &mut chance);
+                template.write(&mut connection.out, key, &plan.dataset, &mut chance);
             }
         }
         let count = (end - key) as usize * templates.len();
-        let replies = connection.exchange(count, plan.target.time_max).await?;
+        let replies = connection.exchange(count, plan.target.timeout).await?;
         if let Some(error) = replies.iter().find_map(|reply| reply.error()) {
             return Err(io::Error::other(String::from_utf8_lossy(error).into_owned()));
         }

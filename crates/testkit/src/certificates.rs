@@ -39,8 +39,8 @@ impl Authority {
     ///
     /// # Panics
     /// If it cannot be written.
-    pub fn write(&self, folder: &Path, name: &str) -> PathBuf {
-        put(folder, &format!("{name}.crt"), &self.pem)
+    pub fn write(&self, dir: &Path, name: &str) -> PathBuf {
+        write_atomically(dir, &format!("{name}.crt"), &self.pem)
     }
 
     /// Writes a certificate for these hosts, names or addresses, and its key: `NAME.crt` and `NAME.key`. Files that are
@@ -48,7 +48,7 @@ impl Authority {
     ///
     /// # Panics
     /// If they cannot be written.
-    pub fn issue(&self, folder: &Path, name: &str, hosts: &[&str], valid: Valid) -> (PathBuf, PathBuf) {
+    pub fn issue(&self, dir: &Path, name: &str, hosts: &[&str], valid: Valid) -> (PathBuf, PathBuf) {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("names of hosts");
         params.distinguished_name.push(DnType::CommonName, name);
@@ -56,13 +56,13 @@ impl Authority {
         params.not_after = date_time_ymd(if valid == Valid::Now { 2120 } else { 2021 }, 1, 1);
         let key = KeyPair::generate().expect("a key");
         let cert = params.signed_by(&key, &self.issuer).expect("a certificate");
-        let cert = put(folder, &format!("{name}.crt"), &cert.pem());
-        (cert, put(folder, &format!("{name}.key"), &key.serialize_pem()))
+        let cert = write_atomically(dir, &format!("{name}.crt"), &cert.pem());
+        (cert, write_atomically(dir, &format!("{name}.key"), &key.serialize_pem()))
     }
 }
 
-fn put(folder: &Path, name: &str, text: &str) -> PathBuf {
-    let (path, new) = (folder.join(name), folder.join(format!("{name}.new")));
+fn write_atomically(dir: &Path, name: &str, text: &str) -> PathBuf {
+    let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
     fs::write(&new, text).expect("a file of a test");
     fs::rename(&new, &path).expect("a file in its place");
     path

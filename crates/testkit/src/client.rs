@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use quorate_resp::{Value, encode_request};
 
 /// No test waits longer for one reply.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One connection.
 #[derive(Debug)]
@@ -26,8 +26,8 @@ impl Client {
     pub fn connect(address: SocketAddr) -> io::Result<Client> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Client { stream, buffer: BytesMut::new() })
     }
 
@@ -97,7 +97,7 @@ impl Client {
     pub fn receive_within(&mut self, limit: Duration) -> io::Result<Option<Value>> {
         self.stream.set_read_timeout(Some(limit))?;
         let received = self.receive();
-        self.stream.set_read_timeout(Some(PATIENCE))?;
+        self.stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         match received {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                 Ok(None)

@@ -12,5 +12,5 @@ pub mod wait;
 
 pub use certificates::{Authority, Valid};
 pub use client::Client;
-pub use process::{COMES_UP, Cluster, Node};
+pub use process::{Cluster, Node, STARTUP_TIMEOUT};
 pub use wait::until;

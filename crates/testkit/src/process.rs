@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::{Client, until};
 
 /// How long a cluster may take to come up or a node to come back, on a busy machine.
-pub const COMES_UP: Duration = Duration::from_secs(60);
+pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Two are made when a node starts for the first time.
 const SEGMENT_BYTES: &str = "4mb";
@@ -40,7 +40,7 @@ pub struct Node {
 #[derive(Debug)]
 pub struct Cluster {
     binary: PathBuf,
-    folder: TempDir,
+    dir: TempDir,
     /// Arguments of every node, those that join later included.
     extra: Vec<String>,
     /// The nodes, by position; their numbers are one higher.
@@ -61,12 +61,12 @@ impl Cluster {
 
     /// As [`start`](Cluster::start), without starting anything.
     pub fn prepare(binary: impl AsRef<Path>, count: u32, extra: &[&str]) -> Cluster {
-        let folder = TempDir::with_prefix("quorate-test").expect("a folder for the test");
+        let dir = TempDir::with_prefix("quorate-test").expect("a folder for the test");
         let extra = extra.iter().map(ToString::to_string).collect();
         // To see a new test fail on a released version.
         let binary =
             std::env::var_os("QUORATE_TEST_BINARY").map_or(binary.as_ref().to_owned(), PathBuf::from);
-        let mut cluster = Cluster { binary, folder, extra, nodes: Vec::new() };
+        let mut cluster = Cluster { binary, dir, extra, nodes: Vec::new() };
         let ports = free_ports(3 * count as usize);
         for (i, ports) in ports.chunks(3).enumerate() {
             cluster.nodes.push(cluster.node(i as u32 + 1, ports));
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     fn node(&self, number: u32, ports: &[SocketAddr]) -> Node {
-        let data = self.folder.path().join(format!("node-{number}"));
+        let data = self.dir.path().join(format!("node-{number}"));
         let text = |address: SocketAddr| address.to_string();
         let arguments = [
             ("--data-dir", data.display().to_string()),
@@ -114,7 +114,7 @@ impl Cluster {
         let node = &self.nodes[i];
         assert!(node.child.is_none(), "node {} runs already", node.number);
         std::fs::create_dir_all(&node.data).expect("a data directory");
-        let log = self.folder.path().join(format!("node-{}.log", node.number));
+        let log = self.dir.path().join(format!("node-{}.log", node.number));
         let log = File::options().create(true).append(true).open(log).expect("a log file");
         self.spawn_logging_to(i, log);
     }
@@ -135,13 +135,13 @@ impl Cluster {
 
     /// What starts a node's process, without settings from the environment of the test.
     pub fn command(&self, i: usize) -> Command {
-        let mut command = self.program();
+        let mut command = self.binary_command();
         command.arg("serve").args(&self.nodes[i].arguments);
         command
     }
 
     /// Another command of the same program, without settings from the environment of the test.
-    pub fn program(&self) -> Command {
+    pub fn binary_command(&self) -> Command {
         let mut command = Command::new(&self.binary);
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("QUORATE_") {
@@ -152,7 +152,7 @@ impl Cluster {
     }
 
     /// More arguments for one node, from its next start on; the last of several wins.
-    pub fn give(&mut self, i: usize, arguments: &[&str]) {
+    pub fn add_args(&mut self, i: usize, arguments: &[&str]) {
         self.nodes[i].arguments.extend(arguments.iter().map(ToString::to_string));
     }
 
@@ -160,7 +160,7 @@ impl Cluster {
     pub fn move_clients(&mut self, i: usize) {
         let address = free_ports(1)[0];
         self.nodes[i].resp = address;
-        self.give(i, &["--resp-bind", &address.to_string()]);
+        self.add_args(i, &["--resp-bind", &address.to_string()]);
     }
 
     /// Gives nodes other addresses for peers, from their next start on. They are told of all addresses as they are then; the
@@ -168,7 +168,7 @@ impl Cluster {
     pub fn move_peers(&mut self, moved: &[usize]) {
         for (i, address) in moved.iter().zip(free_ports(moved.len())) {
             self.nodes[*i].peer = address;
-            self.give(*i, &["--peer-bind", &address.to_string()]);
+            self.add_args(*i, &["--peer-bind", &address.to_string()]);
         }
         let name = |node: &Node| format!("{}={}", node.number, node.peer);
         let formed = self.nodes.iter().filter(|node| node.arguments.iter().any(|flag| flag == "--peers"));
@@ -176,7 +176,7 @@ impl Cluster {
             (formed.map(name).collect::<Vec<_>>().join(","), self.nodes[0].peer.to_string());
         for i in moved {
             let has_joined = self.nodes[*i].arguments.iter().any(|flag| flag == "--join");
-            self.give(*i, &if has_joined { ["--join", &through] } else { ["--peers", &peers] });
+            self.add_args(*i, &if has_joined { ["--join", &through] } else { ["--peers", &peers] });
         }
     }
 
@@ -186,19 +186,19 @@ impl Cluster {
     }
 
     /// A folder of the test.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Whether a node's log says this.
     pub fn has_logged(&self, i: usize, text: &str) -> bool {
-        let path = self.folder.path().join(format!("node-{}.log", self.nodes[i].number));
+        let path = self.dir.path().join(format!("node-{}.log", self.nodes[i].number));
         std::fs::read_to_string(path).unwrap_or_default().contains(text)
     }
 
     /// Waits until a node has logged this: lines are written on a thread of their own, after what they tell of.
     pub fn wait_logged(&self, i: usize, text: &str) {
-        until(&format!("node {i} logs {text:?}"), COMES_UP, || self.has_logged(i, text).then_some(()));
+        until(&format!("node {i} logs {text:?}"), STARTUP_TIMEOUT, || self.has_logged(i, text).then_some(()));
     }
 
     /// The flags that a node is started with.
@@ -221,7 +221,9 @@ impl Cluster {
         let Some(mut child) = self.nodes[i].child.take() else { return };
         signal(&child, "-TERM");
         let number = self.nodes[i].number;
-        until(&format!("node {number} ends when told to"), COMES_UP, || child.try_wait().ok().flatten());
+        until(&format!("node {number} ends when told to"), STARTUP_TIMEOUT, || {
+            child.try_wait().ok().flatten()
+        });
     }
 
     /// Takes a dead node's disk away.
@@ -245,12 +247,12 @@ impl Cluster {
     }
 
     /// Whether a node's process has ended by itself.
-    pub fn has_ended(&mut self, i: usize) -> bool {
-        self.status(i).is_some()
+    pub fn has_exited(&mut self, i: usize) -> bool {
+        self.exit_status(i).is_some()
     }
 
     /// With what a node's process has ended by itself, if it has.
-    pub fn status(&mut self, i: usize) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self, i: usize) -> Option<ExitStatus> {
         self.nodes[i].child.as_mut()?.try_wait().ok().flatten()
     }
 
@@ -263,15 +265,17 @@ impl Cluster {
     /// Waits until every running node serves.
     pub fn wait_ready(&self) {
         for node in self.nodes.iter().filter(|node| node.child.is_some()) {
-            until(&format!("node {} serves\n{}", node.number, self.log_tail(node.number)), COMES_UP, || {
-                node.get("/readyz").ok()
-            });
+            until(
+                &format!("node {} serves\n{}", node.number, self.log_tail(node.number)),
+                STARTUP_TIMEOUT,
+                || node.get("/readyz").ok(),
+            );
         }
     }
 
     /// The end of a node's log, for messages.
     pub fn log_tail(&self, number: u32) -> String {
-        let path = self.folder.path().join(format!("node-{number}.log"));
+        let path = self.dir.path().join(format!("node-{number}.log"));
         let text = std::fs::read_to_string(path).unwrap_or_default();
         let lines: Vec<_> = text.lines().rev().take(15).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
@@ -280,7 +284,7 @@ impl Cluster {
     /// A connection to a node.
     pub fn client(&self, i: usize) -> Client {
         let address = self.nodes[i].resp;
-        until("a node takes a connection", COMES_UP, || Client::connect(address).ok())
+        until("a node takes a connection", STARTUP_TIMEOUT, || Client::connect(address).ok())
     }
 
     /// The position of the leader, as the running nodes agree on it.
@@ -290,17 +294,17 @@ impl Cluster {
     }
 
     /// The position of the leader, as the nodes at these positions agree on it; it is one of them.
-    pub fn leader_among(&self, asked: &[usize]) -> usize {
-        until("the nodes agree on a leader", COMES_UP, || {
-            let said: Vec<_> = asked
+    pub fn leader_among(&self, indexes: &[usize]) -> usize {
+        until("the nodes agree on a leader", STARTUP_TIMEOUT, || {
+            let leaders: Vec<_> = indexes
                 .iter()
                 .filter_map(|i| self.nodes[*i].get("/v1/node").ok()?["leader"].as_u64())
                 .collect();
-            let first = *said.first()?;
-            let agreed = said.len() == asked.len() && said.iter().all(|leader| *leader == first);
+            let first = *leaders.first()?;
+            let agreed = leaders.len() == indexes.len() && leaders.iter().all(|leader| *leader == first);
             // A node that lost its disk has its number and a thousand for each life.
             let position = usize::try_from(first % 1000).ok()?.checked_sub(1)?;
-            (agreed && asked.contains(&position)).then_some(position)
+            (agreed && indexes.contains(&position)).then_some(position)
         })
     }
 

@@ -5,8 +5,8 @@
 //! makes of them. `QUORATE_SEEDS=20 cargo test -p quorate-testkit --test silence` tries more seeds than one.
 
 #[expect(dead_code, reason = "this test uses few of the faults")]
-#[path = "simulation/pace.rs"]
-mod pace;
+#[path = "simulation/disk_latency.rs"]
+mod disk_latency;
 #[expect(dead_code, reason = "this test uses few of the faults")]
 #[path = "simulation/resolver.rs"]
 mod resolver;
@@ -26,7 +26,7 @@ use quorate_storage::disk::sim::SimDisk;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::pace::Pace;
+use crate::disk_latency::DiskLatency;
 use crate::sim::Sim;
 use crate::sim::network::{self, Network};
 use crate::world::{Quotas, Seeds, SimNet, SkewedClock};
@@ -36,9 +36,9 @@ const NODES: u32 = 3;
 /// request.
 const PAUSE_MAX_PERCENT: u32 = 130;
 /// What a disk takes at most.
-const DISK_MAX: Duration = Duration::from_millis(1);
+const DISK_LATENCY_MAX: Duration = Duration::from_millis(1);
 /// How long a cluster may take to form.
-const PATIENCE: Duration = Duration::from_secs(40);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(40);
 /// Some futures of a debug build are large.
 const STACK_BYTES: usize = 64 << 20;
 
@@ -61,7 +61,7 @@ impl Answers {
 }
 
 /// One client that does one thing over and over.
-async fn ask(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Answers>>) {
+async fn repeat_request(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Answers>>) {
     let client = node.client();
     let request: &[&[u8]] = if kind == "write" { &[b"INCR", b"counter"] } else { &[b"GET", b"counter"] };
     loop {
@@ -86,7 +86,7 @@ type Slot = Arc<Mutex<Option<Node>>>;
 fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<Answers>>) -> Slot {
     let slot = Slot::default();
     let disk = SimDisk::new(seeds.draw());
-    let pace = Pace::new(seeds, DISK_MAX);
+    let pace = DiskLatency::new(seeds, DISK_LATENCY_MAX);
     let (seeds, answers, host_slot) = (seeds.clone(), answers.clone(), slot.clone());
     sim.add(number, 0, move || {
         let (disk, seeds, answers, slot) = (disk.clone(), seeds.clone(), answers.clone(), host_slot.clone());
@@ -100,7 +100,7 @@ fn add_host(sim: &mut Sim, number: u32, seeds: &Arc<Seeds>, answers: &Arc<Mutex<
             node.serving().await.expect("it serves");
             tokio::spawn(check_readiness(node.clone(), number, answers.clone()));
             for kind in ["write", "read"] {
-                tokio::spawn(ask(node.clone(), number, kind, answers.clone()));
+                tokio::spawn(repeat_request(node.clone(), number, kind, answers.clone()));
             }
         }
     });
@@ -125,7 +125,7 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
         (1..=NODES).map(|number| (number, add_host(&mut sim, number, &seeds, &answers))).collect();
     let node = |number: u32| nodes[&number].lock().clone();
     while !(1..=NODES).all(|n| node(n).is_some_and(|node| matches!(*node.phase().borrow(), Phase::Serving))) {
-        assert!(sim::now() < PATIENCE, "the cluster forms");
+        assert!(sim::now() < FORMATION_TIMEOUT, "the cluster forms");
         sim.step();
     }
     run_for(&mut sim, world::between(&seeds, 500, 1_500));
@@ -155,7 +155,7 @@ fn a_leader_without_power_costs_one_election() {
         // What the standard library and tokio draw, once for the process.
         mad_turmoil::rand::set_rng(StdRng::seed_from_u64(1));
         let seeds =
-            std::env::var("QUORATE_SEEDS").map_or(1, |wish| wish.parse().expect("QUORATE_SEEDS is a number"));
+            std::env::var("QUORATE_SEEDS").map_or(1, |text| text.parse().expect("QUORATE_SEEDS is a number"));
         for seed in 1..=seeds {
             let pauses = pauses(seed);
             assert_eq!(pauses.len(), 4, "seed {seed}: two clients on each of two nodes: {pauses:?}");

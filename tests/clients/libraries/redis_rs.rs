@@ -13,7 +13,7 @@ use redis::{Client, Commands, Connection, RedisResult};
 /// Between two numbers: many of these programs share a machine.
 const PAUSE: Duration = Duration::from_millis(10);
 /// For a connection and for a reply.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connections, one after the other, to wherever they are to lead.
 struct Connections {
@@ -31,7 +31,7 @@ impl Connections {
             Some(connection) => connection,
             None => {
                 let connection = (self.find)()?;
-                connection.set_read_timeout(Some(PATIENCE))?;
+                connection.set_read_timeout(Some(TIMEOUT))?;
                 connection
             }
         };
@@ -58,7 +58,7 @@ fn main() -> RedisResult<()> {
     let [mut writer, mut reader] = if way == "one" {
         let client = Client::open(urls[0].as_str())?;
         [client.clone(), client]
-            .map(|client| Connections::new(move || client.get_connection_with_timeout(PATIENCE)))
+            .map(|client| Connections::new(move || client.get_connection_with_timeout(TIMEOUT)))
     } else {
         let through = |kind| {
             let mut client = SentinelClient::build(urls.clone(), "mymaster".to_owned(), None, kind)?;

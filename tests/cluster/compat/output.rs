@@ -13,7 +13,7 @@ pub(super) fn facts(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.nodes[0];
     let (url, resp) = (format!("https://{}", node.admin), node.resp.to_string());
     let [ca, backup, dump, restored] = ["ca.crt", "backup", "dump.rdb", "restored"]
-        .map(|name| cluster.folder().join(name).display().to_string());
+        .map(|name| cluster.dir().join(name).display().to_string());
     let peers = format!("1={}", node.peer);
     let runs: [&[&str]; 11] = [
         &["version"],
@@ -30,7 +30,8 @@ pub(super) fn facts(cluster: &Cluster) -> Vec<String> {
     ];
     let mut lines = BTreeSet::new();
     for arguments in runs {
-        let output = cluster.program().args(arguments).arg("--json").output().expect("the program runs");
+        let output =
+            cluster.binary_command().args(arguments).arg("--json").output().expect("the program runs");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{arguments:?}: {text}{}", String::from_utf8_lossy(&output.stderr));
         let words = if arguments[0] == "cluster" { 2 } else { 1 };

@@ -35,7 +35,7 @@ impl Proxy {
             cluster.nodes.iter().map(|node| listen(node.peer)).unzip();
         let peers: Vec<_> = addresses.iter().zip(1..).map(|(at, number)| format!("{number}={at}")).collect();
         for (i, address) in addresses.iter().enumerate() {
-            cluster.give(i, &["--peers", &peers.join(","), "--announce-peer", &address.to_string()]);
+            cluster.add_args(i, &["--peers", &peers.join(","), "--announce-peer", &address.to_string()]);
             cluster.spawn(i);
         }
         cluster.wait_ready();

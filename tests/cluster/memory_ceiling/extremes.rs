@@ -12,7 +12,7 @@ use super::{assert_within_cap, call, capped, term};
 use crate::count;
 
 /// Commands whose purpose is what the test forbids, or that contact other servers.
-const LEFT_OUT: &[&str] =
+const EXCLUDED: &[&str] =
     &["shutdown", "debug", "failover", "client|pause", "migrate", "replicaof", "slaveof"];
 const INTEGERS: &[&str] = &[
     "0",
@@ -56,7 +56,7 @@ const FILL: &str = "
     return redis.call('XGROUP', 'CREATE', 'stream', 'group', 0)";
 const KEYS: &[&str] = &["string", "list", "set", "zset", "hash", "stream", "new"];
 /// Requests between two refills of the data.
-const REFILL_EVERY: usize = 25;
+const REQUESTS_PER_REFILL: usize = 25;
 /// How long a reply is waited for that may never come.
 const BLOCKED_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -67,12 +67,12 @@ fn no_command_kills_a_node_or_starts_an_election() {
     let cluster = capped(3);
     let first_term = term(&cluster);
     let rows = commands().flat_map(|command| std::iter::once(command).chain(command.subcommands));
-    let mut rows: Vec<&Command> = rows.filter(|row| !LEFT_OUT.contains(&&*row.full_name())).collect();
+    let mut rows: Vec<&Command> = rows.filter(|row| !EXCLUDED.contains(&&*row.full_name())).collect();
     for round in 0..count(1, 20) {
         let mut chance = Chance::new(seed, round);
         chance.shuffle(&mut rows);
         for (number, command) in rows.iter().enumerate() {
-            if number % REFILL_EVERY == 0 {
+            if number % REQUESTS_PER_REFILL == 0 {
                 refill(&cluster);
             }
             let mut request: Vec<String> = command.full_name().split('|').map(str::to_owned).collect();
@@ -94,7 +94,7 @@ fn no_command_kills_a_node_or_starts_an_election() {
 fn refill(cluster: &Cluster) {
     let mut client = cluster.client(0);
     call(&mut client, "FLUSHALL");
-    quorate_testkit::until("room for the data", quorate_testkit::COMES_UP, || {
+    quorate_testkit::until("room for the data", quorate_testkit::STARTUP_TIMEOUT, || {
         client.call(&["EVAL", FILL, "0"]).expect("a reply").as_error().is_none().then_some(())
     });
 }

@@ -42,7 +42,7 @@ impl Network {
         for i in 0..cluster.nodes.len() {
             // The source address tells the relay which node connects.
             let source = format!("127.0.0.{}", 10 + cluster.nodes[i].number);
-            cluster.give(i, &["--peers", &peers.join(","), "--bind-outgoing", &source]);
+            cluster.add_args(i, &["--peers", &peers.join(","), "--bind-outgoing", &source]);
         }
         Network { faults, relays }
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use quorate_resp::Value;
-use quorate_testkit::{COMES_UP, Client, Cluster, until};
+use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm};
 
@@ -15,7 +15,7 @@ fn call(client: &mut Client, line: &str) -> Value {
 }
 
 fn set_budget(client: &mut Client, steps: u64) {
-    until("the feature level of the setting", COMES_UP, || {
+    until("the feature level of the setting", STARTUP_TIMEOUT, || {
         call(client, &format!("CONFIG SET script-max-steps {steps}")).as_error().is_none().then_some(())
     });
 }
@@ -40,7 +40,7 @@ fn no_client_of_any_node_notices_an_aborted_script() {
     }
     call(&mut listener, "PSUBSCRIBE *");
     blocked.send(&[&["BLPOP", "queue", "0"]]).expect("the request is sent");
-    until("a blocked client", COMES_UP, || {
+    until("a blocked client", STARTUP_TIMEOUT, || {
         cluster.client(2).text(&["INFO", "clients"]).filter(|info| info.contains("blocked_clients:1"))
     });
 

@@ -59,7 +59,7 @@ impl<'a> Idempotency<'a> {
     }
 }
 
-/// `XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE messages]`
+/// `XCFGSET key [IDMP-DEFAULT_DURATION seconds] [IDMP-MAXSIZE messages]`
 pub(crate) fn xcfgset(write: &mut Write<'_>, args: Args<'_>, reply: &mut Reply) -> Result<(), Error> {
     let (mut seconds, mut messages_max) = (None, None);
     if args.len() == 2 {

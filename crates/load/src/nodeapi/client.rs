@@ -42,7 +42,7 @@ pub(crate) struct Site {
 pub(crate) struct State {
     pub(crate) ledger: Ledger,
     /// How many transfers have been begun.
-    pub(super) made: u64,
+    pub(super) started: u64,
     /// Places in the ledger of transfers that have been acknowledged and not ended.
     pub(super) active: Vec<usize>,
     /// Where the pollers of changes and of events have got to.
@@ -121,9 +121,9 @@ impl Client {
         let begun = Instant::now();
         let (count, kind) = (batch.count, usize::from(batch.writes));
         self.connection.out.extend_from_slice(&batch.bytes);
-        let answer = self.connection.exchange(count, self.site.target.time_max).await;
+        let answer = self.connection.exchange(count, self.site.target.timeout).await;
         let now = Instant::now();
-        let counted = self.site.run.counts(now);
+        let counted = self.site.run.is_measuring(now);
         let mut tally = self.site.tally.borrow_mut();
         let tally = &mut *tally;
         let entry = &mut tally.requests[kind];
@@ -141,10 +141,10 @@ impl Client {
         self.errors += failed;
         if counted {
             let entry = &mut tally.requests[kind];
-            entry.delay(micros(now - begun));
+            entry.record_latency(micros(now - begun));
             entry.errors += failed;
             entry.ok += count as u64 - failed;
-            self.site.run.pause.note(now - self.site.run.started);
+            self.site.run.pause.record(now - self.site.run.started);
         }
         Ok(replies)
     }

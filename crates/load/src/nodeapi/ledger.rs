@@ -11,7 +11,7 @@ pub(super) enum Outcome {
     /// Answered well: it must be found.
     Acknowledged,
     /// Answered with an error: it must not be found.
-    Refused,
+    Rejected,
     /// Not answered: either is right.
     Unknown,
 }
@@ -24,11 +24,11 @@ pub(super) struct Sum {
 }
 
 impl Sum {
-    pub(super) fn note(&mut self, outcome: Outcome, amount: u64) {
+    pub(super) fn record(&mut self, outcome: Outcome, amount: u64) {
         match outcome {
             Outcome::Acknowledged => self.acknowledged += amount,
             Outcome::Unknown => self.unknown += amount,
-            Outcome::Refused => {}
+            Outcome::Rejected => {}
         }
     }
 
@@ -79,12 +79,12 @@ pub(crate) struct Ledger {
     /// Bytes of each tenant.
     pub(super) usage: Vec<Sum>,
     /// What was wrong at the moment that it was seen.
-    pub(super) wrong: Vec<String>,
-    pub(super) wrong_count: u64,
+    pub(super) violations: Vec<String>,
+    pub(super) violation_count: u64,
 }
 
 /// The most wrongs that are told one by one.
-pub(super) const WRONG_MAX: usize = 20;
+pub(super) const VIOLATIONS_MAX: usize = 20;
 
 impl Ledger {
     pub(super) fn new(tenants: u64) -> Self {
@@ -92,10 +92,10 @@ impl Ledger {
     }
 
     /// Notes something that must not be.
-    pub(super) fn wrong(&mut self, what: String) {
-        self.wrong_count += 1;
-        if self.wrong.len() < WRONG_MAX {
-            self.wrong.push(what);
+    pub(super) fn record_violation(&mut self, what: String) {
+        self.violation_count += 1;
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(what);
         }
     }
 
@@ -116,9 +116,9 @@ impl Ledger {
         for (to, from) in self.usage.iter_mut().zip(other.usage) {
             to.add(from);
         }
-        self.wrong_count += other.wrong_count;
-        self.wrong.extend(other.wrong);
-        self.wrong.truncate(WRONG_MAX);
+        self.violation_count += other.violation_count;
+        self.violations.extend(other.violations);
+        self.violations.truncate(VIOLATIONS_MAX);
     }
 }
 
@@ -126,7 +126,7 @@ impl Counter {
     /// Notes a step whose reply told `value`; `floor` is the highest value that was told before it was sent.
     /// A value at or below it was given out twice, or went back.
     pub(super) fn step(&mut self, value: u64, amount: u64, floor: u64) -> Result<(), String> {
-        self.sum.note(Outcome::Acknowledged, amount);
+        self.sum.record(Outcome::Acknowledged, amount);
         self.steps.push((value, amount));
         self.highest = self.highest.max(value);
         if value < floor + amount {

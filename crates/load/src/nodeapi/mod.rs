@@ -12,10 +12,10 @@
 
 mod client;
 mod ledger;
+mod maintenance;
 mod operations;
 mod profile;
 mod transfers;
-mod upkeep;
 mod verify;
 
 use std::io;
@@ -33,10 +33,10 @@ use crate::tally::{Names, micros};
 pub(crate) use self::client::{BATCHES, Site, State};
 pub(crate) use self::ledger::Ledger;
 pub(crate) use self::profile::{PROFILES, Profile};
-pub(crate) use self::verify::{Base, Verified, verify};
+pub(crate) use self::verify::{Baseline, Verified, verify};
 
 use self::client::Client;
-use self::operations::{CLUSTER_MASTER, Names as Keys, TENANTS};
+use self::operations::{CLUSTER_MASTER, KeyNames as Keys, TENANTS};
 use self::profile::OPERATIONS;
 
 /// What a site's requests and operations are called.
@@ -70,7 +70,7 @@ pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Conn
     }
     send(&["SET", &format!("{prefix}tokkey:xfer:str"), &config[..64]]);
     send(&["SET", CLUSTER_MASTER, "node-1", "NX"]);
-    let replies = connection.exchange(count, target.time_max).await?;
+    let replies = connection.exchange(count, target.timeout).await?;
     match replies.iter().find_map(|reply| reply.error()) {
         None => Ok(()),
         Some(error) => Err(io::Error::other(String::from_utf8_lossy(error).into_owned())),
@@ -81,13 +81,13 @@ pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Conn
 pub(crate) async fn run(
     site: Rc<Site>,
     budget: Budget,
-    (number, of): (usize, usize),
+    (number, total): (usize, usize),
     rate: Option<f64>,
     seed: u64,
     address: usize,
 ) {
     let run = Arc::clone(&site.run);
-    let mut schedule = Schedule::new(rate, number, of, run.started);
+    let mut schedule = Schedule::new(rate, number, total, run.started);
     let mut chance = Chance::new(seed, number as u64 + 1);
     let mut from = address;
     let mut first = true;
@@ -136,14 +136,14 @@ impl Client {
             let now = Instant::now();
             schedule.freed(now);
             let mut tally = self.site.tally.borrow_mut();
-            if run.counts(now) {
+            if run.is_measuring(now) {
                 if let Some(late) = due.late {
                     tally.late(late);
                 }
                 let count = &mut tally.operations[kind];
                 match result {
                     Ok(()) => {
-                        count.delay(micros(now - due.from.min(now)));
+                        count.record_latency(micros(now - due.from.min(now)));
                         if self.errors == errors { count.ok += 1 } else { count.errors += 1 }
                     }
                     Err(_) => count.unknown += 1,

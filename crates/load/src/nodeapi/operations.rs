@@ -23,9 +23,9 @@ const LIST_MAX: &str = "200";
 const WATCH_CHANGES: u64 = 100;
 
 /// The keys, by their names in the model.
-pub(super) struct Names<'a>(pub(super) &'a str);
+pub(super) struct KeyNames<'a>(pub(super) &'a str);
 
-impl Names<'_> {
+impl KeyNames<'_> {
     pub(super) fn sequence(&self) -> String {
         format!("{}xfer:seq:str", self.0)
     }
@@ -89,13 +89,13 @@ impl Client {
             Operation::Reap => self.reap().await,
             Operation::Clean => self.clean().await,
             Operation::DeleteTenant => self.delete_tenant().await,
-            Operation::LookAround => self.look_around().await,
+            Operation::Inspect => self.inspect().await,
         }
     }
 
     /// The names of the site's keys.
-    pub(super) fn keys(&self) -> Names<'_> {
-        Names(&self.site.prefix)
+    pub(super) fn keys(&self) -> KeyNames<'_> {
+        KeyNames(&self.site.prefix)
     }
 
     /// The name of the transfer of this number.
@@ -130,10 +130,10 @@ impl Client {
     /// C: an acknowledged transfer is there, on every node.
     async fn poll(&mut self) -> io::Result<()> {
         self.authenticate().await?;
-        let Some(place) = self.any_active() else { return Ok(()) };
+        let Some(index) = self.any_active() else { return Ok(()) };
         let (number, files) = {
             let state = self.site.state.borrow();
-            let transfer = &state.ledger.transfers[place];
+            let transfer = &state.ledger.transfers[index];
             (transfer.id, transfer.files.acknowledged)
         };
         let id = self.id(number);
@@ -148,13 +148,13 @@ impl Client {
         let node = &self.site.target.addresses[self.address];
         let mut state = self.site.state.borrow_mut();
         if replies.get(0).error().is_none() && replies.get(0).elements() == 0 {
-            state.ledger.wrong(format!("{node}: transfer {id} was acknowledged but is missing"));
+            state.ledger.record_violation(format!("{node}: transfer {id} was acknowledged but is missing"));
         }
         if with_files && replies.get(2).error().is_none() {
             let (seen, known) = (replies.get(2).elements() as u64, files.min(1000));
             if seen < known {
                 let what = format!("{node}: transfer {id} has {seen} files, but {known} were acknowledged");
-                state.ledger.wrong(what);
+                state.ledger.record_violation(what);
             }
         }
         Ok(())
@@ -203,7 +203,7 @@ impl Client {
         state.events_token = state.events_token.max(*last);
         for (number, event) in numbers.iter().zip(replies.get(0).items()) {
             if event.is_null() {
-                state.ledger.wrong(format!("{node}: event {number} is listed but missing"));
+                state.ledger.record_violation(format!("{node}: event {number} is listed but missing"));
             }
         }
         Ok(())
@@ -290,7 +290,7 @@ impl Client {
 
     /// R: what a balancer sends: lines, over a connection of its own.
     async fn check(&mut self) -> io::Result<()> {
-        self.elsewhere(async |client| {
+        self.on_new_connection(async |client| {
             let mut batch = Batch::reads();
             for line in ["PING", "info replication", "QUIT"] {
                 batch.add_inline(line);
@@ -303,11 +303,11 @@ impl Client {
 
     /// A connection that authenticates one request and goes.
     async fn connect(&mut self) -> io::Result<()> {
-        self.elsewhere(async |client| client.authenticate().await.map(|_| ())).await
+        self.on_new_connection(async |client| client.authenticate().await.map(|_| ())).await
     }
 
     /// Does something over a new connection to the same address, which is closed after it.
-    pub(super) async fn elsewhere(
+    pub(super) async fn on_new_connection(
         &mut self,
         work: impl AsyncFnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {

@@ -43,7 +43,7 @@ pub(super) enum Operation {
     /// Q: a tenant is removed, with all its data.
     DeleteTenant,
     /// T: an administrator looks around.
-    LookAround,
+    Inspect,
 }
 
 /// All of them, in the order of reports.
@@ -66,7 +66,7 @@ pub(super) const OPERATIONS: &[(Operation, &str)] = &[
     (Operation::Reap, "reap"),
     (Operation::Clean, "clean"),
     (Operation::DeleteTenant, "delete tenant"),
-    (Operation::LookAround, "look around"),
+    (Operation::Inspect, "look around"),
 ];
 
 /// A site. Rates are for each second.
@@ -89,7 +89,7 @@ pub(crate) struct Profile {
     browses: f64,
     watches: f64,
     /// How much more often than every few minutes or hours what is seldom done is done.
-    upkeep: f64,
+    maintenance: f64,
 }
 
 /// All profiles.
@@ -107,7 +107,7 @@ pub(crate) const PROFILES: &[Profile] = &[
         pollers: 3.0,
         browses: 5.0,
         watches: 0.0,
-        upkeep: 1.0,
+        maintenance: 1.0,
     },
     Profile {
         name: "P2",
@@ -122,7 +122,7 @@ pub(crate) const PROFILES: &[Profile] = &[
         pollers: 8.0,
         browses: 30.0,
         watches: 2.0,
-        upkeep: 1.0,
+        maintenance: 1.0,
     },
     Profile {
         name: "P3",
@@ -137,7 +137,7 @@ pub(crate) const PROFILES: &[Profile] = &[
         pollers: 8.0,
         browses: 10.0,
         watches: 10.0,
-        upkeep: 1.0,
+        maintenance: 1.0,
     },
     Profile {
         name: "upkeep",
@@ -152,19 +152,19 @@ pub(crate) const PROFILES: &[Profile] = &[
         pollers: 0.0,
         browses: 0.0,
         watches: 0.0,
-        upkeep: 600.0,
+        maintenance: 600.0,
     },
 ];
 
 /// Seconds between two questions of a poller, two changes of a watched folder, two heartbeats, two checks.
-const POLL_EVERY: f64 = 5.0;
-const WATCH_EVERY: f64 = 3.0;
-const HEARTBEAT_EVERY: f64 = 5.0;
-const CHECK_EVERY: f64 = 2.0;
-const REAP_EVERY: f64 = 600.0;
-const CLEAN_EVERY: f64 = 3600.0;
-const DELETE_EVERY: f64 = 3600.0;
-const LOOK_EVERY: f64 = 300.0;
+const POLL_INTERVAL: f64 = 5.0;
+const WATCH_INTERVAL: f64 = 3.0;
+const HEARTBEAT_INTERVAL: f64 = 5.0;
+const CHECK_INTERVAL: f64 = 2.0;
+const REAP_INTERVAL: f64 = 600.0;
+const CLEAN_INTERVAL: f64 = 3600.0;
+const DELETE_INTERVAL: f64 = 3600.0;
+const INSPECT_INTERVAL: f64 = 300.0;
 /// Hosts of the site.
 const HOSTS: f64 = 3.0;
 
@@ -176,17 +176,17 @@ impl Profile {
             Operation::Poll => self.polls,
             Operation::Progress => self.progress,
             Operation::Files => self.files / self.files_batch as f64,
-            Operation::List | Operation::Events => self.pollers / POLL_EVERY,
+            Operation::List | Operation::Events => self.pollers / POLL_INTERVAL,
             Operation::Browse => self.browses,
             Operation::Permit => self.transfers / 10.0,
-            Operation::Heartbeat => HOSTS / HEARTBEAT_EVERY,
-            Operation::Check => HOSTS / CHECK_EVERY,
-            Operation::Watch => self.watches / WATCH_EVERY,
+            Operation::Heartbeat => HOSTS / HEARTBEAT_INTERVAL,
+            Operation::Check => HOSTS / CHECK_INTERVAL,
+            Operation::Watch => self.watches / WATCH_INTERVAL,
             Operation::Connect => (self.churn - self.transfers).max(0.0),
-            Operation::Reap => self.upkeep / REAP_EVERY,
-            Operation::Clean => self.upkeep / CLEAN_EVERY,
-            Operation::DeleteTenant => self.upkeep / DELETE_EVERY,
-            Operation::LookAround => self.upkeep / LOOK_EVERY,
+            Operation::Reap => self.maintenance / REAP_INTERVAL,
+            Operation::Clean => self.maintenance / CLEAN_INTERVAL,
+            Operation::DeleteTenant => self.maintenance / DELETE_INTERVAL,
+            Operation::Inspect => self.maintenance / INSPECT_INTERVAL,
         }
     }
 
@@ -196,8 +196,8 @@ impl Profile {
     }
 
     /// The operation at this part, from 0 to below 1, of all that are done.
-    pub(super) fn pick(&self, part: f64) -> usize {
-        let mut at = part * self.operations_rate();
+    pub(super) fn pick(&self, uniform: f64) -> usize {
+        let mut at = uniform * self.operations_rate();
         for (number, (operation, _)) in OPERATIONS.iter().enumerate() {
             let rate = self.rate(*operation);
             if at < rate {

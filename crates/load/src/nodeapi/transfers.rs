@@ -21,7 +21,7 @@ const EVENT_BYTES: usize = 500;
 const TRANSFER_BYTES: u64 = 1_000_000;
 
 /// What an event says first: which run made it, and its number.
-pub(super) fn event_mark(label: &str, number: u64) -> String {
+pub(super) fn event_prefix(label: &str, number: u64) -> String {
     format!("{{\"run\":\"{label}\",\"event\":{number},")
 }
 
@@ -29,25 +29,29 @@ pub(super) fn event_mark(label: &str, number: u64) -> String {
 fn outcome(replies: &io::Result<Replies>, number: usize) -> Outcome {
     let Ok(replies) = replies else { return Outcome::Unknown };
     let reply = replies.get(number);
-    if reply.error().is_some() { Outcome::Refused } else { Outcome::Acknowledged }
+    if reply.error().is_some() { Outcome::Rejected } else { Outcome::Acknowledged }
 }
 
 /// What became of an event whose text and place are the requests from this number on.
-fn told(replies: &io::Result<Replies>, number: u64, from: usize) -> Event {
+fn event_record(replies: &io::Result<Replies>, number: u64, from: usize) -> Event {
     Event { number, text: outcome(replies, from), listed: outcome(replies, from + 1) }
 }
 
 impl Client {
     /// Takes the next numbers of changes and of events, so many at once; none that was refused. The numbers
     /// given are the last of each.
-    async fn number(&mut self, changes: u64, events: u64) -> io::Result<(Option<u64>, Option<u64>)> {
+    async fn allocate_numbers(
+        &mut self,
+        changes: u64,
+        events: u64,
+    ) -> io::Result<(Option<u64>, Option<u64>)> {
         let mut batch = Batch::writes();
-        let mut asked = [None, None];
+        let mut indexes = [None, None];
         if changes > 0 {
-            asked[0] = Some(batch.add(&["INCRBY", &self.keys().sequence(), &changes.to_string()]));
+            indexes[0] = Some(batch.add(&["INCRBY", &self.keys().sequence(), &changes.to_string()]));
         }
         if events > 0 {
-            asked[1] = Some(batch.add(&["INCRBY", &self.keys().event_sequence(), &events.to_string()]));
+            indexes[1] = Some(batch.add(&["INCRBY", &self.keys().event_sequence(), &events.to_string()]));
         }
         let floors = {
             let ledger = &self.site.state.borrow().ledger;
@@ -60,9 +64,9 @@ impl Client {
         let mut wrong = Vec::new();
         let counters = [&mut ledger.sequence, &mut ledger.event_sequence];
         for (i, (counter, amount)) in counters.into_iter().zip([changes, events]).enumerate() {
-            let Some(number) = asked[i] else { continue };
+            let Some(number) = indexes[i] else { continue };
             match &replies {
-                Err(_) => counter.sum.note(Outcome::Unknown, amount),
+                Err(_) => counter.sum.record(Outcome::Unknown, amount),
                 Ok(replies) => {
                     given[i] = replies.get(number).integer();
                     if let Some(value) = given[i] {
@@ -73,7 +77,7 @@ impl Client {
         }
         for what in wrong {
             let node = &self.site.target.addresses[self.address];
-            ledger.wrong(format!("{node}: {what}"));
+            ledger.record_violation(format!("{node}: {what}"));
         }
         drop(state);
         replies?;
@@ -82,7 +86,7 @@ impl Client {
 
     /// Appends an event and its entry in the list of events.
     fn add_event(&mut self, batch: &mut Batch, number: u64) {
-        let mark = event_mark(&self.site.label, number);
+        let mark = event_prefix(&self.site.label, number);
         let mut text = mark.into_bytes();
         let rest = self.text(EVENT_BYTES);
         text.extend_from_slice(b"\"text\":\"");
@@ -95,29 +99,29 @@ impl Client {
 
     /// F: one event.
     pub(super) async fn event(&mut self) -> io::Result<()> {
-        let (_, Some(number)) = self.number(0, 1).await? else { return Ok(()) };
+        let (_, Some(number)) = self.allocate_numbers(0, 1).await? else { return Ok(()) };
         let mut batch = Batch::writes();
         self.add_event(&mut batch, number);
         let replies = self.call(batch).await;
-        self.site.state.borrow_mut().ledger.events.push(told(&replies, number, 0));
+        self.site.state.borrow_mut().ledger.events.push(event_record(&replies, number, 0));
         replies.map(|_| ())
     }
 
     /// B: a transfer and all lists that it is in, sometimes as a transaction.
     pub(super) async fn create(&mut self) -> io::Result<()> {
         let tenant = self.authenticate().await?;
-        let (Some(change), Some(event)) = self.number(1, 1).await? else { return Ok(()) };
+        let (Some(change), Some(event)) = self.allocate_numbers(1, 1).await? else { return Ok(()) };
         let site = Rc::clone(&self.site);
         let number = {
             let mut state = site.state.borrow_mut();
-            state.made += 1;
-            state.made * site.threads as u64 + site.thread as u64
+            state.started += 1;
+            state.started * site.threads as u64 + site.thread as u64
         };
         let (id, change) = (self.id(number), change.to_string());
         let spec = self.text(SPEC_BYTES);
-        let whole = self.chance.below(4) == 0;
+        let in_transaction = self.chance.below(4) == 0;
         let mut batch = Batch::writes();
-        if whole {
+        if in_transaction {
             batch.add(&["MULTI"]);
         }
         let (key, tenant_text) = (self.keys().transfer(&id), tenant.to_string());
@@ -140,14 +144,14 @@ impl Client {
         batch.add(&["RPUSH", &format!("{}jobq:list", site.prefix), &id]);
         let event_from = batch.len();
         self.add_event(&mut batch, event);
-        let executed = whole.then(|| batch.add(&["EXEC"]));
+        let executed = in_transaction.then(|| batch.add(&["EXEC"]));
         let replies = self.call(batch).await;
         // In a transaction the replies tell that commands are queued; what becomes of them, the last one tells.
         let part = |number: usize| outcome(&replies, executed.unwrap_or(number));
         let outcomes = [from, from + 1, from + 2].map(part);
         let event = Event { number: event, text: part(event_from), listed: part(event_from + 1) };
         let mut state = site.state.borrow_mut();
-        let place = state.ledger.transfers.len();
+        let index = state.ledger.transfers.len();
         state.ledger.transfers.push(Transfer {
             id: number,
             tenant,
@@ -157,7 +161,7 @@ impl Client {
         });
         state.ledger.events.push(event);
         if outcomes == [Outcome::Acknowledged; 3] {
-            state.active.push(place);
+            state.active.push(index);
         }
         drop(state);
         replies.map(|_| ())
@@ -165,12 +169,12 @@ impl Client {
 
     /// D: a session's own process connects, reads its key, and starts.
     pub(super) async fn start(&mut self) -> io::Result<()> {
-        self.elsewhere(async |client| {
+        self.on_new_connection(async |client| {
             let Some(id) = client.active_or_new().await?.map(|(_, id)| id) else { return Ok(()) };
             let mut batch = Batch::reads();
             batch.add(&["GET", &format!("{}tokkey:xfer:str", client.site.prefix)]);
             client.call(batch).await?;
-            let (Some(change), _) = client.number(1, 0).await? else { return Ok(()) };
+            let (Some(change), _) = client.allocate_numbers(1, 0).await? else { return Ok(()) };
             let session = client.text(SESSION_BYTES);
             let mut batch = Batch::writes();
             let key = client.keys().sessions(&id);
@@ -190,15 +194,15 @@ impl Client {
         if few {
             self.create().await?;
         }
-        let Some(place) = self.any_active() else { return Ok(None) };
-        let number = self.site.state.borrow().ledger.transfers[place].id;
-        Ok(Some((place, self.id(number))))
+        let Some(index) = self.any_active() else { return Ok(None) };
+        let number = self.site.state.borrow().ledger.transfers[index].id;
+        Ok(Some((index, self.id(number))))
     }
 
     /// E: a session tells how far it is.
     pub(super) async fn progress(&mut self) -> io::Result<()> {
         let Some((_, id)) = self.active_or_new().await? else { return Ok(()) };
-        let (Some(change), _) = self.number(1, 0).await? else { return Ok(()) };
+        let (Some(change), _) = self.allocate_numbers(1, 0).await? else { return Ok(()) };
         let (session, change) = (self.text(SESSION_BYTES), change.to_string());
         let mut batch = Batch::writes();
         let key = self.keys().sessions(&id);
@@ -213,9 +217,9 @@ impl Client {
 
     /// G: files of one transfer are done; each is counted, listed, and an event.
     pub(super) async fn files(&mut self) -> io::Result<()> {
-        let Some((place, id)) = self.active_or_new().await? else { return Ok(()) };
+        let Some((index, id)) = self.active_or_new().await? else { return Ok(()) };
         let count = self.site.profile.files_batch as u64;
-        let (_, Some(last)) = self.number(0, count).await? else { return Ok(()) };
+        let (_, Some(last)) = self.allocate_numbers(0, count).await? else { return Ok(()) };
         let (list, hash) = (self.keys().files(&id), self.keys().transfer(&id));
         let mut batch = Batch::writes();
         let mut starts = Vec::with_capacity(count as usize);
@@ -229,10 +233,10 @@ impl Client {
         let replies = self.call(batch).await;
         let mut state = self.site.state.borrow_mut();
         for (number, start) in starts {
-            let transfer = &mut state.ledger.transfers[place];
-            transfer.files.note(outcome(&replies, start), 1);
-            transfer.files_completed.note(outcome(&replies, start + 1), 1);
-            state.ledger.events.push(told(&replies, number, start + 2));
+            let transfer = &mut state.ledger.transfers[index];
+            transfer.files.record(outcome(&replies, start), 1);
+            transfer.files_completed.record(outcome(&replies, start + 1), 1);
+            state.ledger.events.push(event_record(&replies, number, start + 2));
         }
         drop(state);
         replies.map(|_| ())
@@ -244,13 +248,13 @@ impl Client {
             let mut state = self.site.state.borrow_mut();
             let many = state.active.len() > self.site.profile.sessions / self.site.threads;
             many.then(|| {
-                let place = state.active.remove(0);
-                (state.ledger.transfers[place].id, state.ledger.transfers[place].tenant)
+                let index = state.active.remove(0);
+                (state.ledger.transfers[index].id, state.ledger.transfers[index].tenant)
             })
         };
         let Some((number, tenant)) = ended else { return Ok(()) };
         let id = self.id(number);
-        let (Some(change), Some(event)) = self.number(1, 1).await? else { return Ok(()) };
+        let (Some(change), Some(event)) = self.allocate_numbers(1, 1).await? else { return Ok(()) };
         let session = self.text(SESSION_BYTES);
         let mut batch = Batch::writes();
         let key = self.keys().sessions(&id);
@@ -264,8 +268,8 @@ impl Client {
         self.add_event(&mut batch, event);
         let replies = self.call(batch).await;
         let mut state = self.site.state.borrow_mut();
-        state.ledger.usage[tenant as usize].note(outcome(&replies, used), TRANSFER_BYTES);
-        state.ledger.events.push(told(&replies, event, event_from));
+        state.ledger.usage[tenant as usize].record(outcome(&replies, used), TRANSFER_BYTES);
+        state.ledger.events.push(event_record(&replies, event, event_from));
         drop(state);
         replies.map(|_| ())
     }

@@ -13,22 +13,22 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::ledger::{Event, Ledger, Outcome, Sum, WRONG_MAX};
-use super::operations::{Names, TENANTS};
-use super::transfers::event_mark;
+use super::ledger::{Event, Ledger, Outcome, Sum, VIOLATIONS_MAX};
+use super::operations::{KeyNames, TENANTS};
+use super::transfers::event_prefix;
 use crate::connection::{Connection, Replies, Target};
 use crate::encode::request;
 
 /// How many requests are asked at once.
 const CHUNK: usize = 200;
 /// How long a node may take to come back, and to answer without an error.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
-const NODE_TIME_MAX: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const NODE_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// What the counters were before the run.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Base {
+pub(crate) struct Baseline {
     sequence: u64,
     event_sequence: u64,
     events: u64,
@@ -69,13 +69,13 @@ pub(crate) struct Verified {
 
 impl Compared {
     /// Counts one thing by its parts, each with its outcome and whether it is there; says what is wrong with it.
-    fn note(&mut self, parts: &[(Outcome, bool)]) -> Option<&'static str> {
+    fn record(&mut self, parts: &[(Outcome, bool)]) -> Option<&'static str> {
         let any = |outcome: Outcome, there: bool| parts.contains(&(outcome, there));
-        let (lost, denied) = (any(Outcome::Acknowledged, false), any(Outcome::Refused, true));
+        let (lost, denied) = (any(Outcome::Acknowledged, false), any(Outcome::Rejected, true));
         if any(Outcome::Unknown, true) || any(Outcome::Unknown, false) {
             self.unknown += 1;
             self.unknown_done += u64::from(any(Outcome::Unknown, true));
-        } else if any(Outcome::Refused, true) || any(Outcome::Refused, false) {
+        } else if any(Outcome::Rejected, true) || any(Outcome::Rejected, false) {
             self.refused += 1;
         } else {
             self.acknowledged += 1;
@@ -92,16 +92,16 @@ impl Compared {
 
 impl Verified {
     /// Whether nothing was wrong, and somebody could be asked.
-    pub(crate) fn holds(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.wrong_count == 0 && !self.asked.is_empty()
     }
 }
 
-impl Base {
+impl Baseline {
     /// Reads the counters before anything is written.
     pub(crate) async fn read(target: &Target, prefix: &str, connection: &mut Connection) -> io::Result<Self> {
-        let mut asked = Asked { connection, target, until: Instant::now() + NODE_TIME_MAX };
-        asked.base(prefix).await
+        let mut reader = RetryingReader { connection, target, deadline: Instant::now() + NODE_TIMEOUT };
+        reader.read_counters(prefix).await
     }
 }
 
@@ -110,18 +110,18 @@ pub(crate) async fn verify(
     target: &Target,
     prefix: &str,
     label: &str,
-    base: &Base,
+    base: &Baseline,
     mut ledger: Ledger,
 ) -> Verified {
     let mut result = Verified {
-        wrong_count: ledger.wrong_count,
-        wrong: std::mem::take(&mut ledger.wrong),
+        wrong_count: ledger.violation_count,
+        wrong: std::mem::take(&mut ledger.violations),
         ..Verified::default()
     };
     let twice = ledger.sequence.duplicates() + ledger.event_sequence.duplicates();
     if twice > 0 {
         result.steps.too_many += twice;
-        result.say(format!("{twice} counter values were returned more than once"));
+        result.record_violation(format!("{twice} counter values were returned more than once"));
     }
     for address in &target.addresses {
         let mut node = Node { address, prefix, label, base, ledger: &ledger, found: Verified::default() };
@@ -149,56 +149,56 @@ pub(crate) async fn verify(
             Err(error) => result.silent.push(format!("{address}: {error}")),
         }
     }
-    result.wrong.truncate(WRONG_MAX);
+    result.wrong.truncate(VIOLATIONS_MAX);
     result
 }
 
 impl Verified {
-    fn say(&mut self, what: String) {
+    fn record_violation(&mut self, what: String) {
         self.wrong_count += 1;
-        if self.wrong.len() < WRONG_MAX {
+        if self.wrong.len() < VIOLATIONS_MAX {
             self.wrong.push(what);
         }
     }
 }
 
 /// A connection that is asked until it answers.
-struct Asked<'a> {
+struct RetryingReader<'a> {
     connection: &'a mut Connection,
     target: &'a Target,
-    until: Instant,
+    deadline: Instant,
 }
 
-impl Asked<'_> {
+impl RetryingReader<'_> {
     /// The replies to all requests, none of them an error. A node that cannot serve now is asked again.
-    async fn ask(&mut self, requests: &[Vec<String>]) -> io::Result<Replies> {
+    async fn read(&mut self, requests: &[Vec<String>]) -> io::Result<Replies> {
         loop {
             for args in requests {
                 request(&mut self.connection.out, args);
             }
-            let replies = self.connection.exchange(requests.len(), self.target.time_max).await?;
+            let replies = self.connection.exchange(requests.len(), self.target.timeout).await?;
             let error = replies.iter().find_map(|reply| reply.error()).map(<[u8]>::to_vec);
             match error {
                 None => return Ok(replies),
-                Some(_) if Instant::now() < self.until => sleep(PAUSE).await,
+                Some(_) if Instant::now() < self.deadline => sleep(RETRY_BACKOFF).await,
                 Some(error) => return Err(io::Error::other(String::from_utf8_lossy(&error).into_owned())),
             }
         }
     }
 
-    async fn base(&mut self, prefix: &str) -> io::Result<Base> {
-        let keys = Names(prefix);
+    async fn read_counters(&mut self, prefix: &str) -> io::Result<Baseline> {
+        let keys = KeyNames(prefix);
         let mut requests = vec![
             args(&["GET", &keys.sequence()]),
             args(&["GET", &keys.event_sequence()]),
             args(&["ZCARD", &keys.events()]),
         ];
         requests.extend((0..TENANTS).map(|tenant| args(&["HGET", &keys.usage(tenant), "bytes"])));
-        let replies = self.ask(&requests).await?;
+        let replies = self.read(&requests).await?;
         let mut numbers = replies.iter().map(|reply| reply.integer().unwrap_or(0));
         let mut next = || numbers.next().unwrap_or(0);
         let (sequence, event_sequence, events) = (next(), next(), next());
-        Ok(Base { sequence, event_sequence, events, usage: (0..TENANTS).map(|_| next()).collect() })
+        Ok(Baseline { sequence, event_sequence, events, usage: (0..TENANTS).map(|_| next()).collect() })
     }
 }
 
@@ -211,7 +211,7 @@ struct Node<'a> {
     address: &'a str,
     prefix: &'a str,
     label: &'a str,
-    base: &'a Base,
+    base: &'a Baseline,
     ledger: &'a Ledger,
     found: Verified,
 }
@@ -222,43 +222,43 @@ impl Node<'_> {
         let mut connection = loop {
             match Connection::open(target, self.address).await {
                 Ok(connection) => break connection,
-                Err(error) if begun.elapsed() >= CONNECT_TIME_MAX => return Err(error),
-                Err(_) => sleep(PAUSE).await,
+                Err(error) if begun.elapsed() >= CONNECT_TIMEOUT => return Err(error),
+                Err(_) => sleep(RETRY_BACKOFF).await,
             }
         };
-        let until = Instant::now() + NODE_TIME_MAX;
-        let mut asked = Asked { connection: &mut connection, target, until };
-        self.counters(&mut asked).await?;
-        self.events(&mut asked).await?;
-        self.transfers(&mut asked).await
+        let deadline = Instant::now() + NODE_TIMEOUT;
+        let mut reader = RetryingReader { connection: &mut connection, target, deadline };
+        self.counters(&mut reader).await?;
+        self.events(&mut reader).await?;
+        self.transfers(&mut reader).await
     }
 
-    fn wrong(&mut self, what: &str) {
+    fn record_violation(&mut self, what: &str) {
         let what = format!("{}: {what}", self.address);
-        self.found.say(what);
+        self.found.record_violation(what);
     }
 
     /// Compares a sum with what it must and may be; gives how much is missing, too much, and of the unknown.
-    fn sum(&mut self, what: &str, found: u64, base: u64, sum: Sum) -> (u64, u64, u64) {
+    fn check_sum(&mut self, what: &str, found: u64, base: u64, sum: Sum) -> (u64, u64, u64) {
         let least = base + sum.acknowledged;
         let most = least + sum.unknown;
         if found < least || found > most {
             let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
-            self.wrong(&format!("{what} is {found}, expected {expected}"));
+            self.record_violation(&format!("{what} is {found}, expected {expected}"));
         }
         let unknown_done = found.saturating_sub(least).min(sum.unknown);
         (least.saturating_sub(found), found.saturating_sub(most), unknown_done)
     }
 
-    async fn counters(&mut self, asked: &mut Asked<'_>) -> io::Result<()> {
-        let now = asked.base(self.prefix).await?;
+    async fn counters(&mut self, reader: &mut RetryingReader<'_>) -> io::Result<()> {
+        let now = reader.read_counters(self.prefix).await?;
         let ledger = self.ledger;
         let sums = [
             ("the change counter", now.sequence, self.base.sequence, &ledger.sequence),
             ("the event counter", now.event_sequence, self.base.event_sequence, &ledger.event_sequence),
         ];
         for (what, found, base, counter) in sums {
-            let (lost, too_many, unknown_done) = self.sum(what, found, base, counter.sum);
+            let (lost, too_many, unknown_done) = self.check_sum(what, found, base, counter.sum);
             let steps = &mut self.found.steps;
             steps.acknowledged += counter.sum.acknowledged;
             steps.unknown += counter.sum.unknown;
@@ -266,49 +266,52 @@ impl Node<'_> {
             steps.too_many += too_many;
             steps.unknown_done += unknown_done;
             if found < counter.highest {
-                self.wrong(&format!("{what} is {found}, but was {} earlier", counter.highest));
+                self.record_violation(&format!("{what} is {found}, but was {} earlier", counter.highest));
             }
         }
         let mut listed = Sum::default();
         for event in &ledger.events {
-            listed.note(event.listed, 1);
+            listed.record(event.listed, 1);
         }
-        let (_, too_many, _) = self.sum("the length of the event list", now.events, self.base.events, listed);
+        let (_, too_many, _) =
+            self.check_sum("the length of the event list", now.events, self.base.events, listed);
         self.found.events.too_many += too_many;
         for (tenant, sum) in ledger.usage.iter().enumerate() {
             let what = format!("the usage of tenant {tenant}");
-            self.sum(&what, now.usage[tenant], self.base.usage[tenant], *sum);
+            self.check_sum(&what, now.usage[tenant], self.base.usage[tenant], *sum);
         }
         Ok(())
     }
 
-    async fn events(&mut self, asked: &mut Asked<'_>) -> io::Result<()> {
-        let keys = Names(self.prefix);
+    async fn events(&mut self, reader: &mut RetryingReader<'_>) -> io::Result<()> {
+        let keys = KeyNames(self.prefix);
         for chunk in self.ledger.events.chunks(CHUNK) {
             let mut requests = Vec::with_capacity(2 * chunk.len());
             for Event { number, .. } in chunk {
-                let mark = event_mark(self.label, *number);
+                let mark = event_prefix(self.label, *number);
                 let end = (mark.len() - 1).to_string();
                 requests.push(args(&["GETRANGE", &keys.event(*number), "0", &end]));
                 requests.push(args(&["ZSCORE", &keys.events(), &number.to_string()]));
             }
-            let replies = asked.ask(&requests).await?;
+            let replies = reader.read(&requests).await?;
             for (i, event) in chunk.iter().enumerate() {
-                let mark = event_mark(self.label, event.number);
+                let mark = event_prefix(self.label, event.number);
                 let text = replies.get(2 * i).string() == Some(mark.as_bytes());
                 let listed = replies.get(2 * i + 1).integer() == Some(event.number);
                 let parts = [(event.text, text), (event.listed, listed)];
-                if let Some(wrong) = self.found.events.note(&parts) {
+                if let Some(wrong) = self.found.events.record(&parts) {
                     let number = event.number;
-                    self.wrong(&format!("event {number} {wrong} (text present: {text}, listed: {listed})"));
+                    self.record_violation(&format!(
+                        "event {number} {wrong} (text present: {text}, listed: {listed})"
+                    ));
                 }
             }
         }
         Ok(())
     }
 
-    async fn transfers(&mut self, asked: &mut Asked<'_>) -> io::Result<()> {
-        let keys = Names(self.prefix);
+    async fn transfers(&mut self, reader: &mut RetryingReader<'_>) -> io::Result<()> {
+        let keys = KeyNames(self.prefix);
         let ledger = self.ledger;
         for chunk in ledger.transfers.chunks(CHUNK) {
             let mut requests = Vec::with_capacity(5 * chunk.len());
@@ -320,19 +323,21 @@ impl Node<'_> {
                 requests.push(args(&["LLEN", &keys.files(&id)]));
                 requests.push(args(&["HGET", &keys.transfer(&id), "files_completed"]));
             }
-            let replies = asked.ask(&requests).await?;
+            let replies = reader.read(&requests).await?;
             for (i, transfer) in chunk.iter().enumerate() {
                 let reply = |part: usize| replies.get(5 * i + part);
                 let id = format!("{}.{}", self.label, transfer.id);
                 let found =
                     [reply(0).string() == Some(id.as_bytes()), !reply(1).is_null(), !reply(2).is_null()];
                 let parts: Vec<_> = transfer.outcomes.into_iter().zip(found).collect();
-                if let Some(wrong) = self.found.creates.note(&parts) {
-                    self.wrong(&format!("transfer {id} {wrong} (hash, changes, tenant: {found:?})"));
+                if let Some(wrong) = self.found.creates.record(&parts) {
+                    self.record_violation(&format!(
+                        "transfer {id} {wrong} (hash, changes, tenant: {found:?})"
+                    ));
                 }
                 let files = reply(3).integer().unwrap_or(0);
                 let (lost, too_many, done) =
-                    self.sum(&format!("the file list of transfer {id}"), files, 0, transfer.files);
+                    self.check_sum(&format!("the file list of transfer {id}"), files, 0, transfer.files);
                 let counted = &mut self.found.files;
                 counted.acknowledged += transfer.files.acknowledged;
                 counted.unknown += transfer.files.unknown;
@@ -340,7 +345,12 @@ impl Node<'_> {
                 counted.too_many += too_many;
                 counted.unknown_done += done;
                 let completed = reply(4).integer().unwrap_or(0);
-                self.sum(&format!("the file count of transfer {id}"), completed, 0, transfer.files_completed);
+                self.check_sum(
+                    &format!("the file count of transfer {id}"),
+                    completed,
+                    0,
+                    transfer.files_completed,
+                );
             }
         }
         Ok(())
@@ -355,19 +365,19 @@ mod tests {
     type Case = (&'static [(Outcome, bool)], [u64; 6]);
 
     #[test]
-    fn what_is_unknown_is_no_error_and_hides_none() {
-        use Outcome::{Acknowledged, Refused, Unknown};
+    fn unknown_outcome_is_no_violation_and_hides_none() {
+        use Outcome::{Acknowledged, Rejected, Unknown};
         let cases: &[Case] = &[
             (&[(Acknowledged, true), (Acknowledged, true)], [1, 0, 0, 0, 0, 0]),
             (&[(Acknowledged, true), (Acknowledged, false)], [1, 0, 0, 0, 1, 0]),
-            (&[(Refused, false), (Acknowledged, true)], [0, 1, 0, 0, 0, 0]),
-            (&[(Refused, true), (Acknowledged, true)], [0, 1, 0, 0, 0, 1]),
+            (&[(Rejected, false), (Acknowledged, true)], [0, 1, 0, 0, 0, 0]),
+            (&[(Rejected, true), (Acknowledged, true)], [0, 1, 0, 0, 0, 1]),
             (&[(Unknown, false), (Unknown, false)], [0, 0, 1, 0, 0, 0]),
             (&[(Unknown, true), (Acknowledged, false)], [0, 0, 1, 1, 1, 0]),
         ];
         for (parts, expected) in cases {
             let mut found = Compared::default();
-            let wrong = found.note(parts);
+            let wrong = found.record(parts);
             let Compared { acknowledged, refused, unknown, unknown_done, lost, too_many } = found;
             assert_eq!(
                 [acknowledged, refused, unknown, unknown_done, lost, too_many],

@@ -32,19 +32,19 @@ use crate::world::{Seeds, between};
 pub(crate) const HOST: u32 = 0;
 
 /// For a connection to be taken.
-const CONNECT_MAX: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long most clients wait for a reply: longer than a node holds requests while there is no leader.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest pause of clients that ask all the time, in milliseconds.
 pub(crate) const PAUSE_BUSY: u64 = 4;
 /// The longest pause of clients while nothing happens to the cluster, in milliseconds.
 const PAUSE_CALM: u64 = 1_500;
 /// After an error, and between two attempts to connect.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Bytes of the largest value that is there for its weight.
-const WEIGHT_MAX: u64 = 3_000;
+const LARGE_VALUE_BYTES_MAX: u64 = 3_000;
 /// A subscriber that hears nothing for so long connects again.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+const SUBSCRIBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the clients share, with each other and with the run.
 pub(crate) struct Clients {
@@ -55,38 +55,38 @@ pub(crate) struct Clients {
     /// The longest pause between two requests of a client, in milliseconds.
     pub(crate) pause_max: u64,
     /// Whether something happens to the cluster, or is about to. Requests at other times find little, so there are few.
-    pub(crate) is_lively: AtomicBool,
+    pub(crate) is_busy: AtomicBool,
     /// Whether clients send nothing for now.
     pub(crate) is_quiet: AtomicBool,
     /// Ends all long pauses.
-    pub(crate) rouse: Notify,
+    pub(crate) wake: Notify,
     /// Whether some read with `CLIENT READMODE LEASE`.
     pub(crate) has_leases: bool,
     pub(crate) next_client: AtomicU32,
     pub(crate) next_connection: AtomicU32,
     /// Nodes that are to answer a client, from now on.
-    pub(crate) asked: Mutex<Vec<u32>>,
+    pub(crate) to_probe: Mutex<Vec<u32>>,
     /// How many of them have.
     pub(crate) answering: AtomicU32,
     /// Ends the load.
-    pub(crate) enough: AtomicBool,
+    pub(crate) should_stop: AtomicBool,
     /// Clients of the load that run.
     pub(crate) running: AtomicU32,
     /// Has everything read that the load was about.
-    pub(crate) finale: AtomicBool,
+    pub(crate) start_final_reads: AtomicBool,
     /// All is read.
-    pub(crate) is_read: AtomicBool,
+    pub(crate) final_reads_done: AtomicBool,
 }
 
 impl Clients {
     /// Between two requests of a client.
-    async fn pause(&self, lively_max: u64) {
-        if !self.is_lively.load(Ordering::Relaxed) && !self.enough.load(Ordering::Relaxed) {
-            let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.rouse.notified()).await;
+    async fn pause(&self, busy_max: u64) {
+        if !self.is_busy.load(Ordering::Relaxed) && !self.should_stop.load(Ordering::Relaxed) {
+            let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.wake.notified()).await;
         }
-        sleep(between(&self.seeds, 0, lively_max)).await;
+        sleep(between(&self.seeds, 0, busy_max)).await;
         while self.is_quiet.load(Ordering::Relaxed) {
-            self.rouse.notified().await;
+            self.wake.notified().await;
         }
     }
 }
@@ -99,12 +99,12 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
     }
     tokio::spawn(listen(Arc::clone(&load)));
     for _ in 0..2 {
-        tokio::spawn(weigh(Arc::clone(&load)));
+        tokio::spawn(write_large_values(Arc::clone(&load)));
     }
-    while !load.finale.load(Ordering::Relaxed) {
+    while !load.start_final_reads.load(Ordering::Relaxed) {
         sleep(Duration::from_millis(20)).await;
-        let asked = std::mem::take(&mut *load.asked.lock());
-        for node in asked {
+        let nodes = std::mem::take(&mut *load.to_probe.lock());
+        for node in nodes {
             tokio::spawn(probe(Arc::clone(&load), node));
         }
     }
@@ -115,19 +115,19 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
     let (channel, message) = (load.common.channel(), load.common.unique());
     reader.perform(Action::Publish { channel, message }).await;
     sleep(Duration::from_millis(50)).await;
-    load.is_read.store(true, Ordering::Relaxed);
+    load.final_reads_done.store(true, Ordering::Relaxed);
 }
 
 /// Asks until it is enough.
 async fn work(load: Arc<Clients>, kind: Workload) {
     let mut client = Client::new(&load);
-    let mut mind = Generator::new(kind, load.seeds.draw(), &load.common);
-    while !load.enough.load(Ordering::Relaxed) {
-        if let Some(action) = mind.next_action() {
+    let mut generator = Generator::new(kind, load.seeds.draw(), &load.common);
+    while !load.should_stop.load(Ordering::Relaxed) {
+        if let Some(action) = generator.next_action() {
             let reply = client.perform(action.clone()).await;
-            mind.observe(&action, reply.as_ref());
-            if client.roams && reply.is_some() && mind.below(2) > 0 {
-                client.wish += 1;
+            generator.observe(&action, reply.as_ref());
+            if client.roams && reply.is_some() && generator.below(2) > 0 {
+                client.next_server += 1;
                 continue;
             }
         }
@@ -138,14 +138,14 @@ async fn work(load: Arc<Clients>, kind: Workload) {
 
 /// Writes values of many sectors, so that records are torn and logs grow. Nobody reads them but the nodes, whose states are
 /// compared.
-async fn weigh(load: Arc<Clients>) {
+async fn write_large_values(load: Arc<Clients>) {
     let seeds = Arc::clone(&load.seeds);
     let mut line = None;
-    while !load.enough.load(Ordering::Relaxed) {
+    while !load.should_stop.load(Ordering::Relaxed) {
         load.pause(100).await;
-        let value = "x".repeat(seeds.below(WEIGHT_MAX) as usize);
+        let value = "x".repeat(seeds.below(LARGE_VALUE_BYTES_MAX) as usize);
         let key = format!("weight{}", seeds.below(3));
-        let mut open: SimLine = match line.take() {
+        let mut open: SimConnection = match line.take() {
             Some(open) => open,
             None => match connect(1 + seeds.below(u64::from(load.nodes)) as u32).await {
                 Ok(open) => open,
@@ -156,7 +156,7 @@ async fn weigh(load: Arc<Clients>) {
             open.send(&[&["SET", &key, &value]]).await?;
             open.reply().await
         };
-        if timeout(CONNECT_MAX, answer).await.is_ok_and(|answer| answer.is_ok()) {
+        if timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok()) {
             line = Some(open);
         }
     }
@@ -171,11 +171,11 @@ async fn probe(load: Arc<Clients>, node: u32) {
             line.reply().await?;
             line.reply().await
         };
-        if timeout(CONNECT_MAX, answer).await.is_ok_and(|answer| answer.is_ok()) {
+        if timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok()) {
             load.answering.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -183,10 +183,10 @@ async fn probe(load: Arc<Clients>, node: u32) {
 async fn listen(load: Arc<Clients>) {
     let mut client = Client::new(&load);
     let channel = load.common.channel();
-    while !load.is_read.load(Ordering::Relaxed) {
+    while !load.final_reads_done.load(Ordering::Relaxed) {
         client.perform(Action::Subscribe { channel: channel.clone() }).await;
         let Some((_, mut open)) = client.open.pop_first() else { continue };
-        while let Ok(Ok(value)) = timeout(SILENCE_MAX, open.line.value()).await {
+        while let Ok(Ok(value)) = timeout(SUBSCRIBER_TIMEOUT, open.line.value()).await {
             if let Some(text) = message_payload(&value) {
                 let action = Action::Receive { channel: channel.clone() };
                 let mut record = load.record.lock();
@@ -194,29 +194,29 @@ async fn listen(load: Arc<Clients>) {
                 record.ended(number, |at| Outcome::Answered(at, Reply::text(text)));
             }
         }
-        client.wish += 1;
+        client.next_server += 1;
     }
 }
 
-pub(crate) async fn connect(node: u32) -> io::Result<SimLine> {
-    let connected = timeout(CONNECT_MAX, Stream::connect(node, CLIENT_PORT)).await;
-    Ok(SimLine { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
+pub(crate) async fn connect(node: u32) -> io::Result<SimConnection> {
+    let connected = timeout(CONNECT_TIMEOUT, Stream::connect(node, CLIENT_PORT)).await;
+    Ok(SimConnection { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
 }
 
 /// A connection that speaks RESP.
-pub(crate) struct SimLine {
+pub(crate) struct SimConnection {
     stream: Stream,
     received: BytesMut,
 }
 
-impl SimLine {
+impl SimConnection {
     /// Has its node answer reads alone while it has a lease. False if it did not say so in time.
     async fn reads_by_lease(&mut self) -> bool {
         let answer = async {
             self.send(&[&["CLIENT", "READMODE", "LEASE"]]).await?;
             self.reply().await
         };
-        timeout(CONNECT_MAX, answer).await.is_ok_and(|answer| answer.is_ok())
+        timeout(CONNECT_TIMEOUT, answer).await.is_ok_and(|answer| answer.is_ok())
     }
 
     async fn value(&mut self) -> io::Result<Value> {
@@ -232,7 +232,7 @@ impl SimLine {
     }
 }
 
-impl Transport for SimLine {
+impl Transport for SimConnection {
     async fn send(&mut self, requests: &[&[&str]]) -> io::Result<()> {
         let mut out = BytesMut::new();
         for words in requests {
@@ -250,8 +250,8 @@ impl Transport for SimLine {
     }
 }
 
-struct Open {
-    line: SimLine,
+struct OpenConnection {
+    line: SimConnection,
     connection: u32,
     server: u32,
 }
@@ -260,34 +260,41 @@ struct Client {
     load: Arc<Clients>,
     number: u32,
     /// Which node is next.
-    wish: u32,
+    next_server: u32,
     /// Whether it asks another node each time.
     roams: bool,
     /// Whether its nodes are to answer reads alone.
     wants_leases: bool,
     /// Its connections, by the place of their node among the history's servers.
-    open: BTreeMap<u32, Open>,
+    open: BTreeMap<u32, OpenConnection>,
 }
 
 impl Client {
     fn new(load: &Arc<Clients>) -> Client {
         let number = load.next_client.fetch_add(1, Ordering::Relaxed);
         let (roams, wants_leases) = (load.seeds.below(3) == 0, load.has_leases && load.seeds.below(2) == 0);
-        Client { load: Arc::clone(load), number, wish: number, roams, wants_leases, open: BTreeMap::new() }
+        Client {
+            load: Arc::clone(load),
+            number,
+            next_server: number,
+            roams,
+            wants_leases,
+            open: BTreeMap::new(),
+        }
     }
 
     /// A connection to the next node that takes it; none if none does for long.
-    async fn connect(&mut self) -> Option<Open> {
+    async fn connect(&mut self) -> Option<OpenConnection> {
         for _ in 0..100 {
-            let server = self.wish % self.load.nodes;
+            let server = self.next_server % self.load.nodes;
             if let Ok(mut line) = connect(server + 1).await
                 && (!self.wants_leases || line.reads_by_lease().await)
             {
                 let connection = self.load.next_connection.fetch_add(1, Ordering::Relaxed);
-                return Some(Open { line, connection, server });
+                return Some(OpenConnection { line, connection, server });
             }
-            self.wish += 1;
-            sleep(PAUSE).await;
+            self.next_server += 1;
+            sleep(RETRY_BACKOFF).await;
         }
         None
     }
@@ -298,17 +305,17 @@ impl RecordingClient for Client {
         let seeds = Arc::clone(&self.load.seeds);
         // Some leave between two requests, some in the middle of one.
         if seeds.below(30) == 0 {
-            self.open.remove(&(self.wish % self.load.nodes));
-            self.wish += 1;
+            self.open.remove(&(self.next_server % self.load.nodes));
+            self.next_server += 1;
         }
-        let patience = if seeds.below(30) == 0 { between(&seeds, 1, 300) } else { PATIENCE };
-        let mut open = match self.open.remove(&(self.wish % self.load.nodes)) {
+        let reply_timeout = if seeds.below(30) == 0 { between(&seeds, 1, 300) } else { REPLY_TIMEOUT };
+        let mut open = match self.open.remove(&(self.next_server % self.load.nodes)) {
             Some(open) => open,
             None => self.connect().await?,
         };
         let (connection, server) = (open.connection, open.server);
         let number = self.load.record.lock().called(self.number, connection, server, action.clone());
-        let result = timeout(patience, execute(&mut open.line, &action)).await;
+        let result = timeout(reply_timeout, execute(&mut open.line, &action)).await;
         let mut reply = None;
         self.load.record.lock().ended(number, |at| match result {
             Ok(Ok(answer)) => {
@@ -321,9 +328,9 @@ impl RecordingClient for Client {
         if reply.is_some() {
             self.open.insert(server, open);
         } else {
-            self.wish += 1;
+            self.next_server += 1;
             drop(open);
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
         reply
     }

@@ -18,13 +18,13 @@ use crate::sim::network::{self, Network, Way};
 use crate::world::between;
 
 /// Before a program that has ended is started again, as a supervisor does.
-const RESTART_PAUSE: Duration = Duration::from_millis(300);
+const RESTART_DELAY: Duration = Duration::from_millis(300);
 
 /// A power cut that is to hit a write or a message waits so long for it.
-const TORN_WITHIN: Duration = Duration::from_millis(100);
+const POWER_CUT_DELAY: Duration = Duration::from_millis(100);
 
 /// A node that starts has heard from another one after this, if nothing is wrong between them.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(150);
+const FIRST_CONTACT_MAX: Duration = Duration::from_millis(150);
 
 /// A node whose replies will be late can still send for so long, and then receives only replies for so long.
 const LAST_REQUESTS: Duration = Duration::from_millis(30);
@@ -68,14 +68,14 @@ impl Run {
             }
             Fault::Pause { victim, length } => {
                 self.sim.pause(self.number(victim), length);
-                self.later(length, Repair::Over);
+                self.schedule(length, Repair::Over);
             }
             Fault::Isolate { victim, length } => {
                 let (number, with_clients) = (self.number(victim), self.seeds.below(2) == 0);
-                self.cut(length, |ends| ends.contains(&number) && (with_clients || of_nodes(ends)));
+                self.cut(length, |ends| ends.contains(&number) && (with_clients || is_peer_link(ends)));
             }
             Fault::Split { side, length } => {
-                self.cut(length, |ends| of_nodes(ends) && (side >> ends[0]) & 1 != (side >> ends[1]) & 1);
+                self.cut(length, |ends| is_peer_link(ends) && (side >> ends[0]) & 1 != (side >> ends[1]) & 1);
             }
             Fault::Sever { one, other, length } => {
                 self.cut(length, |ends| ends.contains(&one) && ends.contains(&other));
@@ -86,15 +86,19 @@ impl Run {
             }
             Fault::Hold { victim, length } => {
                 let number = self.number(victim);
-                self.spoil(length, |ends| ends.contains(&number), |way, until| way.held_until = until);
+                self.degrade_links(
+                    length,
+                    |ends| ends.contains(&number),
+                    |way, until| way.held_until = until,
+                );
             }
             Fault::Slow { latency_max, length } => {
-                self.spoil(length, |_| true, |way, until| way.slow = (until, latency_max));
+                self.degrade_links(length, |_| true, |way, until| way.slow = (until, latency_max));
             }
             Fault::Far { victim, latency_max, length } => {
                 let number = self.number(victim);
-                let is_hit = |ends: [u32; 2]| of_nodes(ends) && ends.contains(&number);
-                self.spoil(length, is_hit, |way, until| way.slow = (until, latency_max));
+                let is_hit = |ends: [u32; 2]| is_peer_link(ends) && ends.contains(&number);
+                self.degrade_links(length, is_hit, |way, until| way.slow = (until, latency_max));
             }
             Fault::Break { victim } => {
                 let number = self.number(victim);
@@ -105,47 +109,47 @@ impl Run {
                 network::with(|network| {
                     (1..=self.nodes).for_each(|from| network.lag(from, to, length, only_made))
                 });
-                self.later(length, Repair::Over);
+                self.schedule(length, Repair::Over);
             }
             Fault::Lossy { thousandths, length } => {
-                self.spoil(length, |_| true, |way, until| way.lossy = (until, thousandths));
+                self.degrade_links(length, |_| true, |way, until| way.lossy = (until, thousandths));
             }
             Fault::BadDisk { victim, .. } | Fault::FullDisk { victim, .. }
                 if self.is_behind(self.number(victim)) => {}
             Fault::BadDisk { victim, operation, skip } => {
                 let number = self.number(victim);
                 let host = self.host_mut(number);
-                host.disk_is_sound = false;
+                host.disk_is_healthy = false;
                 host.disk.fail(operation, skip, std::io::ErrorKind::Other);
             }
             Fault::SlowDisk { victim, pause_max, length } => {
                 let number = self.number(victim);
                 self.host_mut(number).pace.set(pause_max);
-                self.later(length, Repair::Pace(number));
+                self.schedule(length, Repair::Pace(number));
             }
             Fault::SlowDisks { pause_max, length } => {
                 for number in 1..=self.nodes {
                     self.hosts[&number].pace.set(pause_max);
-                    self.later(length, Repair::Pace(number));
+                    self.schedule(length, Repair::Pace(number));
                 }
             }
             Fault::FullDisk { victim, room, length } => {
                 let number = self.number(victim);
                 let host = self.host_mut(number);
                 // A node needs room to start, and none to go on.
-                host.disk_is_sound &= host.node.lock().as_ref().is_some_and(|node| node.applied() > 0);
+                host.disk_is_healthy &= host.node.lock().as_ref().is_some_and(|node| node.applied() > 0);
                 host.is_full = true;
                 host.disk.set_capacity(Some(host.disk.used_bytes() + room));
-                self.later(length, Repair::Room(number));
+                self.schedule(length, Repair::Room(number));
             }
             Fault::Clock { leap_ms } => {
-                let liar = self.liar;
+                let liar = self.skewed_node;
                 self.host_mut(liar).clock_error_ms.fetch_add(leap_ms, Ordering::Relaxed);
             }
-            Fault::Transfer => self.order(Call::Transfer { to: None }),
+            Fault::Transfer => self.admin_call(Call::Transfer { to: None }),
             Fault::Snapshot { all } => {
                 let node = if all { None } else { self.invariants.leader() };
-                self.order(Call::Snapshot { node });
+                self.admin_call(Call::Snapshot { node });
             }
             Fault::Demote { victim, length } => self.demote(victim, length),
             Fault::LostDisk { victim, down } => {
@@ -158,50 +162,51 @@ impl Run {
                 let host = self.host_mut(number);
                 host.older = Some(host.disk.image());
                 if dies {
-                    self.crash(number, Death::Kill, RESTART_PAUSE);
+                    self.crash(number, Death::Kill, RESTART_DELAY);
                 }
-                self.later(age, Repair::PutBack(number, 20));
+                self.schedule(age, Repair::PutBack(number, 20));
             }
             Fault::Decay { victim, down } => {
                 let number = self.number(victim);
-                self.host_mut(number).decays = true;
+                self.host_mut(number).corrupt_at_start = true;
                 self.crash(number, Death::Kill, down);
             }
             Fault::Remove { victim } => {
                 let number = self.number(victim);
                 if let Some(id) = self.id(number) {
-                    self.order(Call::Remove { nodes: vec![id], force: true });
+                    self.admin_call(Call::Remove { nodes: vec![id], force: true });
                 }
             }
             Fault::LateReplies { victim, length } => self.delay_replies(self.number(victim), length),
             Fault::LargePacketLoss { victim, inbound, outbound, length } => {
                 let number = self.number(victim);
                 let is_hit = |ends: [u32; 2]| {
-                    of_nodes(ends) && ((outbound && ends[0] == number) || (inbound && ends[1] == number))
+                    is_peer_link(ends) && ((outbound && ends[0] == number) || (inbound && ends[1] == number))
                 };
-                self.spoil(length, is_hit, |way, until| way.drops_large_until = until);
+                self.degrade_links(length, is_hit, |way, until| way.drops_large_until = until);
             }
             Fault::Latency { victim, round_trip, length } => {
                 let remote = self.numbers(victim);
-                let is_hit = |ends: [u32; 2]| of_nodes(ends) && ends.iter().any(|end| remote.contains(end));
-                self.spoil(length, is_hit, |way, until| way.latency = (until, round_trip / 2));
+                let is_hit =
+                    |ends: [u32; 2]| is_peer_link(ends) && ends.iter().any(|end| remote.contains(end));
+                self.degrade_links(length, is_hit, |way, until| way.latency = (until, round_trip / 2));
             }
             Fault::Lookups { victim, how, length } => {
                 for number in self.numbers(victim) {
                     self.hosts[&number].net.resolver.set(how);
-                    self.later(length, Repair::Lookups(number));
+                    self.schedule(length, Repair::Lookups(number));
                 }
             }
             Fault::SlowFsync { latency, length } => {
                 for number in 1..=self.nodes {
                     self.hosts[&number].pace.set_between(latency * 4 / 5, latency);
-                    self.later(length, Repair::Pace(number));
+                    self.schedule(length, Repair::Pace(number));
                 }
             }
             Fault::HungDisk { victim, length } => {
                 let number = self.number(victim);
                 self.hosts[&number].pace.set_hung(true);
-                self.later(length, Repair::Unhang(number));
+                self.schedule(length, Repair::Unhang(number));
             }
         }
     }
@@ -218,7 +223,7 @@ impl Run {
     /// Moves the restart of a node that is down.
     pub(crate) fn restart_after(&mut self, number: u32, down: Duration) {
         self.repairs.retain(|(_, repair)| !matches!(repair, Repair::Start(other) if *other == number));
-        self.later(down, Repair::Start(number));
+        self.schedule(down, Repair::Start(number));
     }
 
     pub(crate) fn repair(&mut self, repair: Repair) {
@@ -235,31 +240,31 @@ impl Run {
             }
             Repair::Unhang(number) => self.hosts[&number].pace.set_hung(false),
             Repair::Lookups(number) => self.hosts[&number].net.resolver.set(Lookups::default()),
-            Repair::Promote(id) => self.order(Call::Promote { nodes: vec![id], force: true }),
-            Repair::PutBack(number, tries @ 1..) if self.rememberer(number).is_none() => {
-                self.later(ANSWERS_WITHIN / 2, Repair::PutBack(number, tries - 1));
+            Repair::Promote(id) => self.admin_call(Call::Promote { nodes: vec![id], force: true }),
+            Repair::PutBack(number, tries @ 1..) if self.up_to_date_peer(number).is_none() => {
+                self.schedule(FIRST_CONTACT_MAX / 2, Repair::PutBack(number, tries - 1));
             }
-            Repair::PutBack(number, _) => self.put_back(number),
+            Repair::PutBack(number, _) => self.restore_old_image(number),
             Repair::Then(fault) => self.begin(fault),
         }
     }
 
     /// Has something be wrong, until a time, with the ways that it hits: each is given by where it begins and ends.
-    fn spoil(
+    fn degrade_links(
         &mut self,
         length: Duration,
         is_hit: impl Fn([u32; 2]) -> bool,
-        spoil: impl Fn(&mut Way, Duration),
+        degrade: impl Fn(&mut Way, Duration),
     ) {
         let ways = (0..=self.nodes).flat_map(|from| (0..=self.nodes).map(move |to| [from, to]));
         for [from, to] in ways.filter(|ends| ends[0] != ends[1] && is_hit(*ends)) {
-            network::with(|network| spoil(network.way(from, to), sim::now() + length));
+            network::with(|network| degrade(network.way(from, to), sim::now() + length));
         }
-        self.later(length, Repair::Over);
+        self.schedule(length, Repair::Over);
     }
 
     fn cut(&mut self, length: Duration, is_hit: impl Fn([u32; 2]) -> bool) {
-        self.spoil(length, is_hit, |way, until| way.cut_until = way.cut_until.max(until));
+        self.degrade_links(length, is_hit, |way, until| way.cut_until = way.cut_until.max(until));
     }
 
     fn delay_replies(&mut self, number: u32, length: Duration) {
@@ -267,20 +272,22 @@ impl Run {
             // One peer after another, so that the node sends more between their replies.
             let (is_inbound, late) =
                 (|ends| ends == [other, number], ONLY_REPLIES * other / (self.nodes + 1));
-            self.spoil(length + late, is_inbound, |way, until| way.held_until = until);
-            self.spoil(length + ONLY_REPLIES, is_inbound, |way, until| way.requests_held_until = until);
+            self.degrade_links(length + late, is_inbound, |way, until| way.held_until = until);
+            self.degrade_links(length + ONLY_REPLIES, is_inbound, |way, until| {
+                way.requests_held_until = until
+            });
             let cut = Fault::Deafen { from: number, to: Victim::Node(other), length: length + ONLY_REPLIES };
-            self.later(LAST_REQUESTS, Repair::Then(cut));
+            self.schedule(LAST_REQUESTS, Repair::Then(cut));
         }
     }
 
     /// An older image of its disk takes the place of what is there when it starts again.
-    fn put_back(&mut self, number: u32) {
+    fn restore_old_image(&mut self, number: u32) {
         let host = self.host_mut(number);
         let Some(image) = host.older.take() else { return };
         host.image = Some(image);
         if host.node.lock().is_some() {
-            self.crash(number, Death::Kill, RESTART_PAUSE);
+            self.crash(number, Death::Kill, RESTART_DELAY);
         }
     }
 
@@ -292,20 +299,20 @@ impl Run {
         }
         host.up = false;
         let silent = death != Death::Kill;
-        host.disk_is_sound &= !silent;
+        host.disk_is_healthy &= !silent;
         let pause = match death {
             Death::Kill | Death::PowerCut => Duration::ZERO,
             Death::TornWrite(writes) => {
                 host.disk.cut_power_after(writes);
-                TORN_WITHIN
+                POWER_CUT_DELAY
             }
             Death::MidSentence(messages) => {
                 let disk = host.disk.clone();
                 network::with(|network| network.cut_power_after(number, messages, move || disk.cut_power()));
-                TORN_WITHIN
+                POWER_CUT_DELAY
             }
         };
-        self.later(pause, Repair::Die { number, silent, down });
+        self.schedule(pause, Repair::Die { number, silent, down });
     }
 
     fn stop(&mut self, victim: Victim, down: Duration) {
@@ -321,10 +328,10 @@ impl Run {
     fn demote(&mut self, victim: Victim, length: Duration) {
         let number = self.number(victim);
         // The clock that is wrong is never the only one that counts.
-        let stays = self.liar % self.nodes + 1;
+        let stays = self.skewed_node % self.nodes + 1;
         if let Some(id) = self.id(number).filter(|_| number != stays) {
-            self.order(Call::Demote { nodes: vec![id], force: true });
-            self.later(length, Repair::Promote(id));
+            self.admin_call(Call::Demote { nodes: vec![id], force: true });
+            self.schedule(length, Repair::Promote(id));
         }
     }
 
@@ -346,50 +353,50 @@ impl Run {
         } else {
             host.disk.restart_process();
         }
-        self.later(down, Repair::Start(number));
+        self.schedule(down, Repair::Start(number));
     }
 
     /// Its disk is another one when it starts, or damaged. A node may forget what it knew only while others remember it.
-    fn forget(&mut self, number: u32) {
-        let (rememberer, last) = (self.rememberer(number), self.invariants.applied_anywhere());
-        let is_remembered = rememberer.is_some();
+    fn lose_data(&mut self, number: u32) {
+        let (witness, last) = (self.up_to_date_peer(number), self.invariants.applied_anywhere());
+        let is_remembered = witness.is_some();
         let host = self.host_mut(number);
-        let decays = std::mem::take(&mut host.decays) && is_remembered;
+        let decays = std::mem::take(&mut host.corrupt_at_start) && is_remembered;
         if let Some(image) = host.image.take().filter(|image| is_remembered || image.is_empty()) {
             host.disk.restore_image(&image);
-            host.has_forgotten = true;
+            host.has_lost_data = true;
         }
         if decays {
-            host.has_forgotten = true;
-            host.is_decayed.store(true, Ordering::Relaxed);
+            host.has_lost_data = true;
+            host.may_be_corrupt.store(true, Ordering::Relaxed);
         }
-        if host.has_forgotten {
-            self.forgetful = Some((number, last));
-            if let Some(other) = rememberer.filter(|_| self.seeds.below(2) == 0) {
+        if host.has_lost_data {
+            self.data_loss = Some((number, last));
+            if let Some(other) = witness.filter(|_| self.seeds.below(2) == 0) {
                 // Those that are left must not go on without what it has told of.
                 let fault =
                     Fault::Pause { victim: Victim::Node(other), length: between(&self.seeds, 500, 2_500) };
-                self.later(ANSWERS_WITHIN, Repair::Then(fault));
+                self.schedule(FIRST_CONTACT_MAX, Repair::Then(fault));
             }
         }
         if decays {
-            self.decay(number);
+            self.corrupt_byte(number);
         }
     }
 
     /// Whether a node that has forgotten has yet to hear what others remember.
-    pub(crate) fn is_asking(&self) -> bool {
-        self.forgetful.is_some_and(|(number, _)| self.invariants.applied(number) == 0)
+    pub(crate) fn is_recovering_lost_data(&self) -> bool {
+        self.data_loss.is_some_and(|(number, _)| self.invariants.applied(number) == 0)
     }
 
     /// Whether a node lacks what it has forgotten. If it started again now, others might be gone that remember.
     fn is_behind(&self, number: u32) -> bool {
-        self.forgetful.is_some_and(|(other, last)| other == number && self.invariants.applied(number) < last)
+        self.data_loss.is_some_and(|(other, last)| other == number && self.invariants.applied(number) < last)
     }
 
     /// Another node that can be asked, and has applied whatever any node has. There is none during an election: only its
     /// candidate knows of a vote.
-    fn rememberer(&self, number: u32) -> Option<u32> {
+    fn up_to_date_peer(&self, number: u32) -> Option<u32> {
         if !self.invariants.is_leader_settled() {
             return None;
         }
@@ -406,7 +413,7 @@ impl Run {
     }
 
     /// Flips bits in a byte of its log or of a snapshot.
-    fn decay(&mut self, number: u32) {
+    fn corrupt_byte(&mut self, number: u32) {
         let disk = self.hosts[&number].disk.clone();
         let files: Vec<_> = disk.image().into_iter().filter(|(path, _)| path.contains('/')).collect();
         let written = files.iter().flat_map(|(path, content)| {
@@ -421,16 +428,16 @@ impl Run {
     }
 
     fn start(&mut self, number: u32) {
-        self.forget(number);
-        self.invariants.reborn(number);
+        self.lose_data(number);
+        self.invariants.restarted(number);
         self.sim.start(number);
         let host = self.host_mut(number);
         // What was to fail while nobody used the disk.
         host.disk.clear_faults();
         host.up = true;
         // One that finds its disk put back ends, and joins anew at its next start.
-        host.disk_is_sound = !(host.is_full | std::mem::take(&mut host.has_forgotten));
-        if self.seeds.below(12) == 0 && !self.is_asking() {
+        host.disk_is_healthy = !(host.is_full | std::mem::take(&mut host.has_lost_data));
+        if self.seeds.below(12) == 0 && !self.is_recovering_lost_data() {
             // In the middle of its recovery.
             let death = Death::TornWrite(self.seeds.below(12));
             self.begin(Fault::Crash { victim: Victim::Node(number), death, down: Duration::ZERO });
@@ -441,23 +448,23 @@ impl Run {
     pub(crate) fn supervise(&mut self) {
         for number in 1..=self.nodes {
             let host = self.host_mut(number);
-            let Some(end) = host.end().filter(|_| host.up) else { continue };
-            let down = std::mem::replace(&mut host.stays_down, RESTART_PAUSE);
-            if matches!(end, Phase::Removed { .. }) || host.is_decayed.swap(false, Ordering::Relaxed) {
+            let Some(end) = host.final_phase().filter(|_| host.up) else { continue };
+            let down = std::mem::replace(&mut host.stays_down, RESTART_DELAY);
+            if matches!(end, Phase::Removed { .. }) || host.may_be_corrupt.swap(false, Ordering::Relaxed) {
                 host.image = Some(Default::default());
             }
             host.up = false;
             self.note(format_args!("node {number} has ended: {end:?}"));
-            self.later(Duration::ZERO, Repair::Die { number, silent: false, down });
+            self.schedule(Duration::ZERO, Repair::Die { number, silent: false, down });
         }
     }
 
-    fn later(&mut self, pause: Duration, repair: Repair) {
+    fn schedule(&mut self, pause: Duration, repair: Repair) {
         self.repairs.push((sim::now() + pause, repair));
     }
 
     /// Has a node that is up carry out an administrator's call, wherever that leads.
-    fn order(&mut self, call: Call) {
+    fn admin_call(&mut self, call: Call) {
         let chosen = self.seeds.below(self.nodes().count() as u64);
         let Some((number, node)) = self.nodes().nth(chosen as usize) else { return };
         let record = self.record.clone();
@@ -492,6 +499,6 @@ impl Run {
 }
 
 /// Whether a way is between two nodes.
-fn of_nodes(ends: [u32; 2]) -> bool {
+fn is_peer_link(ends: [u32; 2]) -> bool {
     !ends.contains(&clients::HOST)
 }

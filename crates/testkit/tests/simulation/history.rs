@@ -8,8 +8,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate_history::{Action, Fault, History, Operation, Outcome};
 
-use crate::invariants::origins::Ran;
-use crate::many::COUNTED;
+use crate::invariants::origins::AppliedBatch;
+use crate::parallel::COUNTED;
 use crate::sim;
 
 /// The trace of a run: every event with its simulated time, as one number, and in full if asked for.
@@ -57,11 +57,11 @@ pub(crate) struct Record {
     pub(crate) history: History,
     pub(crate) trace: Trace,
     /// All that nodes have written to clients.
-    pub(crate) told: Vec<u8>,
+    pub(crate) written_to_clients: Vec<u8>,
     /// Batches that have run since the last step.
-    pub(crate) batches: Vec<Ran>,
+    pub(crate) batches: Vec<AppliedBatch>,
     /// Since when elements go back that clients did not get, in microseconds.
-    pub(crate) goes_back_from: Option<u64>,
+    pub(crate) redelivery_from: Option<u64>,
     /// The time of the last event, in microseconds.
     last: u64,
 }
@@ -78,15 +78,15 @@ impl Record {
         Arc::new(Mutex::new(Record {
             history,
             trace: Trace::new(keep_trace),
-            told: Vec::new(),
+            written_to_clients: Vec::new(),
             batches: Vec::new(),
-            goes_back_from: None,
+            redelivery_from: None,
             last: 0,
         }))
     }
 
     /// The time of an event on the clients' host.
-    fn stamp(&mut self) -> u64 {
+    fn timestamp(&mut self) -> u64 {
         let now = sim::now().as_micros();
         self.last = u64::try_from(now).unwrap_or(u64::MAX).max(self.last + 1);
         self.last
@@ -98,7 +98,7 @@ impl Record {
 
     /// An operation begins; gives its number.
     pub(crate) fn called(&mut self, client: u32, connection: u32, server: u32, action: Action) -> usize {
-        let called = self.stamp();
+        let called = self.timestamp();
         let number = self.history.operations.len();
         self.note(called, format_args!("client {client} asks node {}: {number}: {action}", server + 1));
         // Without a word about its end, nobody knows what came of it.
@@ -109,7 +109,7 @@ impl Record {
 
     /// It ends.
     pub(crate) fn ended(&mut self, number: usize, outcome: impl FnOnce(u64) -> Outcome) {
-        let outcome = outcome(self.stamp());
+        let outcome = outcome(self.timestamp());
         self.note(self.last, format_args!("{number} ends: {outcome:?}"));
         self.history.operations[number].outcome = outcome;
     }

@@ -11,10 +11,10 @@ use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::disk_latency::Pace;
 use crate::history::SharedRecord;
-use crate::invariants::origins::Ran;
+use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
-use crate::pace::Pace;
 use crate::port;
 use crate::sim::{self, Sim};
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
@@ -29,10 +29,10 @@ pub(crate) struct Host {
     pub(crate) clock_error_ms: Arc<AtomicI64>,
     pub(crate) up: bool,
     /// Whether the node has no reason to fail.
-    pub(crate) disk_is_sound: bool,
+    pub(crate) disk_is_healthy: bool,
     pub(crate) is_full: bool,
     /// An older disk was put back, or an empty one, since the last start.
-    pub(crate) has_forgotten: bool,
+    pub(crate) has_lost_data: bool,
     /// How long it stays down after its next planned end.
     pub(crate) stays_down: Duration,
     /// What its disk holds at its next start.
@@ -40,9 +40,9 @@ pub(crate) struct Host {
     /// A copy of the disk that is to be put back later.
     pub(crate) older: Option<BTreeMap<String, Vec<u8>>>,
     /// Some bits of its disk have flipped at its next start.
-    pub(crate) decays: bool,
+    pub(crate) corrupt_at_start: bool,
     /// Its disk may be damaged: whoever runs it replaces the disk if the node does not start.
-    pub(crate) is_decayed: Arc<AtomicBool>,
+    pub(crate) may_be_corrupt: Arc<AtomicBool>,
     pub(crate) pace: &'static Pace,
     pub(crate) net: SimNet,
     /// Attempts to connect to others, before this second.
@@ -52,7 +52,7 @@ pub(crate) struct Host {
 }
 
 /// What differs from host to host.
-pub(crate) struct Nature {
+pub(crate) struct HostOptions {
     pub(crate) number: u32,
     pub(crate) nodes: u32,
     /// How far its wall clock is wrong at first.
@@ -72,45 +72,45 @@ pub(crate) struct Nature {
 
 impl Host {
     /// Adds a host to the simulation, and starts a node on it.
-    pub(crate) fn new(sim: &mut Sim, nature: Nature, seeds: &Arc<Seeds>, record: &SharedRecord) -> Host {
-        let outside = Host {
+    pub(crate) fn new(sim: &mut Sim, config: HostOptions, seeds: &Arc<Seeds>, record: &SharedRecord) -> Host {
+        let host = Host {
             disk: SimDisk::new(seeds.draw()),
             node: Arc::default(),
             stop: Arc::default(),
-            clock_error_ms: Arc::new(AtomicI64::new(nature.clock_error_ms)),
+            clock_error_ms: Arc::new(AtomicI64::new(config.clock_error_ms)),
             up: true,
-            disk_is_sound: true,
+            disk_is_healthy: true,
             is_full: false,
-            has_forgotten: false,
+            has_lost_data: false,
             stays_down: Duration::from_millis(300),
             image: None,
             older: None,
-            decays: false,
-            is_decayed: Arc::default(),
-            pace: Pace::new(seeds, nature.disk_pause),
+            corrupt_at_start: false,
+            may_be_corrupt: Arc::default(),
+            pace: Pace::new(seeds, config.disk_pause),
             net: SimNet::default(),
             attempts_before: 0,
-            quotas: nature.quotas,
+            quotas: config.quotas,
             readiness: Arc::default(),
         };
-        outside.disk.set_capacity(nature.quotas.disk_bytes);
-        let drift_per_million = nature.drift_per_million;
-        let clock = SkewedClock { error_ms: outside.clock_error_ms.clone(), drift_per_million };
-        let (disk, slot, stop) = (outside.disk.clone(), outside.node.clone(), outside.stop.clone());
-        let (net, pace, is_decayed) = (outside.net.clone(), outside.pace, outside.is_decayed.clone());
-        let (seeds, record, readiness) = (seeds.clone(), record.clone(), outside.readiness.clone());
+        host.disk.set_capacity(config.quotas.disk_bytes);
+        let drift_per_million = config.drift_per_million;
+        let clock = SkewedClock { error_ms: host.clock_error_ms.clone(), drift_per_million };
+        let (disk, slot, stop) = (host.disk.clone(), host.node.clone(), host.stop.clone());
+        let (net, pace, is_decayed) = (host.net.clone(), host.pace, host.may_be_corrupt.clone());
+        let (seeds, record, readiness) = (seeds.clone(), record.clone(), host.readiness.clone());
         let lives = AtomicU64::new(0);
-        sim.add(nature.number, nature.gain_per_thousand, move || {
+        sim.add(config.number, config.gain_per_thousand, move || {
             let is_first = lives.fetch_add(1, Ordering::Relaxed) == 0;
-            let mut options = world::options(nature.number, nature.nodes, nature.quotas);
-            options.limits.hold = nature.hold.unwrap_or(options.limits.hold);
+            let mut options = world::options(config.number, config.nodes, config.quotas);
+            options.limits.hold = config.hold.unwrap_or(options.limits.hold);
             if is_first {
-                options.feature_level -= nature.levels_behind;
+                options.feature_level -= config.levels_behind;
             }
             let (slot, stop, record) = (slot.clone(), stop.clone(), record.clone());
             let (disk, clock, seeds, net) = (disk.clone(), clock.clone(), seeds.clone(), net.clone());
             let (is_decayed, readiness) = (is_decayed.clone(), readiness.clone());
-            let number = nature.number;
+            let number = config.number;
             async move {
                 let node = loop {
                     let components = world::components(&disk, clock.clone(), &seeds, pace, net.clone());
@@ -132,7 +132,7 @@ impl Host {
                 };
                 let observed = record.clone();
                 node.observe_batches(move |index, origin, number| {
-                    observed.lock().batches.push(Ran { index, origin, number });
+                    observed.lock().batches.push(AppliedBatch { index, origin, number });
                 });
                 *slot.lock() = Some(node.clone());
                 let drain = CancellationToken::new();
@@ -143,11 +143,11 @@ impl Host {
                 node.stop().await;
             }
         });
-        outside
+        host
     }
 
     /// What has become of its node, if it does not serve, and is not about to.
-    pub(crate) fn end(&self) -> Option<Phase> {
+    pub(crate) fn final_phase(&self) -> Option<Phase> {
         let node = self.node.lock().clone()?;
         let phase = node.phase().borrow().clone();
         (!matches!(phase, Phase::Starting(_) | Phase::Serving)).then_some(phase)

@@ -16,14 +16,14 @@
 //! seed has a process of its own.
 
 mod clients;
+mod disk_latency;
 mod faults;
 mod history;
 mod host;
 mod invariants;
 mod liveness;
-mod many;
 mod mutations;
-mod pace;
+mod parallel;
 mod plan;
 mod port;
 mod resolver;
@@ -52,17 +52,17 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     if let Ok(seed) = std::env::var("QUORATE_SEED") {
-        return one(seed.parse().expect("QUORATE_SEED is a number"));
+        return run_seed(seed.parse().expect("QUORATE_SEED is a number"));
     }
     let mut args = std::env::args().skip(1);
     let mode = args.next();
     match mode.as_deref() {
         Some("mutations") => return mutations::find(&args.collect::<Vec<_>>()),
-        Some(worker::ARGUMENT) => return worker::serve(one),
+        Some(worker::ARGUMENT) => return worker::serve(run_seed),
         _ => {}
     }
     let mut seeds: Vec<u64> = match std::env::var("QUORATE_SEEDS") {
-        Ok(wish) => range(&wish).expect("QUORATE_SEEDS is a number or a range such as 100..200").collect(),
+        Ok(text) => range(&text).expect("QUORATE_SEEDS is a number or a range such as 100..200").collect(),
         Err(_) => corpus().chain(SEEDS).collect(),
     };
     if mode.as_deref() == Some("liveness") {
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
         seeds.retain(|seed| liveness::scenario::theme(*seed).is_some_and(is_wanted));
         assert!(!seeds.is_empty(), "no seed in the range is a liveness run with one of the themes {names:?}");
     }
-    many::run(&seeds)
+    parallel::run(&seeds)
 }
 
 fn corpus() -> impl Iterator<Item = u64> {
@@ -79,15 +79,15 @@ fn corpus() -> impl Iterator<Item = u64> {
     lines.filter_map(|line| line.split_whitespace().next()?.parse().ok())
 }
 
-fn range(wish: &str) -> Option<std::ops::Range<u64>> {
-    match wish.split_once("..") {
+fn range(text: &str) -> Option<std::ops::Range<u64>> {
+    match text.split_once("..") {
         Some((from, until)) => Some(from.parse().ok()?..until.parse().ok()?),
-        None => Some(1..wish.parse::<u64>().ok()? + 1),
+        None => Some(1..text.parse::<u64>().ok()? + 1),
     }
 }
 
 /// Runs one seed in this process.
-fn one(seed: u64) -> ExitCode {
+fn run_seed(seed: u64) -> ExitCode {
     if std::env::var_os("QUORATE_PRINT").is_some() {
         print_logs();
     }

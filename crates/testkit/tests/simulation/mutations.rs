@@ -14,8 +14,8 @@ use std::sync::Mutex;
 
 use quorate_mutations::Mutation;
 
-use crate::many::side_by_side;
-use crate::worker::{Ran, Worker};
+use crate::parallel::for_each_parallel;
+use crate::worker::{SeedResult, Worker};
 
 /// What `quick` looks for: some that the first seeds find.
 const QUICK: [Mutation; 5] = [
@@ -28,7 +28,7 @@ const QUICK: [Mutation; 5] = [
 /// A mutation that takes more seeds is not found.
 const SEEDS_MAX: u64 = 2_000;
 /// So much of what a run says fits a line.
-const SAID_MAX: usize = 110;
+const SUMMARY_CHARS_MAX: usize = 110;
 
 /// The mutation, and the first seed that found it with what was said of it.
 type Row = (Mutation, Option<(u64, String)>);
@@ -39,7 +39,7 @@ pub(crate) fn find(names: &[String]) -> ExitCode {
         println!("nothing is wrong with an optimised program: build it without --release");
         return ExitCode::FAILURE;
     }
-    let seeds_max = std::env::var("QUORATE_SEEDS").map_or(SEEDS_MAX, |wish| wish.parse().expect("a number"));
+    let seeds_max = std::env::var("QUORATE_SEEDS").map_or(SEEDS_MAX, |text| text.parse().expect("a number"));
     let is_named = |mutation: &Mutation| names.iter().any(|name| name == mutation.name());
     let wanted: Vec<Mutation> = match names {
         [] => Mutation::ALL.to_vec(),
@@ -48,24 +48,25 @@ pub(crate) fn find(names: &[String]) -> ExitCode {
     };
     assert!(wanted.len() >= names.len(), "one of these is no mutation: {names:?}");
     let rows = Mutex::new(Vec::<(usize, Row)>::new());
-    side_by_side(&wanted, |sound, place, mutation| {
+    for_each_parallel(&wanted, |unmutated, index, mutation| {
         let mut mutated = Worker::start(Some(mutation));
         let found = (1..=seeds_max).find_map(|seed| {
-            let ran = mutated.run(seed);
+            let result = mutated.run(seed);
             // A seed that fails without the mutation as well says nothing of it.
-            (!ran.status.success() && sound.run(seed).status.success()).then(|| (seed, said(&ran, seed)))
+            (!result.status.success() && unmutated.run(seed).status.success())
+                .then(|| (seed, failure_summary(&result, seed)))
         });
         println!("{}", line(mutation, found.as_ref()));
-        rows.lock().expect("no thread panics").push((place, (mutation, found)));
+        rows.lock().expect("no thread panics").push((index, (mutation, found)));
     });
     let mut rows = rows.into_inner().expect("no thread panics");
-    rows.sort_by_key(|(place, _)| *place);
+    rows.sort_by_key(|(index, _)| *index);
     report(rows.into_iter().map(|(_, row)| row).collect(), seeds_max)
 }
 
 fn line(mutation: Mutation, found: Option<&(u64, String)>) -> String {
     match found {
-        Some((seed, said)) => format!("{}: seed {seed}: {said}", mutation.name()),
+        Some((seed, summary)) => format!("{}: seed {seed}: {summary}", mutation.name()),
         None => format!("{}: not found", mutation.name()),
     }
 }
@@ -88,17 +89,21 @@ fn report(rows: Vec<Row>, seeds_max: u64) -> ExitCode {
 
 /// What a run has said of its end: the kinds of anomalies, another violation, or the assertion of the product that did not
 /// hold.
-fn said(ran: &Ran, seed: u64) -> String {
-    let told = &ran.said;
-    let mut after_panic = told.lines().skip_while(|line| !line.contains("panicked at")).skip(1);
-    let anomalies: Vec<&str> = told.lines().filter_map(|line| Some(line.split_once(" × ")?.1)).collect();
+fn failure_summary(result: &SeedResult, seed: u64) -> String {
+    let output = &result.output;
+    let mut after_panic = output.lines().skip_while(|line| !line.contains("panicked at")).skip(1);
+    let anomalies: Vec<&str> = output.lines().filter_map(|line| Some(line.split_once(" × ")?.1)).collect();
     let prefix = format!("seed {seed}: ");
-    let mut violation = told.lines().filter_map(|line| line.strip_prefix(&prefix));
+    let mut violation = output.lines().filter_map(|line| line.strip_prefix(&prefix));
     let text = match (after_panic.next(), violation.next_back()) {
         (Some(assertion), _) => format!("an assertion of the product: {assertion}"),
         _ if !anomalies.is_empty() => format!("the clients: {}", anomalies.join(", ")),
         (None, Some(violation)) => format!("an invariant: {violation}"),
-        (None, None) => format!("its end: {}", ran.status),
+        (None, None) => format!("its end: {}", result.status),
     };
-    if text.chars().count() > SAID_MAX { text.chars().take(SAID_MAX).chain(['…']).collect() } else { text }
+    if text.chars().count() > SUMMARY_CHARS_MAX {
+        text.chars().take(SUMMARY_CHARS_MAX).chain(['…']).collect()
+    } else {
+        text
+    }
 }

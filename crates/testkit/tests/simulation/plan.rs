@@ -117,9 +117,9 @@ pub(crate) fn draw(seeds: &Seeds, nodes: u32, is_formed: bool) -> Vec<Planned> {
     let count = if seeds.below(16) == 0 { 8 + seeds.below(16) } else { 1 + seeds.below(5) };
     let mut faults: Vec<Fault> = (0..count).map(|_| fault(seeds, nodes)).collect();
     // Every run loses a leader. One node at most may forget what it knew.
-    faults.insert(seeds.below(count + 1) as usize, overthrow(seeds));
+    faults.insert(seeds.below(count + 1) as usize, leader_change(seeds));
     if is_formed && seeds.below(4) == 0 {
-        faults.insert(seeds.below(count + 2) as usize, forgetting(seeds, nodes));
+        faults.insert(seeds.below(count + 2) as usize, data_loss(seeds, nodes));
         // It is a minority of three voters or more.
         let mut spare = 3..nodes;
         faults.retain(|fault| !matches!(fault, Fault::Demote { .. }) || spare.next().is_some());
@@ -177,7 +177,7 @@ fn prelude(seeds: &Seeds, nodes: u32, fault: Fault) -> Option<Fault> {
 }
 
 /// One after which another node leads.
-fn overthrow(seeds: &Seeds) -> Fault {
+fn leader_change(seeds: &Seeds) -> Fault {
     let (victim, length) = (Victim::Leader, between(seeds, 550, 1_400));
     match seeds.below(7) {
         0..=2 => Fault::Crash { victim, death: death(seeds), down: short(seeds, 10, 2_000) },
@@ -217,12 +217,12 @@ fn fault(seeds: &Seeds, nodes: u32) -> Fault {
         (3, Fault::Snapshot { all: seeds.below(2) == 0 }),
         (3, Fault::Demote { victim, length }),
     ];
-    let mut lots = weighted.iter().flat_map(|(weight, fault)| std::iter::repeat_n(*fault, *weight));
-    lots.nth(seeds.below(lots.clone().count() as u64) as usize).expect("it is one of them")
+    let mut tickets = weighted.iter().flat_map(|(weight, fault)| std::iter::repeat_n(*fault, *weight));
+    tickets.nth(seeds.below(tickets.clone().count() as u64) as usize).expect("it is one of them")
 }
 
 /// One after which a node has lost what it knew.
-fn forgetting(seeds: &Seeds, nodes: u32) -> Fault {
+fn data_loss(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
     match seeds.below(7) {
         0 => Fault::LostDisk { victim, down: length(seeds) },

@@ -9,7 +9,7 @@ use quorate_server::resp::serve_stream;
 use tokio_util::sync::CancellationToken;
 
 use crate::history::SharedRecord;
-use crate::invariants::handed::Kept;
+use crate::invariants::deliveries::RecordingWriter;
 use crate::sim::sockets::{Listener, Stream};
 
 /// Of each node, on its own host.
@@ -43,7 +43,7 @@ pub(crate) async fn listen(node: Node, record: SharedRecord, drain: Cancellation
         }
         let laddr = listener.address().to_string();
         let origin = ClientOrigin { addr: peer.to_string(), laddr, fd: -1, unix: false, local: true };
-        let writer = Kept::new(writer, &record);
+        let writer = RecordingWriter::new(writer, &record);
         tokio::spawn(serve_stream(Arc::clone(&backend), origin, reader, writer, drain.clone()));
     }
 }

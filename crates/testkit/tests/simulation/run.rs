@@ -22,8 +22,8 @@ use quorate_history::History;
 use crate::clients::{self, Clients};
 use crate::faults::Repair;
 use crate::history::{Record, SharedRecord};
-use crate::host::{Host, Nature};
-use crate::invariants::{Invariants, handed, membership, replies};
+use crate::host::{Host, HostOptions};
+use crate::invariants::{Invariants, deliveries, membership, replies};
 use crate::liveness::scenario::Scenario;
 use crate::plan::{self, Planned};
 use crate::sim::network::{self, Network};
@@ -31,15 +31,15 @@ use crate::sim::{self, Sim};
 use crate::world::{Seeds, between};
 
 /// Clients are lively for so long before a fault, and after a fault, a repair or an election.
-const LIVELY: Duration = Duration::from_millis(30);
+const BUSY_DURATION: Duration = Duration::from_millis(30);
 /// How long the cluster may take to form.
-const FORMS_WITHIN: Duration = Duration::from_secs(20);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// After everything was put right, every node serves within this.
-const SERVES_WITHIN: Duration = Duration::from_secs(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long clients may take to end, and to read what is left.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 /// What a client without an answer was given is back after this.
-const HELD_MAX: Duration = Duration::from_secs(11);
+const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 
 /// A key may end early by a part in so many of its time: clocks of hosts run up to 6 % too fast, and the agreed time is corrected
 /// by a sixteenth.
@@ -50,7 +50,7 @@ const CLIENTS: usize = 10;
 /// The simulation's smallest time. Each tick costs as much as a message.
 const TICK: Duration = Duration::from_millis(2);
 /// A node is looked at after each tick in which it has applied something, and after every so many.
-const LOOK_EVERY: u64 = 8;
+const SAMPLE_STRIDE: u64 = 8;
 /// How often a node may try to connect to others, per simulated second.
 const ATTEMPTS_MAX: u64 = 400;
 
@@ -68,7 +68,7 @@ pub(crate) struct Outcome {
 pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
     quorate_raft::seed_simulation(seed);
     let mut run = Run::new(seed, keep_trace);
-    let violation = run.through().err();
+    let violation = run.execute().err();
     let entries = run.invariants.applied_anywhere();
     let record = Arc::clone(&run.record);
     let nodes = run.nodes;
@@ -95,17 +95,17 @@ pub(crate) struct Run {
     pub(crate) repairs: Vec<(Duration, Repair)>,
     pub(crate) disk_pause: Duration,
     /// The last node that has lost what it knew, and the last entry that there was then.
-    pub(crate) forgetful: Option<(u32, u64)>,
+    pub(crate) data_loss: Option<(u32, u64)>,
     /// The one node whose wall clock may be wrong.
-    pub(crate) liar: u32,
+    pub(crate) skewed_node: u32,
     /// No further fault begins.
     pub(crate) is_over: bool,
     pub(crate) load: Arc<Clients>,
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
-    lively_until: Duration,
+    busy_until: Duration,
     /// How nodes that are behind are made to read, if at all.
-    witness: Option<ReadMode>,
+    probe_reads: Option<ReadMode>,
     steps: u64,
 }
 
@@ -120,18 +120,18 @@ impl Run {
         let window_bytes = (4 << 10) << seeds.below(8);
         let mut sim = Sim::new(TICK, Network::new(seeds.draw(), latency_max, window_bytes));
         let record = Record::new(seed, nodes, keep_trace);
-        let liar = 1 + seeds.below(u64::from(nodes)) as u32;
+        let skewed_node = 1 + seeds.below(u64::from(nodes)) as u32;
         // Liveness is a guarantee of the default timeouts, and the memory ceiling one of the newest feature level.
         let hold = scenario.is_none().then(|| between(&seeds, 300, 2_500));
         let is_mixed = seeds.below(5) == 0 && quotas.memory_bytes.is_none();
         let drift = if seeds.below(2) == 0 { seeds.below(400_000) as i64 - 200_000 } else { 0 };
         let disk_pause = between(&seeds, 1, 5);
         let hosts = (1..=nodes).map(|number| {
-            let nature = Nature {
+            let config = HostOptions {
                 number,
                 nodes,
-                clock_error_ms: if number == liar { seeds.below(6_000) as i64 - 3_000 } else { 0 },
-                drift_per_million: if number == liar { drift } else { seeds.below(400) as i64 - 200 },
+                clock_error_ms: if number == skewed_node { seeds.below(6_000) as i64 - 3_000 } else { 0 },
+                drift_per_million: if number == skewed_node { drift } else { seeds.below(400) as i64 - 200 },
                 // Leases hold as long as clocks differ by less than an eighth.
                 gain_per_thousand: if seeds.below(2) == 0 { seeds.below(60) as u32 } else { 0 },
                 disk_pause,
@@ -139,7 +139,7 @@ impl Run {
                 hold,
                 quotas,
             };
-            (number, Host::new(&mut sim, nature, &seeds, &record))
+            (number, Host::new(&mut sim, config, &seeds, &record))
         });
         let hosts = hosts.collect();
         let load = Arc::new(Clients {
@@ -148,24 +148,24 @@ impl Run {
             common: SharedState::default(),
             nodes,
             pause_max: if seeds.below(4) == 0 { clients::PAUSE_BUSY } else { 20 + seeds.below(100) },
-            is_lively: Default::default(),
+            is_busy: Default::default(),
             is_quiet: Default::default(),
-            rouse: Default::default(),
+            wake: Default::default(),
             has_leases: seeds.below(2) == 0,
             next_client: Default::default(),
             next_connection: Default::default(),
-            asked: Default::default(),
+            to_probe: Default::default(),
             answering: Default::default(),
-            enough: Default::default(),
+            should_stop: Default::default(),
             running: Default::default(),
-            finale: Default::default(),
-            is_read: Default::default(),
+            start_final_reads: Default::default(),
+            final_reads_done: Default::default(),
         });
         let mode = if load.has_leases { ReadMode::Lease } else { ReadMode::Index };
         // Some runs have no calm: only there it shows that a key lives too long.
         let is_dense = seeds.below(32) == 0 && load.pause_max != clients::PAUSE_BUSY;
-        let lively_until = if is_dense { Duration::MAX } else { Duration::ZERO };
-        let witness = (seeds.below(2) == 0).then_some(mode);
+        let busy_until = if is_dense { Duration::MAX } else { Duration::ZERO };
+        let probe_reads = (seeds.below(2) == 0).then_some(mode);
         Run {
             sim,
             seeds,
@@ -175,28 +175,28 @@ impl Run {
             invariants: Invariants::default(),
             repairs: Vec::new(),
             disk_pause,
-            forgetful: None,
-            liar,
+            data_loss: None,
+            skewed_node,
             is_over: false,
-            witness,
+            probe_reads,
             load,
             scenario,
-            lively_until,
+            busy_until,
             steps: 0,
         }
     }
 
-    fn through(&mut self) -> Result<(), String> {
+    fn execute(&mut self) -> Result<(), String> {
         let is_formed = self.seeds.below(16) > 0 || self.scenario.is_some();
         if is_formed {
-            self.until("the cluster forms", FORMS_WITHIN, Run::all_serve)?;
+            self.until("the cluster forms", FORMATION_TIMEOUT, Run::all_serve)?;
         }
         self.add_clients();
         if let Some(scenario) = self.scenario.take() {
             self.check_liveness(&scenario)?;
         } else {
             for planned in plan::draw(&self.seeds, self.nodes, is_formed) {
-                self.strike(planned)?;
+                self.inject(planned)?;
             }
         }
         while !self.repairs.is_empty() {
@@ -204,28 +204,32 @@ impl Run {
         }
         self.is_over = true;
         self.hosts.values().for_each(|host| host.disk.clear_faults());
-        *self.load.asked.lock() = (1..=self.nodes).collect();
-        self.until("all nodes serve again, and answer", SERVES_WITHIN, |run| {
+        *self.load.to_probe.lock() = (1..=self.nodes).collect();
+        self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
             run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
         })?;
         // The rest is to take little time.
         network::with(Network::resend);
-        self.witness = None;
+        self.probe_reads = None;
         self.hosts.values().for_each(|host| host.readiness.stop());
-        self.load.enough.store(true, Ordering::Relaxed);
-        self.load.rouse.notify_waiters();
+        self.load.should_stop.store(true, Ordering::Relaxed);
+        self.load.wake.notify_waiters();
         self.restore_membership()?;
-        self.until("all clients end", PATIENCE, |run| run.load.running.load(Ordering::Relaxed) == 0)?;
-        self.until("all has arrived that clients sent", PATIENCE, |_| {
+        self.until("all clients end", FINISH_TIMEOUT, |run| run.load.running.load(Ordering::Relaxed) == 0)?;
+        self.until("all has arrived that clients sent", FINISH_TIMEOUT, |_| {
             !network::with(|network| network.carries(clients::HOST))
         })?;
-        self.until("all is back that nobody got", HELD_MAX, Run::all_settled)?;
-        self.load.finale.store(true, Ordering::Relaxed);
-        self.until("all is read", PATIENCE, |run| run.load.is_read.load(Ordering::Relaxed))?;
-        self.until("all nodes have applied the same", PATIENCE, Run::all_agree)?;
+        self.until("all is back that nobody got", PENDING_DELIVERY_MAX, Run::all_settled)?;
+        self.load.start_final_reads.store(true, Ordering::Relaxed);
+        self.until("all is read", FINISH_TIMEOUT, |run| run.load.final_reads_done.load(Ordering::Relaxed))?;
+        self.until("all nodes have applied the same", FINISH_TIMEOUT, Run::all_agree)?;
         let record = self.record.lock();
         replies::check(&record.history, &self.invariants.time, self.nodes)?;
-        handed::check(&record.history, &record.told, record.goes_back_from.unwrap_or(u64::MAX))
+        deliveries::check(
+            &record.history,
+            &record.written_to_clients,
+            record.redelivery_from.unwrap_or(u64::MAX),
+        )
     }
 
     /// A client of each kind of load and some more, or all of two kinds, which then see more of each other.
@@ -244,15 +248,15 @@ impl Run {
     }
 
     /// Begins a fault when its time has come.
-    pub(crate) fn strike(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
+    pub(crate) fn inject(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
         let (at, leader) = (sim::now() + after, self.invariants.leader());
         while sim::now() < at && !(meets_election && self.invariants.leader() != leader) {
-            if at - sim::now() <= LIVELY {
-                self.rouse();
+            if at - sim::now() <= BUSY_DURATION {
+                self.wake_clients();
             }
             self.step()?;
         }
-        if !self.is_asking() {
+        if !self.is_recovering_lost_data() {
             self.begin(fault);
         }
         Ok(())
@@ -268,28 +272,28 @@ impl Run {
                 done.fetch_add(1, Ordering::Relaxed);
             });
         }
-        self.until("all nodes vote", SERVES_WITHIN, |_| done.load(Ordering::Relaxed) > 0)
+        self.until("all nodes vote", RECOVERY_TIMEOUT, |_| done.load(Ordering::Relaxed) > 0)
     }
 
     /// Has clients be lively for a moment.
-    pub(crate) fn rouse(&mut self) {
-        self.lively_until = self.lively_until.max(sim::now() + LIVELY);
-        if !self.load.is_lively.swap(true, Ordering::Relaxed) {
-            self.load.rouse.notify_waiters();
+    pub(crate) fn wake_clients(&mut self) {
+        self.busy_until = self.busy_until.max(sim::now() + BUSY_DURATION);
+        if !self.load.is_busy.swap(true, Ordering::Relaxed) {
+            self.load.wake.notify_waiters();
         }
     }
 
     pub(crate) fn until(
         &mut self,
         what: &str,
-        within: Duration,
+        timeout: Duration,
         reached: impl Fn(&Run) -> bool,
     ) -> Result<(), String> {
-        let deadline = sim::now() + within;
+        let deadline = sim::now() + timeout;
         while !reached(self) {
             if sim::now() > deadline {
                 let nodes = self.describe_nodes();
-                return Err(format!("it did not come to pass within {within:?} that {what}{nodes}"));
+                return Err(format!("it did not come to pass within {timeout:?} that {what}{nodes}"));
             }
             self.step()?;
         }
@@ -337,17 +341,18 @@ impl Run {
     }
 
     /// Checks the invariants on each node.
-    fn look(&mut self) -> Result<(), String> {
+    fn check_invariants(&mut self) -> Result<(), String> {
         let (now, mut record) = (sim::now(), self.record.lock());
         record.batches.drain(..).try_for_each(|batch| self.invariants.origins.check(batch))?;
         for (number, host) in &self.hosts {
             let Some(node) = &*host.node.lock() else { continue };
-            if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(LOOK_EVERY) {
+            if node.applied() == self.invariants.applied(*number) && !self.steps.is_multiple_of(SAMPLE_STRIDE)
+            {
                 continue;
             }
             self.invariants.check(*number, node, host.quotas, now.as_millis(), &mut record.trace)?;
-            if record.goes_back_from.is_none() && handed::goes_back(node) {
-                record.goes_back_from = u64::try_from(now.as_micros()).ok();
+            if record.redelivery_from.is_none() && deliveries::redelivers(node) {
+                record.redelivery_from = u64::try_from(now.as_micros()).ok();
             }
         }
         self.invariants.reads.check()
@@ -370,21 +375,21 @@ impl Run {
         while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now) {
             let (_, repair) = self.repairs.remove(due);
             self.repair(repair);
-            self.rouse();
+            self.wake_clients();
         }
-        self.load.is_lively.store(now < self.lively_until, Ordering::Relaxed);
+        self.load.is_busy.store(now < self.busy_until, Ordering::Relaxed);
         self.sim.step();
         self.steps += 1;
         let (leader, applied) = (self.invariants.leader(), self.invariants.applied_anywhere());
-        self.look()?;
+        self.check_invariants()?;
         if self.invariants.leader() != leader {
-            self.rouse();
+            self.wake_clients();
         }
-        if let Some(mode) = self.witness.filter(|_| self.invariants.applied_anywhere() > applied) {
+        if let Some(mode) = self.probe_reads.filter(|_| self.invariants.applied_anywhere() > applied) {
             self.read_behind(mode);
         }
         if self.steps.is_multiple_of(16) {
-            self.check_ends()?;
+            self.check_failures()?;
             self.hosts.iter().try_for_each(|(number, host)| host.readiness.check(*number))?;
             self.supervise();
         }
@@ -392,13 +397,13 @@ impl Run {
     }
 
     /// No node fails without a reason.
-    fn check_ends(&self) -> Result<(), String> {
+    fn check_failures(&self) -> Result<(), String> {
         for (number, host) in &self.hosts {
-            match host.end() {
+            match host.final_phase() {
                 Some(Phase::Failed(error @ Error::Diverged { .. })) => {
                     return Err(format!("node {number}: {error}"));
                 }
-                Some(Phase::Failed(error)) if host.disk_is_sound => {
+                Some(Phase::Failed(error)) if host.disk_is_healthy => {
                     return Err(format!("node {number} failed without a fault of its disk: {error}"));
                 }
                 _ => {}

@@ -21,9 +21,9 @@ pub(crate) struct Worker {
 
 /// What came of a seed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Ran {
+pub(crate) struct SeedResult {
     pub(crate) status: ExitStatus,
-    pub(crate) said: String,
+    pub(crate) output: String,
 }
 
 impl Worker {
@@ -37,16 +37,19 @@ impl Worker {
         Worker { process: command.spawn().expect("it can be started again"), output: BufReader::new(output) }
     }
 
-    pub(crate) fn run(&mut self, seed: u64) -> Ran {
+    pub(crate) fn run(&mut self, seed: u64) -> SeedResult {
         writeln!(self.process.stdin.as_ref().expect("it is a pipe"), "{seed}").expect("the worker lives");
-        let mut said = String::new();
+        let mut output = String::new();
         for line in (&mut self.output).lines().map_while(Result::ok) {
             if let Some(status) = line.strip_prefix(END) {
-                return Ran { status: ExitStatus::from_raw(status.parse().expect("a number")), said };
+                return SeedResult {
+                    status: ExitStatus::from_raw(status.parse().expect("a number")),
+                    output,
+                };
             }
-            said.extend([&line, "\n"]);
+            output.extend([&line, "\n"]);
         }
-        panic!("the worker has ended at seed {seed}: {said}");
+        panic!("the worker has ended at seed {seed}: {output}");
     }
 }
 

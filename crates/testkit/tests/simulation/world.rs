@@ -18,7 +18,7 @@ use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
 
-use crate::pace::Pace;
+use crate::pace::DiskLatency;
 use crate::resolver::Resolver;
 use crate::sim::{self, sockets};
 
@@ -63,7 +63,7 @@ pub(crate) fn components(
     disk: &SimDisk,
     clock: SkewedClock,
     seeds: &Arc<Seeds>,
-    pace: &'static Pace,
+    pace: &'static DiskLatency,
     net: SimNet,
 ) -> Components {
     let seeds = seeds.clone();

@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 use quorate::NodeOptions;
 use quorate::admin::NodeReport;
 
-use super::Look;
+use super::Sample;
 use crate::world::{self, Quotas};
 
 /// What a log may have beside what it has to keep: a snapshot is begun once a second at most, and a slow disk takes its time.
-const LOG_BYTES_MORE: u64 = 512 << 10;
+const LOG_BYTES_SLACK: u64 = 512 << 10;
 
 static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1, Quotas::default()));
 
@@ -24,19 +24,19 @@ pub(super) fn check_memory(number: u32, report: &NodeReport, quotas: Quotas) -> 
     }
 }
 
-pub(super) fn check(look: &Look, quotas: Quotas) -> Result<(), String> {
+pub(super) fn check(sample: &Sample, quotas: Quotas) -> Result<(), String> {
     let limits = &OPTIONS.limits;
     // The log's size includes entries that wait in memory for free space.
     let kept = quotas.disk_bytes.unwrap_or(OPTIONS.snapshot_log_bytes + OPTIONS.log_kept_bytes_max);
-    let log_max = kept + LOG_BYTES_MORE;
-    let figures = [
-        ("bytes that wait", look.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
-        ("batches in flight", look.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),
-        ("bytes of log", look.report.log_bytes, log_max),
+    let log_max = kept + LOG_BYTES_SLACK;
+    let usage = [
+        ("bytes that wait", sample.gauges.waiting_bytes as u64, limits.waiting_bytes_max as u64),
+        ("batches in flight", sample.gauges.open as u64, limits.batches_in_flight_max as u64 + 1),
+        ("bytes of log", sample.report.log_bytes, log_max),
     ];
-    match figures.into_iter().find(|(_, count, max)| count > max) {
+    match usage.into_iter().find(|(_, count, max)| count > max) {
         Some((what, count, max)) => {
-            Err(format!("node {} has {count} {what}, and {max} are allowed", look.number))
+            Err(format!("node {} has {count} {what}, and {max} are allowed", sample.number))
         }
         None => Ok(()),
     }

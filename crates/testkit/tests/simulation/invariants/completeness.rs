@@ -1,9 +1,9 @@
 //! Leader completeness: the log of the greatest leader has every entry that any node has applied.
 
-use super::Look;
+use super::Sample;
 
 /// Figures of consensus may be so old, in milliseconds.
-const LATE_MAX: u128 = 50;
+const STALENESS_MAX: u128 = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Completeness {
@@ -19,20 +19,20 @@ impl Completeness {
         self.recent.1
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let report = &look.report;
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+        let report = &sample.report;
         let follows = report.leader.map(|leader| (report.term, leader));
         self.highest = self.highest.max(follows);
-        let leads = follows.is_some() && follows == self.highest && report.leader == look.id;
-        if leads && self.settled.0 + LATE_MAX < look.now && report.last_log < self.settled.1 {
+        let leads = follows.is_some() && follows == self.highest && report.leader == sample.id;
+        if leads && self.settled.0 + STALENESS_MAX < sample.now && report.last_log < self.settled.1 {
             return Err(format!(
                 "node {} leads in term {} with {} entries, and entry {} was applied",
-                look.number, report.term, report.last_log, self.settled.1
+                sample.number, report.term, report.last_log, self.settled.1
             ));
         }
-        if self.recent.0 + LATE_MAX < look.now {
+        if self.recent.0 + STALENESS_MAX < sample.now {
             self.settled = self.recent;
-            self.recent = (look.now, self.recent.1);
+            self.recent = (sample.now, self.recent.1);
         }
         self.recent.1 = self.recent.1.max(report.applied);
         Ok(())

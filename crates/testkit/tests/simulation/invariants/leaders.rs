@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Look;
+use super::Sample;
 
 /// A term, and the node that leads in it.
 type Leader = (u64, u64);
@@ -16,7 +16,7 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    pub(super) fn reborn(&mut self, number: u32) {
+    pub(super) fn restarted(&mut self, number: u32) {
         self.followed.remove(&number);
     }
 
@@ -25,16 +25,16 @@ impl Leaders {
         self.highest
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let follows = look.report.leader.map(|leader| (look.report.term, leader));
-        let (followed, term) = self.followed.entry(look.number).or_default();
-        if look.report.term < *term || (follows.is_some() && follows < *followed) {
-            let (number, now) = (look.number, look.report.term);
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+        let follows = sample.report.leader.map(|leader| (sample.report.term, leader));
+        let (followed, term) = self.followed.entry(sample.number).or_default();
+        if sample.report.term < *term || (follows.is_some() && follows < *followed) {
+            let (number, now) = (sample.number, sample.report.term);
             return Err(format!(
                 "node {number} went back from leader {followed:?} in term {term} to {follows:?} in {now}"
             ));
         }
-        *term = look.report.term;
+        *term = sample.report.term;
         *followed = follows.max(*followed);
         self.highest = self.highest.max(follows);
         Ok(())

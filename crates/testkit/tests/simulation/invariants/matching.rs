@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_storage::LeaderId;
 
-use super::Look;
+use super::Sample;
 
 #[derive(Debug, Default)]
 pub(super) struct Matching {
@@ -19,8 +19,8 @@ impl Matching {
         self.proposers.values().next_back().copied().unwrap_or_default()
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let Some(entry) = look.entry else { return Ok(()) };
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+        let Some(entry) = sample.entry else { return Ok(()) };
         let (leader, index) = (entry.leader, entry.index);
         let earlier = self.proposers.range(..=index).next_back();
         let later = self.proposers.range(index..).next();
@@ -31,7 +31,7 @@ impl Matching {
                 Ordering::Greater => *by >= leader,
             };
             if !is_in_order {
-                let number = look.number;
+                let number = sample.number;
                 return Err(format!(
                     "node {number} applied entry {index} of leader {leader:?}, and entry {at} is of {by:?}"
                 ));

@@ -7,7 +7,7 @@ use quorate::Node;
 use quorate::admin::Call;
 
 /// Between two looks at the status.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Does what an administrator would, until the cluster consists of so many voters.
 pub(crate) async fn restore(node: &Node, voters: u32) {
@@ -24,6 +24,6 @@ pub(crate) async fn restore(node: &Node, voters: u32) {
         if let Some(learner) = members().find(|one| !one.voter && one.alive && is_alone(one.number)) {
             let _seen_in_status = node.admin(Call::Promote { nodes: vec![learner.id], force: true }).await;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -5,13 +5,13 @@
 //! `replies` and `handed` are about what clients were told. They judge all of it when a run is over.
 
 mod bounds;
+mod clock_rate;
 mod completeness;
-pub(crate) mod handed;
+pub(crate) mod deliveries;
 mod leaders;
 mod matching;
 pub(crate) mod membership;
 pub(crate) mod origins;
-mod pace;
 pub(crate) mod readiness;
 mod reads;
 pub(crate) mod replies;
@@ -29,7 +29,7 @@ use crate::history::Trace;
 use crate::world::Quotas;
 
 /// One look at a node, between two steps of the simulation.
-pub(crate) struct Look {
+pub(crate) struct Sample {
     pub(crate) number: u32,
     /// The node's id, once it has one.
     pub(crate) id: Option<u64>,
@@ -54,7 +54,7 @@ pub(crate) struct Invariants {
     states: states::States,
     pub(crate) origins: origins::Origins,
     pub(crate) time: time::Time,
-    pace: pace::Pace,
+    clock_rate: clock_rate::ClockRate,
     pub(crate) reads: reads::Reads,
     /// The highest that any node has been in.
     term: u64,
@@ -64,10 +64,10 @@ pub(crate) struct Invariants {
 
 impl Invariants {
     /// A node begins a new life: what it has applied is in its log only.
-    pub(crate) fn reborn(&mut self, number: u32) {
+    pub(crate) fn restarted(&mut self, number: u32) {
         self.nodes.remove(&number);
-        self.leaders.reborn(number);
-        self.time.reborn(number);
+        self.leaders.restarted(number);
+        self.time.restarted(number);
     }
 
     /// The last index that a node was seen to have applied.
@@ -106,7 +106,7 @@ impl Invariants {
         let report = node.report();
         bounds::check_memory(number, &report, quotas)?;
         let id = node.id().map(|id| id.0);
-        self.pace.note(id, &report, now);
+        self.clock_rate.note(id, &report, now);
         let seen = (report.term, report.leader, report.applied);
         let before = self.nodes.insert(number, seen);
         if before == Some(seen) {
@@ -117,7 +117,7 @@ impl Invariants {
         {
             return Err(format!("node {number} went back from entry {applied} to {}", report.applied));
         }
-        let look = Look {
+        let sample = Sample {
             number,
             id,
             now,
@@ -136,14 +136,14 @@ impl Invariants {
         self.term = self.term.max(term);
         trace.note(
             now,
-            format_args!("node {number} is in term {term} of {leader:?}, at {applied}: {:x?}", look.digest),
+            format_args!("node {number} is in term {term} of {leader:?}, at {applied}: {:x?}", sample.digest),
         );
-        self.leaders.check(&look)?;
-        self.matching.check(&look)?;
-        self.completeness.check(&look)?;
-        self.states.check(&look)?;
-        self.time.check(&look)?;
-        self.pace.check(&look)?;
-        bounds::check(&look, quotas)
+        self.leaders.check(&sample)?;
+        self.matching.check(&sample)?;
+        self.completeness.check(&sample)?;
+        self.states.check(&sample)?;
+        self.time.check(&sample)?;
+        self.clock_rate.check(&sample)?;
+        bounds::check(&sample, quotas)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// A batch that has run on some node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ran {
+pub(crate) struct AppliedBatch {
     pub(crate) index: u64,
     /// The id of the node that has made it, and the number of that node's start.
     pub(crate) origin: (u64, u64),
@@ -20,7 +20,10 @@ pub(crate) struct Origins {
 
 impl Origins {
     /// Is given every batch that runs anywhere, in the order in which they do.
-    pub(crate) fn check(&mut self, Ran { index, origin: (node, start), number }: Ran) -> Result<(), String> {
+    pub(crate) fn check(
+        &mut self,
+        AppliedBatch { index, origin: (node, start), number }: AppliedBatch,
+    ) -> Result<(), String> {
         let batches = self.nodes.entry(node).or_default();
         let wrong = |how: String| Err(format!("batch {number} of start {start} of node {node} ran {how}"));
         if let Some(first) = batches.get(&(start, number)) {

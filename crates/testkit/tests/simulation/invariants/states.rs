@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Look;
+use super::Sample;
 
 /// Entries from one comparison to the next.
-const EVERY: u64 = 4;
+const COMPARISON_STRIDE: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct States {
@@ -16,14 +16,14 @@ pub(super) struct States {
 impl States {
     /// Whether states are compared at this entry. What differs once goes on to, and the last entry is always compared.
     pub(super) fn wants(&self, index: u64) -> bool {
-        index.is_multiple_of(EVERY)
+        index.is_multiple_of(COMPARISON_STRIDE)
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let (index, Some(digest)) = (look.report.applied, look.digest) else { return Ok(()) };
-        let (known, other) = *self.digests.entry(index).or_insert((digest, look.number));
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+        let (index, Some(digest)) = (sample.report.applied, sample.digest) else { return Ok(()) };
+        let (known, other) = *self.digests.entry(index).or_insert((digest, sample.number));
         if known != digest {
-            return Err(format!("at entry {index} the states of nodes {other} and {} differ", look.number));
+            return Err(format!("at entry {index} the states of nodes {other} and {} differ", sample.number));
         }
         Ok(())
     }

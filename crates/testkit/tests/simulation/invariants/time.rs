@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_history::{Action, Anomaly, AnomalyKind, History};
 
-use super::Look;
+use super::Sample;
 use crate::run::DRIFT;
 use crate::sim;
 use crate::world::EPOCH;
@@ -24,7 +24,7 @@ pub(crate) struct Time {
 }
 
 impl Time {
-    pub(super) fn reborn(&mut self, number: u32) {
+    pub(super) fn restarted(&mut self, number: u32) {
         self.starts.push((sim::now().as_millis(), number));
     }
 
@@ -48,9 +48,9 @@ impl Time {
         started.len() > nodes as usize / 2 && lost <= behind
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
-        let index @ 1.. = look.report.applied else { return Ok(()) };
-        let (number, clock) = (look.number, look.clock);
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
+        let index @ 1.. = sample.report.applied else { return Ok(()) };
+        let (number, clock) = (sample.number, sample.clock);
         let earlier = self.clocks.range(..=index).next_back().filter(|(_, earlier)| **earlier > clock);
         let later = self.clocks.range(index..).next().filter(|(_, later)| **later < clock);
         if let Some((at, other)) = earlier.or(later) {
@@ -58,9 +58,9 @@ impl Time {
         }
         self.clocks.insert(index, clock);
         if self.latest.last_key_value().is_none_or(|(_, latest)| *latest < clock) {
-            self.latest.insert(look.now, clock);
+            self.latest.insert(sample.now, clock);
         }
-        let ahead = clock - EPOCH - i64::try_from(look.now).unwrap_or(i64::MAX);
+        let ahead = clock - EPOCH - i64::try_from(sample.now).unwrap_or(i64::MAX);
         if ahead > AHEAD_MAX {
             return Err(format!("on node {number} the agreed time is {ahead} ms ahead at entry {index}"));
         }

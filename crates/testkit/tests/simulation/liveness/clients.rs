@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use quorate_chaos::{RequestError, Transport};
 use tokio::time::sleep;
 
-use crate::clients::{SimLine, connect};
+use crate::clients::{SimConnection, connect};
 use crate::sim;
 use crate::world::Seeds;
 
@@ -36,7 +36,7 @@ impl Progress {
     pub(super) fn client(self: &Arc<Self>, node: u32) -> Client {
         let mut states = self.0.lock();
         states.push(State::Idle);
-        Client { progress: Arc::clone(self), place: states.len() - 1, node, line: None }
+        Client { progress: Arc::clone(self), index: states.len() - 1, node, line: None }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -57,9 +57,9 @@ impl Progress {
 
 pub(super) struct Client {
     progress: Arc<Progress>,
-    place: usize,
+    index: usize,
     node: u32,
-    line: Option<SimLine>,
+    line: Option<SimConnection>,
 }
 
 impl Client {
@@ -101,7 +101,7 @@ impl Client {
     }
 
     fn enter(&self, state: State) {
-        self.progress.0.lock()[self.place] = state;
+        self.progress.0.lock()[self.index] = state;
     }
 }
 

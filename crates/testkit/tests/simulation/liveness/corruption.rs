@@ -58,8 +58,8 @@ impl Run {
         let offset = start + scenario.seeds.below(MARKER.len() as u64) as usize;
         host.disk.corrupt(&path, offset, 1 << scenario.seeds.below(8));
         // Where another record has followed, the node does not start, and its operator replaces the disk.
-        host.has_forgotten = true;
-        host.is_decayed.store(true, Ordering::Relaxed);
+        host.has_lost_data = true;
+        host.may_be_corrupt.store(true, Ordering::Relaxed);
         self.note(format_args!("byte {offset} of {path} on node {number} has changed"));
         Ok(())
     }

@@ -58,7 +58,7 @@ impl Run {
         } else if is_calm {
             self.pass(WARM_UP)?;
         }
-        transient.into_iter().try_for_each(|planned| self.strike(planned))?;
+        transient.into_iter().try_for_each(|planned| self.inject(planned))?;
         if scenario.theme == Theme::CorruptRecord {
             self.corrupt_acknowledged_record(scenario)?;
         }
@@ -68,7 +68,7 @@ impl Run {
         self.note(format_args!("the healthy majority is {majority:?}"));
         let faults = scenario.permanent_faults(&minority, &majority);
         faults.iter().for_each(|fault| self.begin(*fault));
-        self.rouse();
+        self.wake_clients();
         while self.repairs.iter().any(|(at, _)| *at < FOREVER) {
             self.step()?;
         }
@@ -132,7 +132,7 @@ impl Run {
     /// Stops or resumes the background clients.
     fn set_quiet(&self, is_quiet: bool) {
         if self.load.is_quiet.swap(is_quiet, Ordering::Relaxed) && !is_quiet {
-            self.load.rouse.notify_waiters();
+            self.load.wake.notify_waiters();
         }
     }
 

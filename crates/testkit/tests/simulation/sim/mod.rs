@@ -43,14 +43,14 @@ struct Computer {
     program: Box<dyn Fn() -> BoxFuture<'static, ()>>,
     /// How much too fast its monotonic clock runs.
     gain_per_thousand: u32,
-    life: Option<Life>,
+    process: Option<Process>,
 }
 
-struct Life {
+struct Process {
     runtime: Runtime,
     /// When it began, in truth and by its own clock.
     began: (Duration, Instant),
-    stands_until: Option<Duration>,
+    paused_until: Option<Duration>,
 }
 
 impl Sim {
@@ -67,7 +67,7 @@ impl Sim {
         F: Future<Output = ()> + Send + 'static,
     {
         let program = Box::new(move || Box::pin(program()) as BoxFuture<'static, ()>);
-        self.computers.insert(number, Computer { program, gain_per_thousand, life: None });
+        self.computers.insert(number, Computer { program, gain_per_thousand, process: None });
         self.start(number);
     }
 
@@ -79,38 +79,38 @@ impl Sim {
         let began = (now(), runtime.block_on(async { Instant::now() }));
         let computer = self.computer(number);
         runtime.spawn((computer.program)());
-        computer.life = Some(Life { runtime, began, stands_until: None });
+        computer.process = Some(Process { runtime, began, paused_until: None });
     }
 
     /// Ends its program where it is. Its connections are closed, of which others hear if it has power.
     pub(crate) fn kill(&mut self, number: u32) {
         // First, so that nothing is sent by what is dropped.
         network::with(|network| network.close_all(number));
-        self.computer(number).life = None;
+        self.computer(number).process = None;
     }
 
     /// Nothing runs on it for so long. Its sockets take what arrives, and its clocks go on.
     pub(crate) fn pause(&mut self, number: u32, length: Duration) {
-        if let Some(life) = &mut self.computer(number).life {
-            life.stands_until = life.stands_until.max(Some(now() + length));
+        if let Some(life) = &mut self.computer(number).process {
+            life.paused_until = life.paused_until.max(Some(now() + length));
         }
     }
 
     /// Ends all pauses now.
     pub(crate) fn resume_all(&mut self) {
-        for life in self.computers.values_mut().filter_map(|computer| computer.life.as_mut()) {
-            life.stands_until = life.stands_until.min(Some(now()));
+        for life in self.computers.values_mut().filter_map(|computer| computer.process.as_mut()) {
+            life.paused_until = life.paused_until.min(Some(now()));
         }
     }
 
     /// Whether it stands still.
     pub(crate) fn is_paused(&self, number: u32) -> bool {
-        self.computers[&number].life.as_ref().is_some_and(|life| life.stands_until.is_some())
+        self.computers[&number].process.as_ref().is_some_and(|life| life.paused_until.is_some())
     }
 
     /// Gives its program another task, if it runs.
     pub(crate) fn spawn(&self, number: u32, task: impl Future<Output = ()> + Send + 'static) {
-        if let Some(life) = &self.computers[&number].life {
+        if let Some(life) = &self.computers[&number].process {
             life.runtime.spawn(task);
         }
     }
@@ -119,16 +119,16 @@ impl Sim {
     pub(crate) fn step(&mut self) {
         let (from, until) = (now(), now() + self.tick);
         network::with(Network::deliver);
-        for (number, Computer { gain_per_thousand, life, .. }) in &mut self.computers {
-            let Some(life) = life.as_mut().filter(|life| life.stands_until <= Some(from)) else { continue };
-            let (began, has_stood) = (life.began, life.stands_until.take().is_some());
+        for (number, Computer { gain_per_thousand, process: life, .. }) in &mut self.computers {
+            let Some(life) = life.as_mut().filter(|life| life.paused_until <= Some(from)) else { continue };
+            let (began, was_paused) = (life.began, life.paused_until.take().is_some());
             let shown = |time: Duration| {
                 let millis = (time - began.0).as_millis() as u64;
                 began.1 + Duration::from_millis(millis + millis * u64::from(*gain_per_thousand) / 1_000)
             };
             RUNNING.set(*number);
             life.runtime.block_on(async {
-                if has_stood {
+                if was_paused {
                     advance(shown(from) - Instant::now()).await;
                 }
                 sleep_until(shown(until)).await;

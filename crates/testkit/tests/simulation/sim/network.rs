@@ -39,7 +39,7 @@ pub(crate) struct Network {
     seeds: Arc<Seeds>,
     /// Bytes that are sent and not read, at which a writer has to wait.
     window_bytes: usize,
-    ways: [[Way; COMPUTERS_MAX]; COMPUTERS_MAX],
+    links: [[Link; COMPUTERS_MAX]; COMPUTERS_MAX],
     power: [Power; COMPUTERS_MAX],
     /// An end of a connection writes to the pipe of its number, and reads from [`opposite`]. Who connects has the even one.
     pipes: Vec<Pipe>,
@@ -50,7 +50,7 @@ pub(crate) struct Network {
 
 /// From one computer to another.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Way {
+pub(crate) struct Link {
     latency_max: Duration,
     /// Until then everything is lost.
     pub(crate) cut_until: Duration,
@@ -70,9 +70,9 @@ pub(crate) struct Way {
     lags_until: Duration,
 }
 
-impl Way {
+impl Link {
     /// From when on nothing is wrong with it.
-    pub(crate) fn sound_from(&self) -> Duration {
+    pub(crate) fn healthy_from(&self) -> Duration {
         let loses_until = self.cut_until.max(self.lossy.0).max(self.drops_large_until);
         let holds_until = self.held_until.max(self.requests_held_until);
         loses_until.max(holds_until).max(self.slow.0).max(self.latency.0).max(self.lags_until)
@@ -114,7 +114,7 @@ struct Pipe {
     sent: VecDeque<(Duration, Segment)>,
     /// The last pause before the first of them was sent again.
     resend: Duration,
-    stands_until: Duration,
+    stalled_until: Duration,
     arrived: VecDeque<Bytes>,
     unread_bytes: usize,
     /// As the reading end knows it.
@@ -131,7 +131,7 @@ struct Pipe {
 struct Port {
     /// Ends of connections that wait to be taken.
     backlog: VecDeque<usize>,
-    taker: Option<Waker>,
+    acceptor: Option<Waker>,
 }
 
 fn opposite(pipe: usize) -> usize {
@@ -150,7 +150,7 @@ impl Network {
         Network {
             seeds: Seeds::new(seed),
             window_bytes,
-            ways: [[Way { latency_max, ..Way::default() }; COMPUTERS_MAX]; COMPUTERS_MAX],
+            links: [[Link { latency_max, ..Link::default() }; COMPUTERS_MAX]; COMPUTERS_MAX],
             power: Default::default(),
             pipes: Vec::new(),
             busy: Vec::new(),
@@ -162,8 +162,8 @@ impl Network {
         NETWORK.set(Some(self));
     }
 
-    pub(crate) fn way(&mut self, from: u32, to: u32) -> &mut Way {
-        &mut self.ways[from as usize][to as usize]
+    pub(crate) fn link(&mut self, from: u32, to: u32) -> &mut Link {
+        &mut self.links[from as usize][to as usize]
     }
 
     pub(crate) fn set_power(&mut self, computer: u32, is_on: bool) {
@@ -177,12 +177,12 @@ impl Network {
 
     /// Connections stand still on this way, each for up to so long: those that the sender has made, or any half of them.
     pub(crate) fn lag(&mut self, from: u32, to: u32, length: Duration, only_made: bool) {
-        let way = self.way(from, to);
+        let way = self.link(from, to);
         way.lags_until = way.lags_until.max(now() + length);
         for (number, pipe) in self.pipes.iter_mut().enumerate() {
             let is_hit = || if only_made { number.is_multiple_of(2) } else { self.seeds.below(2) == 0 };
             if (pipe.from, pipe.to) == (from, to) && is_hit() {
-                pipe.stands_until = now() + length * self.seeds.below(1_000) as u32 / 1_000;
+                pipe.stalled_until = now() + length * self.seeds.below(1_000) as u32 / 1_000;
             }
         }
     }
@@ -198,8 +198,8 @@ impl Network {
 
     /// Ends the faults of all ways.
     pub(crate) fn heal(&mut self) {
-        for way in self.ways.as_flattened_mut() {
-            *way = Way { latency_max: way.latency_max, ..Way::default() };
+        for way in self.links.as_flattened_mut() {
+            *way = Link { latency_max: way.latency_max, ..Link::default() };
         }
     }
 
@@ -211,7 +211,7 @@ impl Network {
     }
 
     /// Whether anything that a computer has sent has yet to arrive.
-    pub(crate) fn carries(&self, from: u32) -> bool {
+    pub(crate) fn has_in_flight(&self, from: u32) -> bool {
         self.busy.iter().any(|pipe| self.pipes[*pipe].from == from)
     }
 
@@ -227,15 +227,15 @@ impl Network {
 
     /// Everything arrives whose time has come.
     pub(super) fn deliver(&mut self) {
-        let mut place = 0;
-        while let Some(pipe) = self.busy.get(place).copied() {
+        let mut index = 0;
+        while let Some(pipe) = self.busy.get(index).copied() {
             while let Some(segment) = self.next_arrival(pipe) {
                 self.arrive(pipe, segment);
             }
             if self.pipes[pipe].sent.is_empty() {
-                self.busy.swap_remove(place);
+                self.busy.swap_remove(index);
             } else {
-                place += 1;
+                index += 1;
             }
         }
     }
@@ -243,8 +243,8 @@ impl Network {
     fn next_arrival(&mut self, pipe: usize) -> Option<Segment> {
         let (now, is_request, pipe) = (now(), pipe.is_multiple_of(2), &mut self.pipes[pipe]);
         let (due, segment) = pipe.sent.front_mut().filter(|(due, _)| *due <= now)?;
-        let way = &self.ways[pipe.from as usize][pipe.to as usize];
-        if now < way.held_until.max(pipe.stands_until) || (is_request && now < way.requests_held_until) {
+        let way = &self.links[pipe.from as usize][pipe.to as usize];
+        if now < way.held_until.max(pipe.stalled_until) || (is_request && now < way.requests_held_until) {
             return None;
         }
         let is_large = matches!(segment, Segment::Data(bytes) if bytes.len() > SMALL_PACKET_BYTES_MAX);
@@ -277,7 +277,7 @@ impl Network {
                 let Some(port) = self.ports.get_mut(&(pipe.to, port)) else { return self.refuse(end) };
                 pipe.flow = Flow::Open;
                 port.backlog.push_back(end);
-                wake(&mut port.taker);
+                wake(&mut port.acceptor);
                 self.send(end, Segment::Opened);
             }
             Segment::Opened => pipe.flow = Flow::Open,
@@ -298,7 +298,7 @@ impl Network {
 
     /// When a message arrives that is sent now. Most are quick.
     fn arrival(&self, end: usize) -> Duration {
-        let way = &self.ways[self.pipes[end].from as usize][self.pipes[end].to as usize];
+        let way = &self.links[self.pipes[end].from as usize][self.pipes[end].to as usize];
         let most = if now() < way.slow.0 { way.slow.1 } else { way.latency_max };
         let least = if now() < way.latency.0 { way.latency.1.saturating_sub(most) } else { Duration::ZERO };
         now() + least + Duration::from_micros(1 + self.seeds.below(self.seeds.below(most.as_micros() as u64)))
@@ -338,7 +338,7 @@ impl Network {
     /// The end of a connection, and the computer that has made it.
     pub(super) fn poll_accept(&mut self, computer: u32, port: u16, waker: &Waker) -> Poll<(usize, u32)> {
         let port = self.ports.get_mut(&(computer, port)).expect("it listens");
-        port.taker = Some(waker.clone());
+        port.acceptor = Some(waker.clone());
         port.backlog.pop_front().map_or(Poll::Pending, |end| Poll::Ready((end, self.pipes[end].to)))
     }
 
@@ -397,12 +397,12 @@ impl Network {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
         let pipe = &mut self.pipes[end];
-        let room = self.window_bytes - pipe.unread_bytes;
-        if room == 0 {
+        let window_left = self.window_bytes - pipe.unread_bytes;
+        if window_left == 0 {
             pipe.writer = Some(waker.clone());
             return Poll::Pending;
         }
-        let taken = room.min(from.iter().map(|slice| slice.len()).sum());
+        let taken = window_left.min(from.iter().map(|slice| slice.len()).sum());
         let mut bytes = Vec::with_capacity(taken);
         for slice in from {
             bytes.extend_from_slice(&slice[..slice.len().min(taken - bytes.len())]);

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::world::Seeds;
 
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct DiskLatency {
     seeds: Arc<Seeds>,
     /// The shortest and the longest time.
     latency: Mutex<(Duration, Duration)>,
@@ -18,10 +18,10 @@ pub(crate) struct Pace {
     is_hung: watch::Sender<bool>,
 }
 
-impl Pace {
+impl DiskLatency {
     /// Lives as long as the process, which runs one seed.
-    pub(crate) fn new(seeds: &Arc<Seeds>, most: Duration) -> &'static Pace {
-        let pace = Pace {
+    pub(crate) fn new(seeds: &Arc<Seeds>, most: Duration) -> &'static DiskLatency {
+        let pace = DiskLatency {
             seeds: Arc::clone(seeds),
             latency: Mutex::new((Duration::ZERO, most)),
             is_hung: watch::Sender::new(false),
@@ -42,7 +42,7 @@ impl Pace {
     }
 }
 
-impl Later for Pace {
+impl Later for DiskLatency {
     fn run(&self, work: Box<dyn FnOnce() + Send>) {
         let (least, most) = *self.latency.lock();
         let pause = least + Duration::from_micros(self.seeds.below((most - least).as_micros() as u64));

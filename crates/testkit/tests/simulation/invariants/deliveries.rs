@@ -17,26 +17,26 @@ use crate::history::SharedRecord;
 const FROM_LEVEL: u32 = 2;
 
 /// Whether the cluster has reached that level, as a node has it in its log. Before the first batch that says nothing.
-pub(crate) fn goes_back(node: &Node) -> bool {
+pub(crate) fn redelivers(node: &Node) -> bool {
     node.with_state(|state| (FROM_LEVEL..u32::MAX).contains(&state.feature_level))
 }
 
 /// A connection to a client, of which everything is kept that a node writes.
-pub(crate) struct Kept<W> {
+pub(crate) struct RecordingWriter<W> {
     inner: W,
     record: SharedRecord,
 }
 
-impl<W> Kept<W> {
-    pub(crate) fn new(inner: W, record: &SharedRecord) -> Kept<W> {
-        Kept { inner, record: record.clone() }
+impl<W> RecordingWriter<W> {
+    pub(crate) fn new(inner: W, record: &SharedRecord) -> RecordingWriter<W> {
+        RecordingWriter { inner, record: record.clone() }
     }
 }
 
-impl<W: AsyncWrite + Unpin> AsyncWrite for Kept<W> {
+impl<W: AsyncWrite + Unpin> AsyncWrite for RecordingWriter<W> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = ready!(Pin::new(&mut self.inner).poll_write(cx, bytes))?;
-        self.record.lock().told.extend_from_slice(&bytes[..written]);
+        self.record.lock().written_to_clients.extend_from_slice(&bytes[..written]);
         Poll::Ready(Ok(written))
     }
 
@@ -61,7 +61,7 @@ struct Queue<'a> {
 
 /// Judges a history that ends with all queues being emptied. `told` is what nodes wrote to clients; `from`, since when
 /// elements go back, in microseconds.
-pub(crate) fn check(history: &History, told: &[u8], from: u64) -> Result<(), String> {
+pub(crate) fn check(history: &History, written: &[u8], from: u64) -> Result<(), String> {
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
     for operation in &history.operations {
         match &operation.action {
@@ -84,7 +84,7 @@ pub(crate) fn check(history: &History, told: &[u8], from: u64) -> Result<(), Str
             _ => {}
         }
     }
-    let lines: HashSet<&[u8]> = told.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
+    let lines: HashSet<&[u8]> = written.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect();
     for (name, queue) in queues.iter().filter(|(_, queue)| queue.is_empty) {
         let is_gone =
             |element: &&&str| !queue.popped.contains(*element) && !lines.contains(element.as_bytes());

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use quorate::admin::NodeReport;
 use quorate_storage::{LeaderId, LogId};
 
-use super::Look;
+use super::Sample;
 use crate::run::DRIFT;
 
 /// What ticks of the simulation and whole milliseconds take from a span.
 const COARSE_MS: u128 = 6;
 
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct ClockRate {
     /// The last entry that any node has applied.
     last: Option<Applied>,
     /// By leader, when its log was last seen to end with that entry.
@@ -33,7 +33,7 @@ struct Applied {
     is_own: bool,
 }
 
-impl Pace {
+impl ClockRate {
     /// Notes where the log of a node ends, whether or not anything has changed there.
     pub(super) fn note(&mut self, id: Option<u64>, report: &NodeReport, now: u128) {
         if let Some(node) = id.filter(|id| report.leader == Some(*id))
@@ -43,19 +43,19 @@ impl Pace {
         }
     }
 
-    pub(super) fn check(&mut self, look: &Look) -> Result<(), String> {
+    pub(super) fn check(&mut self, sample: &Sample) -> Result<(), String> {
         let is_next = |entry: &LogId| self.last.is_none_or(|last| last.entry.index < entry.index);
-        let Some(entry) = look.entry.filter(|entry| entry.index == look.report.applied).filter(is_next)
+        let Some(entry) = sample.entry.filter(|entry| entry.index == sample.report.applied).filter(is_next)
         else {
             return Ok(());
         };
-        let before = self.last.filter(|last| last.entry.leader == entry.leader && last.clock < look.clock);
-        self.last = Some(Applied { entry, clock: look.clock, at: look.now, is_own: before.is_some() });
+        let before = self.last.filter(|last| last.entry.leader == entry.leader && last.clock < sample.clock);
+        self.last = Some(Applied { entry, clock: sample.clock, at: sample.now, is_own: before.is_some() });
         let still = std::mem::take(&mut self.still).remove(&entry.leader);
         let (Some(before), Some(still)) = (before.filter(|before| before.is_own), still) else {
             return Ok(());
         };
-        let (passed, counted) = (still - before.at, look.clock.abs_diff(before.clock));
+        let (passed, counted) = (still - before.at, sample.clock.abs_diff(before.clock));
         if u128::from(counted + counted / DRIFT) + COARSE_MS < passed {
             let (from, to) = (before.entry.index, entry.index);
             return Err(format!(

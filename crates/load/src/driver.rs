@@ -14,26 +14,26 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::connection::{Attempts, Connection, Target};
 use crate::keys::Chance;
-use crate::mix::{Material, Mix};
+use crate::mix::{Dataset, Mix};
 use crate::pace::{Budget, Run, Schedule};
 use crate::tally::{Tally, micros};
 
 /// How often a connection that waits looks whether the run was ended.
-const LOOK_AROUND: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What all connections of a thread have in common.
 pub(crate) struct Shared {
     pub(crate) target: Rc<Target>,
     pub(crate) run: Arc<Run>,
     pub(crate) mix: Arc<Mix>,
-    pub(crate) material: Arc<Material>,
+    pub(crate) material: Arc<Dataset>,
     pub(crate) pipeline: usize,
     pub(crate) budget: Budget,
     pub(crate) tally: Rc<RefCell<Tally>>,
 }
 
 /// A request whose last reply has not come.
-struct Sent {
+struct InFlight {
     kind: usize,
     /// Replies that have not come.
     missing: usize,
@@ -41,30 +41,30 @@ struct Sent {
     failed: bool,
     /// Since when its delay counts.
     from: Instant,
-    at: Instant,
+    sent_at: Instant,
 }
 
 /// One connection's load, over as many sockets as it takes.
-pub(crate) struct Load {
+pub(crate) struct Driver {
     shared: Rc<Shared>,
     chance: Chance,
     schedule: Schedule,
-    open: VecDeque<Sent>,
+    in_flight: VecDeque<InFlight>,
     turn: u64,
-    alarm: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
 }
 
-impl Load {
+impl Driver {
     /// The connection of this number among `of`, of all threads.
-    pub(crate) fn new(shared: Rc<Shared>, number: usize, of: usize, rate: Option<f64>, seed: u64) -> Self {
+    pub(crate) fn new(shared: Rc<Shared>, number: usize, total: usize, rate: Option<f64>, seed: u64) -> Self {
         let start = shared.run.started;
-        let turn = shared.material.keys.count / of as u64 * number as u64;
+        let turn = shared.material.keys.count / total as u64 * number as u64;
         Self {
             chance: Chance::new(seed, number as u64 + 1),
-            schedule: Schedule::new(rate, number, of, start),
-            open: VecDeque::with_capacity(shared.pipeline),
+            schedule: Schedule::new(rate, number, total, start),
+            in_flight: VecDeque::with_capacity(shared.pipeline),
             turn,
-            alarm: Box::pin(sleep_until(start)),
+            timer: Box::pin(sleep_until(start)),
             shared,
         }
     }
@@ -73,7 +73,7 @@ impl Load {
     pub(crate) async fn run(mut self, address: usize) {
         let mut from = address;
         let mut first = true;
-        while self.goes_on(Instant::now()) {
+        while self.is_running(Instant::now()) {
             let mut attempts = Attempts::default();
             let run = Arc::clone(&self.shared.run);
             let opened = Connection::open_any(&self.shared.target, from, || run.end(), &mut attempts).await;
@@ -89,14 +89,14 @@ impl Load {
                 return;
             }
             // Whether these took effect, nobody can say.
-            for sent in self.open.drain(..) {
+            for sent in self.in_flight.drain(..) {
                 tally.requests[sent.kind].unknown += 1;
             }
             from = number + 1;
         }
     }
 
-    fn goes_on(&self, now: Instant) -> bool {
+    fn is_running(&self, now: Instant) -> bool {
         now < self.shared.run.end() && !self.shared.budget.is_empty()
     }
 
@@ -105,16 +105,16 @@ impl Load {
         let mut now = Instant::now();
         loop {
             self.fill(connection, now);
-            if self.open.is_empty() && !self.goes_on(now) {
+            if self.in_flight.is_empty() && !self.is_running(now) {
                 return Ok(());
             }
-            self.set_alarm(now);
+            self.set_timer(now);
             tokio::select! {
                 biased;
-                turned = connection.turn(), if !self.open.is_empty() => turned?,
-                () = &mut self.alarm => {
+                turned = connection.transfer(), if !self.in_flight.is_empty() => turned?,
+                () = &mut self.timer => {
                     now = Instant::now();
-                    if self.open.front().is_some_and(|sent| now - sent.at > self.shared.target.time_max) {
+                    if self.in_flight.front().is_some_and(|sent| now - sent.sent_at > self.shared.target.timeout) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
                     continue;
@@ -128,7 +128,7 @@ impl Load {
     /// Appends what is due and has room.
     fn fill(&mut self, connection: &mut Connection, now: Instant) {
         let shared = Rc::clone(&self.shared);
-        while self.open.len() < shared.pipeline && self.goes_on(now) {
+        while self.in_flight.len() < shared.pipeline && self.is_running(now) {
             let Some(due) = self.schedule.take(now) else { return };
             if !shared.budget.take() {
                 return;
@@ -141,29 +141,29 @@ impl Load {
             self.turn += 1;
             shared.mix.write(kind, &mut connection.out, key, &shared.material, &mut self.chance);
             let missing = shared.mix.replies();
-            self.open.push_back(Sent { kind, missing, failed: false, from: due.from, at: now });
+            self.in_flight.push_back(InFlight { kind, missing, failed: false, from: due.from, sent_at: now });
         }
     }
 
     /// When to look up though nothing has arrived: for the next request, or for a reply that is overdue.
-    fn set_alarm(&mut self, now: Instant) {
-        let room = self.open.len() < self.shared.pipeline;
-        let next = self.schedule.next().filter(|_| room).unwrap_or(now + LOOK_AROUND);
-        let next = next.min(now + LOOK_AROUND);
+    fn set_timer(&mut self, now: Instant) {
+        let has_capacity = self.in_flight.len() < self.shared.pipeline;
+        let next = self.schedule.next().filter(|_| has_capacity).unwrap_or(now + POLL_INTERVAL);
+        let next = next.min(now + POLL_INTERVAL);
         // Without a schedule the alarm is only moved once it is over: moving it costs more than leaving it.
-        if self.alarm.is_elapsed() || next < self.alarm.deadline() {
-            self.alarm.as_mut().reset(next);
+        if self.timer.is_elapsed() || next < self.timer.deadline() {
+            self.timer.as_mut().reset(next);
         }
     }
 
     fn take_replies(&mut self, connection: &mut Connection, now: Instant) -> io::Result<()> {
         let shared = Rc::clone(&self.shared);
-        let counts = shared.run.counts(now);
+        let counts = shared.run.is_measuring(now);
         let mut tally = shared.tally.borrow_mut();
-        let was_full = self.open.len() == shared.pipeline;
+        let was_full = self.in_flight.len() == shared.pipeline;
         let mut any = false;
         while let Some(reply) = connection.next_reply()? {
-            let sent = self.open.front_mut().ok_or(io::ErrorKind::InvalidData)?;
+            let sent = self.in_flight.front_mut().ok_or(io::ErrorKind::InvalidData)?;
             sent.missing -= 1;
             // A request has one outcome: its first error, or none.
             if let Some(text) = reply.error().filter(|_| !sent.failed) {
@@ -172,13 +172,13 @@ impl Load {
                     tally.error(text);
                 }
             }
-            let Some(sent) = self.open.pop_front_if(|sent| sent.missing == 0) else { continue };
+            let Some(sent) = self.in_flight.pop_front_if(|sent| sent.missing == 0) else { continue };
             any = true;
             if !counts {
                 continue;
             }
             let count = &mut tally.requests[sent.kind];
-            count.delay(micros(now - sent.from.min(now)));
+            count.record_latency(micros(now - sent.from.min(now)));
             if sent.failed {
                 count.errors += 1;
             } else {
@@ -190,7 +190,7 @@ impl Load {
                 self.schedule.freed(now);
             }
             if counts {
-                shared.run.pause.note(now - shared.run.started);
+                shared.run.pause.record(now - shared.run.started);
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ const REAPED_MAX: usize = 500;
 /// What a tenant leaves behind.
 const TENANT_KEYS: u64 = 200;
 /// Steps of a walk over all keys that an administrator waits for.
-const WALK_STEPS_MAX: usize = 20;
+const SCAN_CALLS_MAX: usize = 20;
 
 impl Client {
     /// O: the state of each transfer that has not ended.
@@ -102,14 +102,14 @@ impl Client {
     }
 
     /// T: an administrator looks around.
-    pub(super) async fn look_around(&mut self) -> io::Result<()> {
+    pub(super) async fn inspect(&mut self) -> io::Result<()> {
         let mut batch = Batch::reads();
         for question in [&["INFO"][..], &["DBSIZE"], &["CONFIG", "GET", "maxmemory"]] {
             batch.add(question);
         }
         self.call(batch).await?;
         let mut cursor = "0".to_owned();
-        for _ in 0..WALK_STEPS_MAX {
+        for _ in 0..SCAN_CALLS_MAX {
             let scan = ["SCAN", &cursor, "COUNT", "100"];
             let Some((next, found)) = self.scan(&scan).await? else { return Ok(()) };
             let mut batch = Batch::reads();

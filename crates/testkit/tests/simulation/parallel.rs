@@ -32,9 +32,9 @@ impl Tally {
     fn print(&self, began: f64) {
         let [millis, faults, entries, answered, refused, unknown] = self.sums;
         let (seeds, failed, hours) = (self.seeds, self.failed.len(), millis as f64 / 3.6e6);
-        let pace = millis as f64 / 1e3 / (uptime() - began);
+        let speedup = millis as f64 / 1e3 / (uptime() - began);
         println!(
-            "{seeds} seeds, {failed} failed: {hours:.2} simulated hours ({pace:.0} an hour), {faults} faults, \
+            "{seeds} seeds, {failed} failed: {hours:.2} simulated hours ({speedup:.0} an hour), {faults} faults, \
              {entries} entries; {answered} requests answered, {refused} refused, {unknown} without an answer"
         );
     }
@@ -49,18 +49,18 @@ fn uptime() -> f64 {
 /// Runs them all, whatever fails.
 pub(crate) fn run(seeds: &[u64]) -> ExitCode {
     let (tally, began) = (Mutex::new(Tally::default()), uptime());
-    side_by_side(seeds, |worker, place, seed| {
-        let ran = worker.run(seed);
-        let replays = !place.is_multiple_of(ROUND) || Worker::start(None).run(seed) == ran;
+    for_each_parallel(seeds, |worker, index, seed| {
+        let result = worker.run(seed);
+        let replays = !index.is_multiple_of(ROUND) || Worker::start(None).run(seed) == result;
         let mut tally = tally.lock();
         if !replays {
             println!("seed {seed}: a second run differs from the first");
         }
-        if !replays || !ran.status.success() {
-            print!("{}", ran.said);
+        if !replays || !result.status.success() {
+            print!("{}", result.output);
             tally.failed.push(seed);
         }
-        tally.add(&ran.said);
+        tally.add(&result.output);
         if tally.seeds.is_multiple_of(ROUND) || tally.seeds == seeds.len() {
             tally.print(began);
         }
@@ -74,16 +74,16 @@ pub(crate) fn run(seeds: &[u64]) -> ExitCode {
 }
 
 /// Does `work` for each item, which it is given with its place, on as many threads as there are cores. Each has a worker.
-pub(crate) fn side_by_side<T: Copy + Sync>(items: &[T], work: impl Fn(&mut Worker, usize, T) + Sync) {
+pub(crate) fn for_each_parallel<T: Copy + Sync>(items: &[T], work: impl Fn(&mut Worker, usize, T) + Sync) {
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 let mut worker = Worker::start(None);
                 loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(item) = items.get(place) else { return };
-                    work(&mut worker, place, *item);
+                    let index = next.fetch_add(1, Ordering::Relaxed);
+                    let Some(item) = items.get(index) else { return };
+                    work(&mut worker, index, *item);
                 }
             });
         }
