@@ -1,4 +1,4 @@
-//! A real Redis on a free loopback port, without persistence, that goes when this does.
+//! A real Redis on a free loopback port, without persistence. Dropping it kills the process.
 
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::net::{TcpListener, TcpStream};

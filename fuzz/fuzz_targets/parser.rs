@@ -1,6 +1,6 @@
-//! One parser of the product, fed with whatever leads further into it. `QUORATE_PARSER` says which.
+//! The coverage-guided fuzz target. `QUORATE_PARSER` selects the parser.
 //!
-//! One program for all, since each would be linked with the whole product.
+//! There is one target for all parsers, since each would link the whole product.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use libfuzzer_sys::fuzz_target;
 
 type Accepts = fn(&[u8]) -> bool;
 
-/// By the names of the tests that feed the same.
+/// The entry points, by the names that their tests use.
 const PARSERS: &[(&str, Accepts)] = &[
     ("commands-pattern", quorate_commands::fuzzing::pattern),
     ("commands-payload", quorate_commands::fuzzing::payload),

@@ -1,4 +1,5 @@
-//! A backup is all that was acknowledged; a new cluster made from it has it, and nothing of the old cluster's life.
+//! Backup and restore: a backup has every acknowledged write, and a restored cluster has none of the old one's runtime
+//! state.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +15,7 @@ use tempfile::TempDir;
 use crate::{QUORATE, calm};
 
 const PASSWORD: &str = "a-password-of-the-backup";
-/// Of the bytes of a backup, every so many is changed in turn.
+/// The stride of the bytes that are corrupted in turn.
 const CORRUPTION_STRIDE: usize = 397;
 
 fn run(cluster: &Cluster, args: &[&str]) -> Output {
@@ -34,14 +35,14 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("a path of the test is text")
 }
 
-/// Makes a node's directory from a backup.
+/// Restores a node's data directory from a backup.
 fn restore(cluster: &Cluster, i: usize, file: &Path, more: &[&str]) -> Output {
     let mut command = cluster.binary_command();
     command.args(["restore", text(file), "--json"]).args(more).args(cluster.flags(i));
     command.output().expect("the program runs")
 }
 
-/// Everything that the tests put into the old cluster, as a client sees it. Those of `node-N` are the old nodes' own.
+/// The commands that fill the old cluster.
 const DATA: &[&[&str]] = &[
     &["SET", "string", "a value"],
     &["HSET", "hash", "field", "1", "other", "2"],
@@ -75,7 +76,7 @@ fn fill(client: &mut Client) {
     }
 }
 
-/// What the clients of a restored node must see.
+/// Checks what the clients of a restored node must see.
 fn check(client: &mut Client) {
     assert_eq!(client.text(&["GET", "string"]).as_deref(), Some("a value"));
     assert_eq!(client.text(&["HGET", "hash", "other"]).as_deref(), Some("2"));
@@ -93,7 +94,7 @@ fn check(client: &mut Client) {
     for i in (0..500).step_by(61) {
         assert_eq!(client.text(&["GET", &format!("large:{i}")]), Some("v".repeat(i * 7)), "key {i}");
     }
-    // 500 large ones and nine others; who waited has left nothing.
+    // 500 large keys and nine others. The blocked client left nothing.
     assert_eq!(client.integer(&["DBSIZE"]), 509);
 }
 
@@ -103,11 +104,11 @@ fn logged_in(cluster: &Cluster, i: usize) -> Client {
     client
 }
 
-/// A backup of a follower, taken while its cluster runs, and right after a write elsewhere.
+/// Takes a backup of a follower in a running cluster, right after a write on another node.
 fn backed_up(dir: &Path) -> PathBuf {
     let mut old = Cluster::start(QUORATE, 3, &calm(&[]));
     fill(&mut old.client(0));
-    // A connection that waits belongs to the old cluster: nobody may be served in its place.
+    // A blocked client belongs to the old cluster, so the new one must not serve it.
     let mut waiter = logged_in(&old, 1);
     waiter.send(&[&["BLPOP", "for the waiter", "0"]]).expect("sent");
     until("the waiter waits", STARTUP_TIMEOUT, || {
@@ -139,13 +140,13 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     let mut new = Cluster::prepare(QUORATE, 3, &calm(&[]));
     let first = json(&restore(&new, 0, &file, &[]));
     let id = first["cluster"].as_str().expect("the new cluster's id").to_owned();
-    // Not again, not beside others, not what is something else.
+    // Restoring twice, or with different options than the other nodes, is rejected.
     let again = restore(&new, 0, &file, &["--cluster", &id]);
     assert_eq!(again.status.code(), Some(3), "{}", stderr(&again));
     assert!(stderr(&again).contains("is not empty"), "{}", stderr(&again));
     let other = restore(&new, 1, &file, &["--cluster", &id, "--without-users"]);
     assert_eq!(other.status.code(), Some(3), "{}", stderr(&other));
-    // The third node begins with nothing, and copies what the others have.
+    // The third node starts empty and catches up from the others.
     json(&restore(&new, 1, &file, &["--cluster", &id]));
     for i in 0..3 {
         new.spawn(i);
@@ -181,7 +182,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     let ids: BTreeSet<_> = status["nodes"].as_object().expect("nodes").keys().map(String::as_str).collect();
     assert_eq!(ids, BTreeSet::from(["1", "2", "1003"]));
 
-    // It is a cluster like any other.
+    // The restored cluster survives a restart.
     new.kill_all();
     for i in 0..3 {
         new.spawn(i);
@@ -191,7 +192,7 @@ fn a_backup_becomes_a_new_cluster_with_the_same_data() {
     check_after_writes(&mut logged_in(&new, 0));
 }
 
-/// The backup's data is there as well, beside three keys that were written since.
+/// Checks the backup's data, after deleting the three keys that were written since.
 fn check_after_writes(client: &mut Client) {
     assert_eq!(client.integer(&["DEL", "ann:0", "ann:1", "ann:2"]), 3);
     check(client);
@@ -202,7 +203,7 @@ fn corrupt_backups_are_rejected_and_users_and_settings_can_be_omitted() {
     let dir = TempDir::with_prefix("quorate-backup").expect("a folder");
     let file = backed_up(dir.path());
 
-    // One node alone, without the old users and settings.
+    // A single node, without the old users and settings.
     let mut new = Cluster::prepare(QUORATE, 1, &calm(&[]));
     let whole = std::fs::read(&file).expect("the backup");
     let bad = dir.path().join("bad");

@@ -1,4 +1,4 @@
-//! `quorate bench` counts every outcome, and its `--verify` finds what a server loses, doubles or makes up.
+//! `quorate bench` counts every outcome, and `--verify` detects lost, duplicated and rejected-but-applied writes.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 
 use crate::{QUORATE, calm, count};
 
-/// Starts the program; `wait_for_report` ends it.
+/// Starts `quorate bench`.
 fn bench(addresses: &[SocketAddr], line: &str) -> std::process::Child {
     let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
     Command::new(QUORATE)
@@ -27,7 +27,7 @@ fn bench(addresses: &[SocketAddr], line: &str) -> std::process::Child {
         .expect("the program starts")
 }
 
-/// Its exit status and its report.
+/// Waits for it to exit, and returns its exit code and report.
 fn wait_for_report(child: std::process::Child) -> (i32, Json) {
     let output = child.wait_with_output().expect("the program ends");
     let report = serde_json::from_slice(&output.stdout);
@@ -52,20 +52,20 @@ fn every_request_is_counted_once_by_its_outcome() {
     assert_eq!(number(&report, "/requests/set/ok") + number(&report, "/requests/get/ok"), 3000);
     assert_eq!(cluster.client(0).integer(&["DBSIZE"]), 50);
 
-    // Strings are no hashes: every answer is an error, and the program says that nothing was answered well.
+    // `HGET` on strings always fails, and the exit code says that no request succeeded.
     let (code, report) =
         wait_for_report(bench(&addresses, "-n 200 -c 2 --keys 50 --key-prefix k: --resp3 --mix hget"));
     assert_eq!(code, 4);
     assert_eq!((number(&report, "/total/ok"), number(&report, "/errors/WRONGTYPE")), (0, 200));
 
-    // What follows each request is waited for, and is a part of it.
+    // The `--then` command is part of each request.
     let (code, report) =
         wait_for_report(bench(&addresses, "-n 300 -c 3 -p 4 --keys 50 --mix set --then PING"));
     assert_eq!((code, number(&report, "/total/ok"), number(&report, "/total/errors")), (0, 300, 0));
     let (_, report) = wait_for_report(bench(&addresses, "-n 300 -c 3 -p 4 --keys 50 --mix set --then WAIT"));
     assert_eq!((number(&report, "/total/ok"), number(&report, "/errors/ERR")), (0, 300));
 
-    // Due times: a second at 100 a second is about a hundred requests, and delays are told apart from lateness.
+    // One second at 100 ops/s is about a hundred requests, and scheduling lag is reported separately.
     let (code, report) = wait_for_report(bench(&addresses, "-d 1s -c 4 --keys 50 --rate 100 --mix set"));
     assert_eq!(code, 0);
     let ok = number(&report, "/total/ok");
@@ -84,7 +84,7 @@ fn verification_passes_when_the_leader_dies() {
     );
     let leader = cluster.leader();
     let mut client = cluster.client((leader + 1) % 3);
-    // The load is under way.
+    // Wait until the workload is running.
     quorate_testkit::until("events", std::time::Duration::from_secs(60), || {
         (client.integer(&["ZCARD", "m:ev:idx:zset"]) > 20).then_some(())
     });
@@ -100,7 +100,7 @@ fn verification_passes_when_the_leader_dies() {
     assert_eq!(number(&report, "/total/errors"), 0, "{report}");
 }
 
-/// What is seldom done at a site is done here all the time: it deletes what it has made and nothing else.
+/// The rare maintenance operations run constantly here. They must delete only the data that they created.
 #[test]
 fn upkeep_removes_nothing_that_was_acknowledged() {
     let cluster = Cluster::start(QUORATE, 1, &calm(&[]));
@@ -122,18 +122,18 @@ fn upkeep_removes_nothing_that_was_acknowledged() {
     }
 }
 
-/// What a server does wrong with the requests that match.
+/// How the proxy mishandles a matching request.
 #[derive(Debug, Clone, Copy)]
 enum Lie {
-    /// Answers well and does nothing.
+    /// Replies with success, but drops the request.
     Lose,
-    /// Does it twice.
+    /// Executes it twice.
     Repeat,
-    /// Answers with an error and does it.
+    /// Executes it, but replies with an error.
     Deny,
 }
 
-/// Stands between clients and a server, and lies to each tenth request of one kind.
+/// Starts a proxy that mishandles every tenth matching request. Returns its address and a count of those requests.
 fn liar(
     server: SocketAddr,
     command: &'static str,
@@ -166,7 +166,7 @@ fn liar(
     (address, lie_count)
 }
 
-/// Passes one connection's requests on, one by one.
+/// Forwards one connection's requests, one at a time.
 fn forward_requests(mut stream: TcpStream, server: SocketAddr, lie: impl Fn(&Request) -> Option<Lie>) {
     let Ok(mut behind) = Client::connect(server) else { return };
     let (mut decoder, mut received, mut buffer) =

@@ -1,4 +1,4 @@
-//! Clients that wait on all nodes: each element to one of them, in the order in which they came, whatever dies meanwhile.
+//! Blocked clients on all nodes: each element goes to one of them, in arrival order, whatever dies meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 use crate::load::{Reconnecting, Stop};
 use crate::{QUORATE, calm, count};
 
-/// First come, first served, over the whole cluster, on whichever node an element is pushed.
+/// First come, first served across the cluster, whichever node receives the push.
 #[test]
 fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -31,7 +31,7 @@ fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
         }
         assert_eq!(producer.integer(&["EXISTS", "queue"]), 0);
     }
-    // What an earlier one is served with feeds a later one.
+    // Serving one `BLMOVE` unblocks the next.
     let mut waiting: Vec<Client> = (0..3).map(|i| cluster.client(i)).collect();
     for (i, client) in waiting.iter_mut().enumerate() {
         let (from, to) = (format!("hop{i}"), format!("hop{}", i + 1));
@@ -45,7 +45,7 @@ fn blocked_clients_on_all_nodes_are_served_in_arrival_order() {
     assert_eq!(cluster.client(2).integer(&["LLEN", "hop3"]), 1);
 }
 
-/// Time is agreed time: a wait ends on time on any node, and is over everywhere then.
+/// Timeouts follow cluster time: a blocking command ends on time on any node, and is then unblocked on all.
 #[test]
 fn a_blocked_client_times_out_and_takes_nothing_afterwards() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -65,7 +65,7 @@ fn a_blocked_client_times_out_and_takes_nothing_afterwards() {
     }
 }
 
-/// A planned stop lets those go who wait, and waits for none of them.
+/// A graceful shutdown disconnects blocked clients instead of waiting for them.
 #[test]
 fn blocked_clients_do_not_delay_a_graceful_shutdown() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -89,7 +89,6 @@ fn blocked_clients_do_not_delay_a_graceful_shutdown() {
     assert_eq!(producer.integer(&["LLEN", "queue"]), 1, "nobody waits for it any more");
 }
 
-/// A client that is gone, or whose wait was ended, takes nothing.
 #[test]
 fn disconnected_and_unblocked_clients_take_nothing() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -124,7 +123,7 @@ fn disconnected_and_unblocked_clients_take_nothing() {
         assert_eq!(producer.integer(&["DEL", "left"]), 1);
     }
 
-    // A node that dies takes its waiting clients with it, as soon as the leader notices or it comes back.
+    // A dead node's blocked clients are removed as soon as the leader notices, or the node restarts.
     let victim = cluster.follower();
     let survivor = (0..3).find(|node| *node != victim).expect("three nodes");
     for comes_back in [false, true] {
@@ -145,7 +144,7 @@ fn disconnected_and_unblocked_clients_take_nothing() {
     }
 }
 
-/// A node that was only slow enters its clients again.
+/// A node that was only slow registers its blocked clients again.
 #[test]
 fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -162,7 +161,7 @@ fn a_node_that_timed_out_and_returns_still_serves_its_blocked_clients() {
     assert_eq!(popped(waiting.receive()), Some(("patient".into(), "x".into())));
 }
 
-/// What is pushed while a wait is being ended goes to the client that waits, or stays; the one that ends it is told which.
+/// An element that is pushed during `CLIENT UNBLOCK` goes to the blocked client or stays, and the reply says which.
 #[test]
 fn client_unblock_racing_with_a_push_has_one_outcome() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -180,7 +179,7 @@ fn client_unblock_racing_with_a_push_has_one_outcome() {
         let id = waiting.integer(&["CLIENT", "ID"]).to_string();
         waiting.send(&[waits]).expect("an open connection");
         wait_until_blocked(&cluster, node, 1);
-        // The two are on the same node as often as on different ones, and each is first as often as the other.
+        // Alternate between the same node and different nodes, and between both orders.
         let mut pusher = cluster.client(if round % 2 == 0 { node } else { (node + 1) % 3 });
         let mut ender = cluster.client(node);
         let ends = ["CLIENT", "UNBLOCK", &id, how];
@@ -213,7 +212,7 @@ fn client_unblock_racing_with_a_push_has_one_outcome() {
     println!("served, ended: {outcomes:?}");
 }
 
-/// No element is lost or given twice while leaders die.
+/// No element is lost or delivered twice while leaders die.
 #[test]
 fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -255,8 +254,8 @@ fn a_queue_between_all_nodes_gives_each_element_once_while_leaders_are_killed() 
     println!("{} elements over {kills} kills", got.iter().map(Vec::len).sum::<usize>());
 }
 
-/// Jobs on their way to clients of the node that dies come back. One that its client got in the last
-/// moment may come again.
+/// Jobs on their way to the dying node's clients are put back. One that was delivered at the last moment may be
+/// repeated.
 #[test]
 fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -290,7 +289,7 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     let mut sent = Sent::new();
     for (node, producer) in producers {
         let (name, outcome) = producer.join().expect("no error reply");
-        // The second: a new connection that a process took while it was dying.
+        // Two per death: a dying process may also accept a new connection.
         let unknown_max = 2 * deaths[node];
         assert!(
             outcome.unknown.len() <= unknown_max,
@@ -331,33 +330,33 @@ fn a_queue_with_clients_on_the_nodes_that_die_loses_nothing() {
     );
 }
 
-/// What producers did, by name.
+/// The producers' outcomes, by name.
 type Sent = BTreeMap<String, Outcome>;
 
-/// What became of a producer's numbers, which go from 0 up.
+/// The outcome of a producer's pushes, which are numbered from 0.
 #[derive(Debug, Default)]
 struct Outcome {
     count: u64,
-    /// Those whose push was not answered: they may be there or not.
+    /// Unanswered pushes, which may or may not have taken effect.
     unknown: BTreeSet<u64>,
-    /// Error replies: that push had no effect, and was repeated.
+    /// Rejected pushes, which had no effect and were repeated.
     refused: usize,
 }
 
-/// What a consumer got.
+/// What a consumer received.
 #[derive(Debug, Default)]
 struct Taken {
-    /// Producer and number, in the order in which they came.
+    /// Producer and number, in order of arrival.
     elements: Vec<(String, u64)>,
-    /// Calls that ended with the connection.
+    /// Calls that ended with a broken connection.
     broken: usize,
-    /// What came before each of those: its node may have died before it could say that it had been received.
+    /// The last element before each broken call. Its node may have died before it acknowledged the delivery.
     last: Vec<(String, u64)>,
     /// Error replies.
     refused: usize,
 }
 
-/// Asserts that nothing came twice, out of order or from nowhere; gives how many elements did not come.
+/// Asserts that no element is duplicated, out of order or invented. Returns the number of missing elements.
 fn check_delivery(sent: &Sent, got: &[Vec<(String, u64)>]) -> usize {
     let mut all = BTreeMap::<&str, BTreeSet<u64>>::new();
     for elements in got {
@@ -384,7 +383,7 @@ fn take_all(client: &mut Client) {
     until("all is taken", STARTUP_TIMEOUT, || (client.integer(&["LLEN", "jobs"]) == 0).then_some(()));
 }
 
-/// Takes elements, and whatever it is given until it is told to stop.
+/// Pops elements on a thread until `stop`.
 fn consume(cluster: &Cluster, node: usize, stop: &Stop) -> JoinHandle<Taken> {
     let (mut line, stop) = (Reconnecting::new(cluster, node), stop.flag());
     std::thread::spawn(move || {
@@ -408,7 +407,7 @@ fn consume(cluster: &Cluster, node: usize, stop: &Stop) -> JoinHandle<Taken> {
     })
 }
 
-/// Pushes so many numbers, and waits for each; ends sooner if it is told to. Gives its name and what it did.
+/// Pushes up to `most` numbers on a thread, one at a time, until `stop`. Returns the name and the outcome.
 fn produce(
     cluster: &Cluster,
     node: usize,
@@ -440,8 +439,8 @@ fn produce(
     })
 }
 
-/// Whether nobody was there, or a node that starts or is cut off: nothing was done. Had it been, an element would
-/// come twice. Such a node must not be asked in a tight loop.
+/// Returns whether the request certainly had no effect, because the node was down, starting or partitioned. If it did
+/// have one, an element would arrive twice. Backs off briefly in that case.
 fn is_refused(reply: &std::io::Result<Value>) -> bool {
     let refused = match reply {
         Err(error) => error.kind() == std::io::ErrorKind::ConnectionRefused,
@@ -454,7 +453,7 @@ fn is_refused(reply: &std::io::Result<Value>) -> bool {
     refused
 }
 
-/// The key and the element of a reply to `BLPOP`.
+/// Returns the key and the element of a reply to `BLPOP`.
 fn popped(reply: std::io::Result<Value>) -> Option<(String, String)> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     match reply {
@@ -468,7 +467,7 @@ pub(crate) fn wait_until_blocked(cluster: &Cluster, node: usize, wanted: usize) 
     wait_until_info(&mut cluster.client(node), &format!("blocked_clients:{wanted}"));
 }
 
-/// Waits for waiters of the whole cluster.
+/// Waits until the whole cluster has `wanted` blocked clients.
 fn wait_until_waiters(client: &mut Client, wanted: usize) {
     wait_until_info(client, &format!("quorate_waiters:{wanted}"));
 }

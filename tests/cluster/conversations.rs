@@ -1,30 +1,28 @@
-//! Golden scripts of several connections: what each is answered, and what reaches it while others speak.
+//! Golden scripts with several connections, for blocking, Pub/Sub, `WATCH` and tracking.
 //!
-//! For: what shows only between connections: waits, messages, watched and tracked keys. The scripts are in
-//! `conversations/`. Each runs with its connections on different nodes, and in a long run with all of them on one.
-//! Leaves to others: what one command answers (golden scripts of `quorate-commands`), whose notation this extends;
-//! dying nodes.
+//! The scripts are in `conversations/`, and extend the notation of the golden scripts in `quorate-commands`. Each runs
+//! with its connections on different nodes, and in a long run also with all on one node.
 //!
 //! ```text
-//! a> SUBSCRIBE news                       connection `a` asks; those whose names begin alike are on one node
+//! a> SUBSCRIBE news                       connection `a` sends; names with the same first letter share a node
 //! (push) ["subscribe", "news", (integer) 1]
 //! b> PUBLISH news "hi there"
-//! (integer) 1                             all that comes to the one that asked, in order: a line each
-//!   a: (push) ["message", "news", "hi there"]      what comes to another one
-//! b>& BLPOP queue 0                       it waits; the next line is not run before it is known to
+//! (integer) 1                             everything that the sender receives, one line each
+//!   a: (push) ["message", "news", "hi there"]      what another connection receives
+//! b>& BLPOP queue 0                       it blocks; the next line runs only once it is blocked
 //! bb> CLIENT UNBLOCK {b}                  the id of a connection
 //! (integer) 1
 //!   b: (null)
-//! a>? GET k                               a real Redis, being an older one, answers otherwise: left out there
-//! time +100                               milliseconds pass
-//! resp2 a                                 the protocol of a connection; each begins with RESP3
+//! a>? GET k                               skipped on a real Redis, where an older version replies differently
+//! time +100                               sleeps for milliseconds
+//! resp2 a                                 switches a connection's protocol; each begins with RESP3
 //! ```
 //!
-//! What a line expects to come is waited for. What comes besides is found with the next that comes to the same
-//! connection, at the latest at the end, when each has heard of all that was done.
+//! The test waits for each expected line. Unexpected output is detected with the connection's next expected line, or at
+//! the end of the script.
 //!
-//! `QUORATE_REDIS=127.0.0.1:6379` replays them against that Redis instead, which it empties; with `QUORATE_BLESS=1` as
-//! well, what it answered is written into the scripts.
+//! `QUORATE_REDIS=127.0.0.1:6379` replays the scripts against that Redis instead, and flushes it. With
+//! `QUORATE_BLESS=1` as well, its replies are written into the scripts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -40,11 +38,11 @@ use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 use crate::golden::{Settings, reset_server, settings};
 use crate::{QUORATE, calm, count};
 
-/// How long what a script expects may take.
+/// How long to wait for an expected line.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between two looks at a connection that may wait.
+/// How often to check whether a connection is blocked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a real Redis is given for what a script does not expect.
+/// How long to wait for unexpected output from a real Redis.
 const SETTLE_DELAY: Duration = Duration::from_millis(30);
 
 #[test]
@@ -99,7 +97,7 @@ fn scripts() -> Vec<PathBuf> {
     paths
 }
 
-/// The first line that differs, with the request that it belongs to.
+/// Describes the first line that differs, with its request.
 fn difference(script: &str, answered: &str) -> Option<String> {
     let mut request = "";
     let mut answers = answered.lines();
@@ -115,7 +113,7 @@ fn difference(script: &str, answered: &str) -> Option<String> {
     answers.next().map(|more| format!("{request}\n  more:   {more}"))
 }
 
-/// The name, the marks and the request of a line that is one.
+/// Parses a request line into connection name, marks and request.
 fn request_of(line: &str) -> Option<(&str, &str, &str)> {
     let (name, rest) = line.split_once('>')?;
     let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_lowercase());
@@ -124,7 +122,7 @@ fn request_of(line: &str) -> Option<(&str, &str, &str)> {
     is_name.then_some((name, marks, request))
 }
 
-/// What comes to another connection, by its name.
+/// Parses a line of output to another connection into its name and the output.
 fn effect_of(line: &str) -> Option<(&str, &str)> {
     line.strip_prefix("  ")?.split_once(": ")
 }
@@ -133,7 +131,7 @@ fn is_directive(line: &str) -> bool {
     line.starts_with("time ") || line.starts_with("resp2 ")
 }
 
-/// Replays a script; it comes back with what was answered, up to where what it expects has not come.
+/// Replays a script, and returns it with the actual output, up to the first expected line that did not arrive.
 fn replay(
     script: &str,
     addresses: &[SocketAddr],
@@ -188,7 +186,7 @@ fn replay(
 struct Conversation<'a> {
     addresses: &'a [SocketAddr],
     connections: BTreeMap<String, Connection>,
-    /// For each place a connection that looks at the others.
+    /// One connection per address, used to inspect the others.
     observers: Vec<Client>,
 }
 
@@ -196,13 +194,13 @@ struct Connection {
     client: Client,
     node: usize,
     id: i64,
-    /// Its request waits, and is not answered yet.
+    /// Its request is blocked.
     is_blocked: bool,
     is_closed: bool,
 }
 
 impl<'a> Conversation<'a> {
-    /// Begins with an empty server, and with nobody left of the last script.
+    /// Resets the server, and waits until the previous script's subscribers are gone.
     fn new(addresses: &'a [SocketAddr], defaults: &Settings) -> Conversation<'a> {
         let connect = |address: &SocketAddr| Client::connect(*address).expect("an undisturbed node");
         reset_server(&mut connect(&addresses[0]), defaults);
@@ -218,7 +216,7 @@ impl<'a> Conversation<'a> {
         Conversation { addresses, connections: BTreeMap::new(), observers }
     }
 
-    /// A connection, made when it is first named.
+    /// Returns the named connection, which is opened on first use.
     fn connection(&mut self, name: &str) -> &mut Connection {
         let node = usize::from(name.as_bytes()[0] - b'a') % self.addresses.len();
         let address = self.addresses[node];
@@ -246,7 +244,7 @@ impl<'a> Conversation<'a> {
         Some(())
     }
 
-    /// A request with ids for the names of connections between braces.
+    /// Replaces each `{name}` in a request with that connection's id.
     fn with_ids(&mut self, request: &str) -> String {
         let mut text = request.to_owned();
         while let Some((before, name, after)) = text.split_once('{').and_then(|(before, rest)| {
@@ -258,7 +256,7 @@ impl<'a> Conversation<'a> {
         text
     }
 
-    /// A connection asks, and what comes to it is written down. Whether so many things came, or it waits as it should.
+    /// Sends a request and records the output. Returns whether `expected` lines arrived, and it blocked if it should.
     fn send(
         &mut self,
         name: &str,
@@ -268,7 +266,7 @@ impl<'a> Conversation<'a> {
         out: &mut String,
     ) -> bool {
         let connection = self.connection(name);
-        // A closed connection shows when its answer is read.
+        // A closed connection is detected when the reply is read.
         let _sent = connection.client.send_bytes(args);
         let least = if shall_wait { expected } else { expected.max(1) };
         for _ in 0..least {
@@ -279,7 +277,7 @@ impl<'a> Conversation<'a> {
         if shall_wait { self.wait_until_blocked(name, out) } else { true }
     }
 
-    /// Looks at a connection until its request waits; whether it does, and is not answered.
+    /// Waits until a connection is blocked. Returns false if it gets a reply instead, or on a timeout.
     fn wait_until_blocked(&mut self, name: &str, out: &mut String) -> bool {
         let begun = Instant::now();
         let connection = self.connection(name);
@@ -298,12 +296,12 @@ impl<'a> Conversation<'a> {
         false
     }
 
-    /// What comes to another connection than the one that asked; whether anything did.
+    /// Records the next output to a connection other than the sender. Returns whether any arrived.
     fn receive_other(&mut self, name: &str, out: &mut String) -> bool {
         self.receive(name, RECEIVE_TIMEOUT, &format!("  {name}: "), out)
     }
 
-    /// What comes to anybody though the script does not expect it: it may take a moment.
+    /// Records any output to any connection, waiting `moment` for each.
     fn receive_all(&mut self, sender: &str, moment: Duration, out: &mut String) {
         let names: Vec<_> = self.connections.keys().cloned().collect();
         for name in names {
@@ -312,7 +310,7 @@ impl<'a> Conversation<'a> {
         }
     }
 
-    /// Writes down what comes next to a connection; whether anything did.
+    /// Records a connection's next output. Returns whether any arrived.
     fn receive(&mut self, name: &str, limit: Duration, prefix: &str, out: &mut String) -> bool {
         let connection = self.connection(name);
         if connection.is_closed {
@@ -333,8 +331,7 @@ impl<'a> Conversation<'a> {
         true
     }
 
-    /// As text; what a monitor tells without its time, and with the name of the connection. So is the id of one that
-    /// tracking cannot redirect to.
+    /// Renders a value. `MONITOR` lines lose their time, and addresses and redirect ids become connection names.
     fn shown(&self, value: &Value) -> String {
         let text = render(value, false);
         if let Some(id) = text.strip_prefix("(push) [\"tracking-redir-broken\", (integer) ") {
@@ -350,10 +347,10 @@ impl<'a> Conversation<'a> {
         format!("(monitor) [{db} {}] {request}", name.map_or(address, String::as_str))
     }
 
-    /// Ends the script: what has come to anybody and was not expected is written down.
+    /// Ends the script, and records any unexpected output.
     fn close(mut self, out: &mut String) {
         for observer in &mut self.observers {
-            // Its node has applied all that was acknowledged anywhere.
+            // After this read, the node has applied every acknowledged write.
             observer.integer(&["EXISTS", "nothing"]);
         }
         let names: Vec<_> = self.connections.keys().cloned().collect();

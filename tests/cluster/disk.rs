@@ -1,4 +1,4 @@
-//! A disk without room: errors to writers, answers to readers, and no restart when there is room again.
+//! Full disks: writes are rejected, reads are served, and nodes recover without a restart once there is free space.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -20,7 +20,7 @@ pub(crate) struct SmallDisks {
 }
 
 impl SmallDisks {
-    /// `None` where the test may not mount.
+    /// Returns `None` if the test is not allowed to mount.
     pub(crate) fn mount(count: usize, bytes: u64) -> Option<SmallDisks> {
         let dir = TempDir::with_prefix("quorate-small-disks").expect("a folder for the test");
         let mut disks = SmallDisks { dir, mounted: Vec::new() };
@@ -38,7 +38,7 @@ impl SmallDisks {
         Some(disks)
     }
 
-    /// Takes all room of a disk.
+    /// Fills a disk completely.
     pub(crate) fn fill(&self, i: usize) {
         let mut ballast =
             File::options().create(true).append(true).open(self.mounted[i].join("ballast")).expect("a file");
@@ -48,7 +48,7 @@ impl SmallDisks {
         }
     }
 
-    /// A cluster with a node on each disk; the disks must outlive it.
+    /// Starts a cluster with a node on each disk. The disks must outlive it.
     pub(crate) fn cluster(&self, settings: &[&str]) -> Cluster {
         let mut cluster = Cluster::prepare(QUORATE, 3, settings);
         for (node, disk) in cluster.nodes.iter().zip(&self.mounted) {
@@ -74,7 +74,7 @@ impl Drop for SmallDisks {
     }
 }
 
-/// A cluster on small disks; the disks outlive it.
+/// Starts a cluster on small disks, which must outlive it.
 fn cluster_on(disks: &SmallDisks) -> Cluster {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
     disks.cluster(&calm(&small))
@@ -85,7 +85,7 @@ fn link(target: &Path, link: &Path) {
     std::os::unix::fs::symlink(target, link).expect("a link to the small disk");
 }
 
-/// Writes until it is refused; what was acknowledged.
+/// Writes until a write is rejected, and returns the number of acknowledged writes.
 fn write_until_rejected(cluster: &Cluster, node: usize) -> u64 {
     let mut client = cluster.client(node);
     let value = "x".repeat(20_000);
@@ -98,7 +98,7 @@ fn write_until_rejected(cluster: &Cluster, node: usize) -> u64 {
                 assert!(text.starts_with("MISCONF ") || text.starts_with("CLUSTERDOWN "), "{text}");
                 return acknowledged;
             }
-            // Proposed before the disk was found full, and not committed within the hold: its outcome is unknown.
+            // Proposed before the disk was found full, and not committed within `hold-max`, so its outcome is unknown.
             Err(_) => client = cluster.client(node),
             other => panic!("SET gave {other:?}"),
         }
@@ -156,7 +156,7 @@ fn a_leader_with_a_full_disk_transfers_leadership() {
     });
     assert_ne!(cluster.leader_among(&others), full);
     load.wait_more(100);
-    // Where its last room was gone before it could note the new leader's term, it follows nobody: then it refuses.
+    // If the disk filled before the node could persist the new term, it follows no leader and rejects the read.
     let known = load.acknowledged();
     match cluster.client(full).call(&["GET", "counter"]).expect("a reply") {
         Value::Bulk(seen) => {

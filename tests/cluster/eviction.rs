@@ -1,4 +1,4 @@
-//! The memory limit of a cluster: all nodes give up the same keys, and a key that is read through any node stays.
+//! Eviction in a cluster: all nodes evict the same keys, and a read through any node counts as an access.
 
 use quorate_resp::Value;
 use quorate_testkit::process::STARTUP_TIMEOUT;
@@ -6,7 +6,7 @@ use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
 
-/// What an empty state counts as.
+/// The memory usage of an empty state.
 const BASE_BYTES: i64 = 1 << 20;
 const LIMIT_BYTES: i64 = BASE_BYTES + 100_000;
 
@@ -28,7 +28,7 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
     assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory-samples", "10"]).as_deref(), Some("OK"));
     let value = "x".repeat(4000);
     assert_eq!(writer.text(&["SET", "hot", &value]).as_deref(), Some("OK"));
-    // Two dozen fit: without the reads "hot" would be among the first to go.
+    // Two dozen values fit. Without the reads, "hot" would be among the first to be evicted.
     let mut n = 0;
     for _round in 0..12 {
         for _ in 0..4 {
@@ -36,7 +36,7 @@ fn keys_that_are_read_through_a_follower_stay_at_the_memory_limit() {
             n += 1;
         }
         assert_eq!(reader.text(&["GET", "hot"]).as_deref(), Some(&*value), "after {n} keys");
-        // Times of use are kept in seconds.
+        // Access times have a resolution of one second.
         let newest = format!("cold:{}", n - 1);
         let mut idle = || writer.call(&["OBJECT", "IDLETIME", &newest]).ok();
         until("a second has passed", STARTUP_TIMEOUT, || {
@@ -81,7 +81,7 @@ fn writes_are_rejected_on_every_node_without_an_eviction_policy() {
         until("every node refuses", STARTUP_TIMEOUT, refused);
         assert_eq!(cluster.client(node).text(&["GET", "key:1"]).as_deref(), Some(&*value), "reads go on");
     }
-    // A policy, and there is room again.
+    // With an eviction policy, writes succeed again.
     assert_eq!(writer.text(&["CONFIG", "SET", "maxmemory-policy", "allkeys-random"]).as_deref(), Some("OK"));
     let taken = || writer.text(&["SET", "one more", &value]).filter(|reply| reply == "OK");
     until("there is room", STARTUP_TIMEOUT, taken);

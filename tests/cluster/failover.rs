@@ -1,4 +1,4 @@
-//! The leader goes, for good or for a while, and clients of the other nodes do not notice.
+//! Transparent failover: the leader dies or pauses, and clients of the other nodes see no error.
 
 use quorate_resp::Value;
 use quorate_testkit::Cluster;
@@ -45,7 +45,7 @@ fn writes_are_visible_on_other_nodes_at_once_while_leaders_are_killed() {
     println!("{read} pairs and {counted} increments over {kills} kills");
 }
 
-/// What was acknowledged is on the disks of a majority.
+/// An acknowledged write is on the disks of a majority.
 #[test]
 fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -69,13 +69,13 @@ fn every_acknowledged_write_survives_the_death_of_all_nodes_at_once() {
     }
 }
 
-/// Clients see no error, and no old data, though a leader does not know that it leads no more.
+/// Clients see no error and no stale data, even while a deposed leader still believes that it leads.
 #[test]
 fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let leader = cluster.leader();
     let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
-    // Both are connected before the pause: the paused node has their requests in its sockets when it goes on.
+    // Connect before the pause, so that the node finds the requests in its sockets when it resumes.
     let (mut reader, mut writer) = (cluster.client(leader), cluster.client(leader));
     reader.integer(&["INCR", "before"]);
     writer.integer(&["INCR", "on the paused"]);
@@ -87,7 +87,7 @@ fn a_paused_leader_is_replaced_and_serves_no_stale_read_afterwards() {
         let others: Vec<_> = (0..3).filter(|i| *i != leader).collect();
         cluster.pause(leader, true);
         cluster.leader_among(&others);
-        // What was queued at the paused node's clients may wait for it; the others' clients may not.
+        // Only the paused node's own clients may have to wait for it.
         if round > 0 {
             cluster.pause(leader, false);
             cluster.leader();

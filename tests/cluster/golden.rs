@@ -1,8 +1,7 @@
-//! The golden scripts of the command groups, through every node of three.
+//! Runs the commands' golden scripts through every node of a three-node cluster.
 //!
-//! Left out, by rule, and counted: steps marked `!`, which only the bare state answers so (they show its own clock, seed
-//! or figures); keyspace events, which the bare state compares; the rest of a script after
-//! it needs longer than [`WAIT_MS_MAX`] to pass.
+//! Skipped, and counted: steps marked `!`, which depend on the bare state's clock, seed or statistics; keyspace events,
+//! which the bare state compares; and the rest of a script after a wait longer than [`WAIT_MS_MAX`].
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,11 +14,11 @@ use quorate_testkit::{Client, Cluster};
 
 use crate::{QUORATE, calm, count};
 
-/// A script may let this much time pass; time cannot be set here, so it really passes.
+/// The longest wait in a script. Time cannot be set here, so the test really sleeps.
 const WAIT_MS_MAX: i64 = 1_500;
 
-/// In a script the clock stands still between two steps, here a busy machine may take a second for one. What differs
-/// as often as this, for one script, does not differ by time.
+/// A script assumes that no time passes between steps, but a busy machine may take a second. A difference that persists
+/// over this many tries is not caused by timing.
 const TRIES_MAX: usize = 12;
 
 #[test]
@@ -30,7 +29,7 @@ fn every_node_answers_the_golden_scripts_to_the_letter() {
     let all = count(0, 1) == 1;
     let defaults: Vec<_> = (0..3).map(|node| settings(&mut cluster.client(node))).collect();
     for (node, defaults) in defaults.iter().enumerate() {
-        // Thousands of round trips: in a quick run every script goes through one node, and every node has some.
+        // The scripts take thousands of round trips, so a quick run sends each through only one node.
         let its =
             scripts().into_iter().enumerate().filter(|(i, _)| all || i % 3 == node).map(|(_, path)| path);
         for path in its {
@@ -73,7 +72,7 @@ fn scripts() -> Vec<PathBuf> {
     paths
 }
 
-/// The script up to the first wait that is too long for a test; whether there was one.
+/// Returns the script up to the first wait that is too long, and whether it was cut.
 fn without_long_waits(script: &str) -> (String, bool) {
     let too_long = |line: &str| {
         let millis = line.strip_prefix("time +").and_then(|millis| millis.parse::<i64>().ok());
@@ -84,14 +83,15 @@ fn without_long_waits(script: &str) -> (String, bool) {
     (kept.iter().flat_map(|line| [line, "\n"]).collect(), cut)
 }
 
-/// Whether a reply of the script may be another one if time passes between two steps.
+/// Returns whether a script's replies may change if time passes between steps.
 fn depends_on_time(script: &str) -> bool {
     let markers =
         ["TTL", "EXPIRE", "IDLE", " EX ", " PX ", "EXAT", "PXAT", "SETEX", "time +", "XADD", "LASTSAVE"];
     markers.iter().any(|word| script.contains(word))
 }
 
-/// The first line that differs, events left out, with the request that it belongs to. In the script no time `passed`.
+/// Describes the first line that differs, ignoring events. `passed` is the elapsed time that the script did not ask
+/// for.
 fn difference(script: &str, answered: &str, passed: Duration) -> Option<String> {
     fn visible(text: &str) -> impl Iterator<Item = &str> {
         text.lines().filter(|line| !line.starts_with("  event "))
@@ -108,11 +108,11 @@ fn difference(script: &str, answered: &str, passed: Duration) -> Option<String> 
     (visible(script).count() != visible(answered).count()).then(|| "one has more lines".to_owned())
 }
 
-/// Whether what a reply counts in seconds fits the script's, if up to so much time `passed` before.
+/// Returns whether a reply in seconds differs from the script's by no more than `passed` explains.
 fn differs_by_time(request: &str, expected: &str, got: &str, passed: Duration) -> bool {
     let seconds = |reply: &str| reply.strip_prefix("(integer) ")?.parse::<u64>().ok();
     let (Some(expected), Some(got)) = (seconds(expected), seconds(got)) else { return false };
-    // Both are rounded, so a moment may make a second of difference.
+    // Both are rounded, which may add a second.
     let most = passed.as_secs() + 1;
     match request.split(' ').nth(1) {
         Some("TTL") => (expected.saturating_sub(most)..=expected).contains(&got),
@@ -132,15 +132,15 @@ fn only_time_replies_may_differ_by_elapsed_time() {
     assert!(!differs_by_time("> LLEN s", "(integer) 2", "(integer) 1", passed));
 }
 
-/// A node, over one connection.
+/// A node as the target of a script.
 struct NodeTarget {
     client: Client,
-    /// So long the script had it wait.
+    /// The total time that the script slept.
     scripted: Duration,
 }
 
 impl NodeTarget {
-    /// Connects to an emptied cluster with the settings that it started with.
+    /// Connects, flushes the cluster, and restores its initial settings.
     fn connect(cluster: &Cluster, node: usize, defaults: &Settings) -> NodeTarget {
         let mut client = cluster.client(node);
         reset_server(&mut client, defaults);
@@ -148,7 +148,7 @@ impl NodeTarget {
     }
 }
 
-/// Empties what a client is connected to and puts all settings back, for a connection that speaks RESP3.
+/// Flushes the server, restores `defaults`, and switches the connection to RESP3.
 pub(crate) fn reset_server(client: &mut Client, defaults: &Settings) {
     let now = settings(client);
     let changed = defaults.iter().filter(|(name, value)| now.get(*name) != Some(value));
@@ -162,7 +162,7 @@ pub(crate) fn reset_server(client: &mut Client, defaults: &Settings) {
 /// Every setting's name and value.
 pub(crate) type Settings = BTreeMap<String, String>;
 
-/// Of a connection that speaks RESP2.
+/// Reads all settings over a RESP2 connection.
 pub(crate) fn settings(client: &mut Client) -> Settings {
     let Ok(Value::Array(all)) = client.call(&["CONFIG", "GET", "*"]) else {
         panic!("an undisturbed node tells its settings")

@@ -1,4 +1,5 @@
-//! No job is lost with the client or the node that it was given to: it goes to the next who waits, or back to its place.
+//! Pending deliveries: a job is not lost with the client or node that it was popped for. It goes to the next blocked
+//! client, or back to its position.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use crate::blocking::{wait_until_blocked, wait_until_info};
 use crate::health::proxy::{Fault, Proxy};
 use crate::{QUORATE, calm, count};
 
-/// Nobody is told of anything in the meantime: the node has died, and its clients are still in line.
+/// The jobs are pushed after the node has died, while its clients are still in the wait queues.
 #[test]
 fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -59,7 +60,7 @@ fn jobs_popped_for_a_dead_nodes_clients_are_put_back_in_order() {
     }
 }
 
-/// Workers that wait elsewhere get them at once when the dead node's clients are out of the way.
+/// Workers on another node get the jobs as soon as the dead node's clients are removed.
 #[test]
 fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -69,7 +70,7 @@ fn jobs_given_to_a_dead_node_reach_the_workers_that_came_back_on_another() {
         let mut workers: Vec<Client> = (0..20).map(|_| cluster.client(node)).collect();
         for (i, worker) in workers.iter_mut().enumerate() {
             worker.send(&[&["BLPOP", "jobs", "0"]]).expect("it is open");
-            // Nothing else says which of two connections comes first.
+            // Only this fixes the order of two connections.
             wait_until_blocked(cluster, node, i + 1);
         }
         workers
@@ -103,7 +104,7 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
         let mut workers: Vec<Client> = (0..per_round).map(|_| cluster.client(node)).collect();
         workers.iter_mut().for_each(|worker| worker.send(&[&["BLPOP", "jobs", "0"]]).expect("it is open"));
         wait_until_blocked(&cluster, node, workers.len());
-        // All have closed when the first job comes, and the log has not heard of it yet.
+        // All have closed before the first job arrives, but the log does not know yet.
         drop(workers);
         for job in 0..per_round {
             producer.integer(&["RPUSH", "jobs", &job.to_string()]);
@@ -119,7 +120,7 @@ fn workers_that_close_while_they_wait_take_nothing_with_them() {
     wait_until_info(&mut producer, "quorate_hand_overs:0");
 }
 
-/// A node that was cut off writes nothing to its clients that others may have been given since.
+/// A node that timed out never delivers an element that another client may have received since.
 #[test]
 fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -134,7 +135,7 @@ fn a_job_given_to_a_node_that_was_only_slow_reaches_one_client() {
     let mut other = cluster.client(leader);
     assert_eq!(strings(other.call(&["BLPOP", "jobs", "0"])), ["jobs", "one"]);
     cluster.pause(slow, false);
-    // It waits anew, and gets what comes now.
+    // Its client blocks again, and gets the next job.
     wait_until_info(&mut producer, "quorate_waiters:1");
     producer.integer(&["RPUSH", "jobs", "two"]);
     assert_eq!(strings(waiting.receive()), ["jobs", "two"]);
@@ -187,7 +188,7 @@ fn at_most_once_never_requeues_a_delivered_element_after_a_partition() {
     assert_eq!(copies_left_after_a_partition("at-most-once"), 0);
 }
 
-/// What is received is forgotten soon, and costs a busy cluster no entry of its own.
+/// Delivery acks clear pending deliveries soon, and need no log entry of their own in a busy cluster.
 #[test]
 fn delivery_acks_piggyback_on_other_entries() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -205,14 +206,14 @@ fn delivery_acks_piggyback_on_other_entries() {
         assert_eq!(strings(worker.receive()), ["jobs".to_owned(), job.to_string()]);
     }
     let (entries, took) = (applied(&mut producer) - before, started.elapsed());
-    // One for the wait and one for the push; and ticks, or a receipt where the machine has paused.
+    // One entry for the `BLPOP` and one for the push, plus ticks or a separate ack if the machine paused.
     let others = i64::try_from(took.as_millis() / 5).expect("it is short");
     assert!(entries <= 2 * jobs + others, "{entries} entries for {jobs} jobs in {took:?}");
     wait_until_info(&mut producer, "quorate_hand_overs:0");
     assert!(Duration::ZERO < took);
 }
 
-/// The texts of a flat reply.
+/// Returns the strings of a flat array reply.
 fn strings(reply: std::io::Result<Value>) -> Vec<String> {
     match reply {
         Ok(Value::Array(items)) => {

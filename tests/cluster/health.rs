@@ -159,7 +159,7 @@ fn a_dead_node_is_not_a_connected_replica() {
 
 #[test]
 fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
-    /// The timeout for a silent node takes four seconds at least.
+    /// The node timeout takes at least four seconds.
     const SOONER: Duration = Duration::from_secs(3);
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     for is_leader in [false, true] {
@@ -185,7 +185,7 @@ fn subscribers_of_a_dead_process_are_forgotten_without_a_timeout() {
     }
 }
 
-/// The node that began the cluster is number 2, so the lowest number of `peers` is among those that join.
+/// Node 2 forms the cluster, so the lowest number in `peers` belongs to a node that joins.
 #[test]
 fn nodes_added_to_peers_are_named_until_they_are_promoted() {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
@@ -243,14 +243,14 @@ fn all_of_peers_with_empty_disks_form_no_cluster_while_a_former_member_runs() {
         wait_not_ready(&cluster, i, "members of its former cluster are contacting it: 3");
         assert_eq!(status(&cluster, i)["cluster"], "");
     }
-    // The way out that the message names.
+    // Apply the remedy that the message names.
     cluster.kill_all();
     (0..2).for_each(|i| cluster.spawn(i));
     cluster.wait_ready();
     assert_eq!(cluster.client(0).text(&["GET", "key"]), None);
 }
 
-/// A cluster with one key, which was formed by some nodes and joined by more. All vote.
+/// Returns a cluster with one key, formed by `formed` nodes and joined by `joined` more. All are voters.
 fn grown(formed: u32, joined: usize) -> Cluster {
     let mut cluster = Cluster::start(QUORATE, formed, &calm(&[]));
     assert_eq!(cluster.client(0).text(&["SET", "key", "value"]).as_deref(), Some("OK"));

@@ -1,4 +1,4 @@
-//! Clients that wait, track or listen, while what they rely on dies or is replaced.
+//! Blocked, tracking and subscribed clients across failovers, pauses and snapshot installs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn wait_until_info(client: &mut Client, line: &str) {
     });
 }
 
-/// What a client keeps is never out of date unnoticed: each change that anybody makes anywhere is told once.
+/// A client's cache never goes stale unnoticed: each change on any node causes one invalidation.
 #[test]
 fn a_tracking_client_gets_every_invalidation_while_the_leader_dies() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -54,7 +54,7 @@ fn a_tracking_client_gets_every_invalidation_while_the_leader_dies() {
     }
 }
 
-/// An entry of a stream reaches a client that waits to read it on a node that follows, through the death of the leader.
+/// A reader blocked on a follower receives every stream entry across a failover.
 #[test]
 fn a_reader_that_waits_on_a_follower_misses_no_entry_while_the_leader_dies() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -77,7 +77,7 @@ fn a_reader_that_waits_on_a_follower_misses_no_entry_while_the_leader_dies() {
     }
 }
 
-/// A pause holds up requests of one node's clients; who waits already is served, and who is held up comes to it.
+/// `CLIENT PAUSE` holds one node's requests. Already blocked clients are served, and held ones are served afterwards.
 #[test]
 fn client_pause_loses_no_blocked_client() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -93,8 +93,8 @@ fn client_pause_loses_no_blocked_client() {
     assert_eq!(other.integer(&["EXISTS", "queue"]), 0);
 }
 
-/// A node that has missed more than the log keeps gets the waiters of the others in a snapshot, and what it does with
-/// them is done once. Its own clients, whose fate it does not know, are cut off rather than left to wait for nothing.
+/// A node that catches up by a snapshot gets the other nodes' blocked clients with it, and serves each once. Its own
+/// clients may have missed events, so they are disconnected rather than left waiting.
 #[test]
 fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away() {
     let small = ["--segment-bytes", "1mb", "--snapshot-log-bytes", "1mb", "--log-kept-bytes-max", "1mb"];
@@ -133,7 +133,7 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     assert_eq!(producer.integer(&["RPUSH", "queue", "a", "b"]), 2);
     assert_eq!(waiting.receive().expect("an element"), popped("queue", "a"));
     assert_eq!(client.integer(&["LLEN", "queue"]), 1);
-    // The one who waited on the late node is cut off, or waits again; what is pushed for it is with one of the two.
+    // The late node's client is disconnected or blocks again, so the element is either delivered or still in the list.
     assert_eq!(producer.integer(&["RPUSH", "late", "x"]), 1);
     match lost.receive() {
         Ok(reply) => {
@@ -151,7 +151,7 @@ fn waiters_and_subscriptions_are_kept_through_a_snapshot_of_a_node_that_was_away
     assert_eq!(listening.receive().expect("a message"), message);
 }
 
-/// `CLIENT LIST` and its like on any node tell of the clients of all.
+/// `CLIENT LIST` on any node shows the clients of all nodes.
 #[test]
 fn clients_of_all_nodes_are_seen_from_each() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));

@@ -1,6 +1,6 @@
-//! Clients that work while a test disturbs the cluster, and count what they were told.
+//! Background clients that work while a test disturbs the cluster, and count their outcomes.
 //!
-//! Invariant: a client never repeats a command whose outcome it does not know.
+//! A client never repeats a command whose outcome is unknown.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,34 +13,34 @@ use std::time::Duration;
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, until};
 
-/// How long a load may stand still before a test gives up.
+/// A test fails if its workload makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What one step of a worker came to.
+/// The outcome of one step of a worker.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// The write took effect, or the read was right.
+    /// The write took effect, or the read was correct.
     Acknowledged,
-    /// An error reply: no effect, now or later.
+    /// An error reply, so the request never takes effect.
     Rejected(String),
     /// The connection broke.
     Unknown(String),
 }
 
-/// A client that does one thing at a time.
+/// A client that performs one step per call.
 pub(crate) type Worker = Box<dyn FnMut() -> Step + Send>;
 
-/// What all workers of a load were told.
+/// The outcomes of all workers.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) acknowledged: u64,
     pub(crate) unknown: u64,
-    /// What went wrong, in words.
+    /// Descriptions of the first errors.
     pub(crate) errors: Vec<String>,
 }
 
-/// Tells workers to end, at the latest when it is dropped: a test that fails leaves nobody behind who keeps the machine
-/// busy, or works on the nodes of the next test.
+/// A stop flag for workers. Dropping it also sets it, so a failed test leaves no worker that loads the machine or
+/// writes to the next test's nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Stop(Arc<AtomicBool>);
 
@@ -49,7 +49,7 @@ impl Stop {
         self.0.store(true, Ordering::SeqCst);
     }
 
-    /// What a worker looks at: true once it is to end.
+    /// Returns the flag for a worker to poll.
     pub(crate) fn flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.0)
     }
@@ -83,12 +83,12 @@ impl Load {
         Load { stop, throttled, acknowledged, threads }
     }
 
-    /// From here on each worker rests between two steps: for a test that waits for something else.
+    /// Makes each worker pause between steps, for a test that waits for something else.
     pub(crate) fn throttle(&self) {
         self.throttled.store(true, Ordering::SeqCst);
     }
 
-    /// What was acknowledged so far.
+    /// Returns the number of acknowledged steps so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.acknowledged.load(Ordering::SeqCst)
     }
@@ -110,7 +110,7 @@ impl Load {
         self.wait(self.acknowledged() + steps);
     }
 
-    /// Ends the load; every worker finishes what it does.
+    /// Stops the workers after their current step, and returns their outcomes.
     pub(crate) fn stop(self) -> Tally {
         self.stop.set();
         let mut sum = Tally::default();
@@ -156,7 +156,7 @@ fn run(mut worker: Worker, stop: &AtomicBool, throttled: &AtomicBool, acknowledg
     tally
 }
 
-/// A connection that is made when it is needed, and again after it broke.
+/// A connection that is opened on demand, and again after it broke.
 #[derive(Debug)]
 pub(crate) struct Reconnecting {
     address: SocketAddr,
@@ -172,7 +172,7 @@ impl Reconnecting {
         let client = match &mut self.client {
             Some(client) => client,
             none => none.insert(Client::connect(self.address).inspect_err(|_| {
-                // A dead node refuses connections at once; it must not be asked in a tight loop.
+                // A dead node refuses connections at once, so avoid a busy loop.
                 std::thread::park_timeout(Duration::from_millis(2));
             })?),
         };
@@ -183,7 +183,7 @@ impl Reconnecting {
         reply
     }
 
-    /// A write; `good` says whether its reply is right.
+    /// Sends a request, and asserts that a successful reply satisfies `good`.
     pub(crate) fn step(&mut self, args: &[&str], good: impl FnOnce(&Value) -> bool) -> Step {
         match self.call(args) {
             Ok(Value::Error(text)) => Step::Rejected(String::from_utf8_lossy(&text).into_owned()),
@@ -196,7 +196,7 @@ impl Reconnecting {
     }
 }
 
-/// One client for each of these nodes, which increments `key`; no client may ever see the counter go back.
+/// Returns a worker per node that increments `key`, and asserts that the counter never goes back.
 pub(crate) fn increments(cluster: &Cluster, nodes: &[usize], key: &'static str) -> Vec<Worker> {
     let worker = |node: &usize| -> Worker {
         let mut line = Reconnecting::new(cluster, *node);
@@ -213,8 +213,7 @@ pub(crate) fn increments(cluster: &Cluster, nodes: &[usize], key: &'static str) 
     nodes.iter().map(worker).collect()
 }
 
-/// A client that creates keys of its own on one node and reads each on another at once, and counts a key that is
-/// not there as a failure of the test.
+/// Returns a worker that creates keys on one node, and asserts that each is at once readable on another.
 pub(crate) fn create_and_read(cluster: &Cluster, create_on: usize, read_on: usize, name: &str) -> Worker {
     let (mut writer, mut reader) =
         (Reconnecting::new(cluster, create_on), Reconnecting::new(cluster, read_on));
@@ -234,7 +233,7 @@ pub(crate) fn create_and_read(cluster: &Cluster, create_on: usize, read_on: usiz
 /// The keys and values that were acknowledged.
 pub(crate) type Written = Arc<Mutex<HashMap<String, String>>>;
 
-/// A client that writes keys of its own to one node and notes those that were acknowledged.
+/// Returns a worker that writes its own keys to one node, and records the acknowledged ones.
 pub(crate) fn recorded_writes(cluster: &Cluster, node: usize, name: &str, written: &Written) -> Worker {
     let mut line = Reconnecting::new(cluster, node);
     let (name, written) = (name.to_owned(), written.clone());
@@ -250,7 +249,7 @@ pub(crate) fn recorded_writes(cluster: &Cluster, node: usize, name: &str, writte
     })
 }
 
-/// Asserts that a node has every noted write.
+/// Asserts that a node has every recorded write.
 pub(crate) fn check_written(cluster: &Cluster, node: usize, written: &Written) {
     let written = written.lock().expect("no worker panics here");
     let written: Vec<_> = written.iter().collect();
@@ -265,7 +264,7 @@ pub(crate) fn check_written(cluster: &Cluster, node: usize, written: &Written) {
     }
 }
 
-/// Asserts that every one of these nodes shows what an exact counter must.
+/// Asserts that on each node the counter is between the acknowledged count and that plus the unknown count.
 pub(crate) fn check_counter(cluster: &Cluster, nodes: &[usize], key: &str, tally: &Tally) {
     for node in nodes {
         let value = cluster.client(*node).text(&["GET", key]).expect("the counter is there");

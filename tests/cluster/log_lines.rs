@@ -1,4 +1,4 @@
-//! What a node has to say is worth less than what it does: nothing that becomes of its log lines holds it up.
+//! Logging never blocks a node, whatever happens to its log output.
 
 use std::fs::File;
 use std::io::pipe;
@@ -9,7 +9,7 @@ use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
 
-/// The leader dies, which the others have much to say about, and they are told to stop.
+/// Starts a cluster with this log output and kills the leader, which makes the others log. They must still serve.
 fn check(log: impl Fn() -> OwnedFd) -> Cluster {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(&[]));
     for node in 0..3 {
@@ -25,7 +25,7 @@ fn check(log: impl Fn() -> OwnedFd) -> Cluster {
 }
 
 fn stop(mut cluster: Cluster) {
-    // Fails if one does not end.
+    // Fails if a node does not exit.
     (0..3).for_each(|node| cluster.stop(node));
 }
 
@@ -51,7 +51,7 @@ fn a_closed_log_pipe_does_not_block() {
 #[test]
 fn a_full_log_pipe_does_not_block() {
     let (_reader, writer) = pipe().expect("a pipe");
-    // Full from the beginning.
+    // Fill the pipe first.
     let mut filler = File::from(OwnedFd::from(writer.try_clone().expect("a second handle")));
     rustix::io::ioctl_fionbio(&filler, true).expect("it need not block");
     while std::io::Write::write(&mut filler, &[b'x'; 4096]).is_ok() {}

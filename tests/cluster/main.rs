@@ -1,12 +1,10 @@
-//! What a cluster of real processes promises, shown over sockets, with `kill -9`, SIGSTOP, lost and full disks.
+//! Tests of the guarantees on clusters of real processes, with `kill -9`, SIGSTOP, and lost and full disks.
 //!
-//! Each test is a sentence of the promise. `QUORATE_LONG=1` runs the same code with larger counts.
-//! Leaves to others: what one command answers (golden scripts of `quorate-commands`), consensus step by step
-//! (simulation).
+//! `QUORATE_LONG=1` runs the same tests with larger counts. The golden scripts of `quorate-commands` cover single
+//! commands, and the simulation covers consensus step by step.
 //!
-//! Invariants: clusters share nothing, and several run at once, so nothing is timed closely; every
-//! wait is for a condition; a test that fails leaves nothing running; a client of a node that a test does not disturb meets
-//! no error at all.
+//! Several independent clusters run at once, so no test depends on tight timing, and every wait is for a condition. A
+//! failed test leaves nothing running. Clients of an undisturbed node must see no error at all.
 
 mod backup;
 mod bench;

@@ -1,4 +1,4 @@
-//! Nodes come and go while clients work.
+//! Membership changes under load.
 
 use quorate_resp::Value;
 use quorate_testkit::process::STARTUP_TIMEOUT;
@@ -23,7 +23,7 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     });
     cluster.wait_ready();
     assert_eq!(voters(&cluster, 0), [1, 2, 3]);
-    // One voter more would be an even number of them.
+    // Promoting only one would give an even number of voters.
     let even = cluster.nodes[0].request("POST", &format!("/v1/nodes/{}/promote", joined[0]), None);
     assert!(even.as_ref().is_err_and(|refusal| refusal.starts_with("409")), "{even:?}");
     retry_request(&cluster, fifth, "POST", "/v1/voters", Some(json!({ "nodes": joined })));
@@ -50,14 +50,14 @@ fn nodes_join_are_promoted_together_and_the_leader_is_removed_under_load() {
     assert_eq!(voters(&cluster, stay[0]), expected);
     assert!(stay.contains(&cluster.leader_among(&stay)), "the removed leader leads no more");
 
-    // What was removed shows nothing old, says why, and knocks at the others no more.
+    // A removed node serves no stale data, reports why, and stops contacting the others.
     for gone in [leader, other] {
         let stale =
             Client::connect(cluster.nodes[gone].resp).and_then(|mut client| client.call(&["GET", "second"]));
         assert!(matches!(stale, Err(_) | Ok(Value::Error(_))), "a removed node answered {stale:?}");
         check_removed(&cluster, gone);
     }
-    // One that was not there when it was removed finds out as well.
+    // It also finds out after a restart.
     cluster.kill(other);
     cluster.spawn(other);
     check_removed(&cluster, other);
@@ -70,7 +70,7 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
     let leader = cluster.leader();
     let (away, demoted) = ((leader + 1) % 3, (leader + 2) % 3);
     let is_joint = |cluster: &Cluster| cluster.nodes[demoted].get("/v1/cluster").ok()?["joint"].as_bool();
-    // Without it the new voters have no majority, and the first step is not committed.
+    // Without this node the new voters have no majority, so the first step does not commit.
     cluster.kill(away);
     let (url, id) = (cluster.nodes[leader].admin.to_string(), (demoted + 1).to_string());
     let mut asking = cluster.binary_command();
@@ -86,8 +86,7 @@ fn a_change_of_voters_is_finished_though_its_leader_dies_in_the_middle() {
     until("all vote again", STARTUP_TIMEOUT, || (voters(&cluster, demoted).len() == 3).then_some(()));
 }
 
-/// The node has found out that it is no member: it is not ready, refuses clients with the reason, is alive all the
-/// same, and has no connection to any other node.
+/// Checks that a removed node is alive but not ready, rejects clients with the reason, and has no peer connections.
 fn check_removed(cluster: &Cluster, gone: usize) {
     let node = &cluster.nodes[gone];
     until("a removed node notices", STARTUP_TIMEOUT, || {
@@ -111,14 +110,14 @@ fn check_removed(cluster: &Cluster, gone: usize) {
     });
 }
 
-/// The remote ports of a process's open TCP connections.
+/// Returns the remote ports of a process's open TCP connections.
 fn connections(pid: u64) -> Vec<u16> {
     let sockets: Vec<_> = std::fs::read_dir(format!("/proc/{pid}/fd"))
         .expect("our own child's descriptors")
         .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok()?.into_os_string().into_string().ok())
         .collect();
     let table = std::fs::read_to_string("/proc/net/tcp").expect("the table of connections");
-    // Local and remote address, state and, further on, the socket's inode; the state 1 is "established".
+    // The columns are local address, remote address, state (01 is established) and, later, the socket's inode.
     let remote_port = |line: &str| {
         let fields: Vec<_> = line.split_whitespace().collect();
         let (_, port) = fields.get(2)?.split_once(':')?;
@@ -128,7 +127,7 @@ fn connections(pid: u64) -> Vec<u16> {
     table.lines().skip(1).filter_map(remote_port).collect()
 }
 
-/// Tells the admin API of a node something until it is done: what is busy or has not caught up may be asked again.
+/// Repeats an admin request until it succeeds, since a node may be busy or still catching up.
 fn retry_request(cluster: &Cluster, node: usize, method: &str, path: &str, body: Option<Json>) -> Json {
     let mut last = String::new();
     let done = until_or(STARTUP_TIMEOUT, || match cluster.nodes[node].request(method, path, body.clone()) {
@@ -152,7 +151,7 @@ fn until_or<T>(within: std::time::Duration, mut condition: impl FnMut() -> Optio
     None
 }
 
-/// The ids of the voters, as a node tells.
+/// Returns the voters' ids, as node `i` reports them.
 fn voters(cluster: &Cluster, i: usize) -> Vec<u64> {
     let status = cluster.nodes[i].get("/v1/cluster").expect("a status");
     let nodes = status["nodes"].as_object().expect("members by id");

@@ -1,4 +1,4 @@
-//! Nodes that come near to the memory that they may have refuse more data together, before the system ends them.
+//! Nodes that approach their memory limit all reject more data, before the kernel would kill them.
 
 use quorate_resp::Value;
 use quorate_testkit::{Cluster, STARTUP_TIMEOUT, until};
@@ -17,7 +17,7 @@ fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
         error_text(client.call(&["SET", &number.to_string(), &value]))
     });
     assert!(refusal.starts_with("OOM"), "{refusal}");
-    // All of them know, and serve what adds nothing.
+    // Every node rejects such writes, and still serves commands that add no data.
     for node in 0..3 {
         let mut client = cluster.client(node);
         until("a refusal", STARTUP_TIMEOUT, || error_text(client.call(&["SET", "1", &value])));
@@ -30,7 +30,7 @@ fn nodes_that_run_out_of_memory_refuse_more_data_and_live() {
     });
 }
 
-/// The text of a refusal.
+/// Returns the text of an error reply.
 fn error_text(reply: std::io::Result<Value>) -> Option<String> {
     match reply.expect("the node lives") {
         Value::Error(text) => Some(String::from_utf8_lossy(&text).into_owned()),

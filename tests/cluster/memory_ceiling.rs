@@ -17,7 +17,7 @@ fn capped(nodes: u32) -> Cluster {
     Cluster::start(QUORATE, nodes, &calm(&["--process-memory-max", CAP.0]))
 }
 
-/// The most memory that a node's process has ever had resident.
+/// Returns the peak resident memory of a node's process.
 fn peak_bytes(cluster: &Cluster, node: usize) -> u64 {
     let report = cluster.nodes[node].get("/v1/node").expect("the node is alive");
     let status = fs::read_to_string(format!("/proc/{}/status", report["pid"])).expect("its process exists");
@@ -46,7 +46,7 @@ fn is_oom(reply: &Value) -> bool {
     reply.as_error().is_some_and(|text| text.starts_with(b"OOM "))
 }
 
-/// Whether a node accepts a string of this size, which is removed again.
+/// Returns whether a node accepts a string of this size, which is deleted again.
 fn takes_string(client: &mut Client, mebibytes: u64) -> bool {
     let reply = call(client, &format!("SETRANGE probe {} x", mebibytes * MIB - 1));
     assert!(is_oom(&reply) || reply.as_integer().is_some(), "{reply:?}");

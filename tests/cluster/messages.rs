@@ -1,4 +1,4 @@
-//! Messages between nodes: counted over the cluster, in the order of the log, through the death of a leader.
+//! Pub/Sub across nodes: receivers are counted cluster-wide, and messages keep log order, also across a failover.
 
 use std::thread;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use quorate_testkit::{Client, Cluster, until};
 
 use crate::{QUORATE, calm, count};
 
-/// The texts of an array or push.
+/// Returns the strings of an array or a push message.
 fn texts(value: Value) -> Vec<String> {
     let (Value::Array(items) | Value::Push(items)) = value else { panic!("no message: {value:?}") };
     items
@@ -21,7 +21,7 @@ fn texts(value: Value) -> Vec<String> {
         .collect()
 }
 
-/// Waits until a publication reaches so many.
+/// Publishes until a message reaches exactly `receivers` subscribers.
 fn until_reached(publisher: &mut Client, channel: &str, text: &str, receivers: i64) {
     until(&format!("{receivers} are reached"), Duration::from_secs(60), || {
         (publisher.integer(&["PUBLISH", channel, text]) == receivers).then_some(())
@@ -54,7 +54,7 @@ fn a_message_reaches_the_subscribers_of_all_nodes_and_counts_them() {
         }
         assert_eq!(next(&mut listeners[1]), ["pmessage", "n*", "news", "x"]);
     }
-    // Subscribers that hang up are counted no more, and neither are those of a node that is gone.
+    // Subscribers that disconnect are no longer counted, and neither are those of a dead node.
     drop(listeners.remove(0));
     let mut publisher = cluster.client(0);
     until_reached(&mut publisher, "news", "y", 3);
@@ -77,7 +77,7 @@ fn messages_are_ordered_with_writes() {
         let step = step.to_string();
         publisher.send(&[&["SET", "step", &step], &["PUBLISH", "steps", &step]]).expect("it is sent");
         assert_eq!(next(&mut listener)[2], step);
-        // A client that reacts to a message sees the write that preceded it, even without a barrier.
+        // A client that reacts to a message sees the write that preceded it, even without a read index.
         let seen: usize = reader.text(&["GET", "step"]).expect("it is set").parse().expect("a number");
         assert!(seen >= step.parse().expect("a number"), "{seen} after the message of {step}");
         assert!(publisher.receive().is_ok() && publisher.receive().is_ok());

@@ -1,4 +1,4 @@
-//! Without a majority there is no answer, and no answer is never an old one.
+//! Without a quorum, a node fails requests rather than serving stale data.
 
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,7 @@ fn local_reads_fail_beyond_the_staleness_limit() {
     for other in (0..3).filter(|i| *i != left) {
         cluster.pause(other, true);
     }
-    // What it knows may be shown for a while, and is right: nobody could change it.
+    // Local reads may succeed for a while, and are correct, since no write can commit.
     until("local reads are refused", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
         Ok(Value::Error(text)) if text.starts_with(b"CLUSTERDOWN ") => Some(()),
         Ok(Value::Bulk(text)) if text == before.to_string().as_bytes() => None,
@@ -69,7 +69,8 @@ fn local_reads_fail_beyond_the_staleness_limit() {
     assert_recovered(&cluster, left, before, 0);
 }
 
-/// Asserts that reads are refused, and writes refused or closed; returns how many of the latter may take effect.
+/// Asserts that reads are rejected, and writes rejected or disconnected. Returns the number of writes of unknown
+/// outcome.
 fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
     let mut unknown = 0;
     for round in 0..2 {
@@ -92,13 +93,13 @@ fn assert_unavailable(cluster: &Cluster, node: usize) -> i64 {
                 other => panic!("round {round}: {request:?} gave {other:?} without a quorum"),
             }
         }
-        // Bounded: the hold, one try of a barrier that began just before its end, and a slow machine.
+        // The bound covers the hold, one read index attempt that began just before its end, and a slow machine.
         assert!(started.elapsed() < HOLD * 4, "{:?} is not within the hold", started.elapsed());
     }
     unknown
 }
 
-/// The counter after one more increment; refusals, which the short hold makes likely on a busy machine, are repeated.
+/// Increments the counter and returns it. Retries rejections, which the short hold makes likely on a busy machine.
 fn incremented(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
     until("a node with a quorum takes a write", STARTUP_TIMEOUT, || match client.call(&["INCR", "counter"]) {
@@ -108,7 +109,7 @@ fn incremented(cluster: &Cluster, node: usize) -> i64 {
     })
 }
 
-/// What a node reads, refusals repeated.
+/// Reads the counter, retrying rejections.
 fn seen(cluster: &Cluster, node: usize) -> i64 {
     let mut client = cluster.client(node);
     until("a node with a quorum reads", STARTUP_TIMEOUT, || match client.call(&["GET", "counter"]) {
@@ -118,7 +119,7 @@ fn seen(cluster: &Cluster, node: usize) -> i64 {
     })
 }
 
-/// Asserts that the node is back without help, with all that was acknowledged and nothing that was refused.
+/// Asserts that the node recovers by itself, with every acknowledged write and no rejected one.
 fn assert_recovered(cluster: &Cluster, node: usize, before: i64, unknown: i64) {
     let now = incremented(cluster, node);
     let right = before + 1..=before + 1 + unknown;

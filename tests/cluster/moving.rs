@@ -1,4 +1,4 @@
-//! Where nodes are reached: hosts get other addresses, and have several.
+//! Node addresses: hosts that move to other addresses, and ports with several addresses.
 
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 
@@ -6,7 +6,7 @@ use quorate_testkit::{Client, Cluster, STARTUP_TIMEOUT, until};
 
 use crate::{QUORATE, calm};
 
-/// Waits until every node says that all of them are where they are.
+/// Waits until every node reports the current peer address of all nodes.
 fn wait_until_known(cluster: &Cluster) {
     until("each node knows where all are", STARTUP_TIMEOUT, || {
         let is_right = |reporter: usize| {
@@ -22,7 +22,7 @@ fn wait_until_known(cluster: &Cluster) {
     });
 }
 
-/// Another subnet, or virtual machines that were put back elsewhere: no node is where the log has it.
+/// As after a move to another subnet, or a restore of virtual machines: no node has the address in the log.
 #[test]
 fn all_hosts_may_move_at_once() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -46,7 +46,7 @@ fn all_hosts_may_move_at_once() {
     assert_eq!(cluster.client(late).text(&["GET", "key"]).as_deref(), Some("value"));
 }
 
-/// The others' settings still have the old address, at their next start too.
+/// The other nodes' settings keep the old address, also at their next start.
 #[test]
 fn a_host_that_has_moved_tells_the_others_where_it_is() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -67,14 +67,14 @@ fn a_host_that_has_moved_tells_the_others_where_it_is() {
     wait_until_known(&cluster);
 }
 
-/// As with Redis' `bind`: all addresses of a list are served, and one with a dash may be missing.
+/// As with Redis' `bind`: all addresses of a list are served, and one with a leading dash is optional.
 #[test]
 fn a_port_may_have_several_addresses() {
     let mut cluster = Cluster::prepare(QUORATE, 1, &calm(&[]));
     let node = &cluster.nodes[0];
     let (resp, admin, peer) = (node.resp, node.admin, node.peer);
     let second = |at: SocketAddr| SocketAddr::from(([127, 0, 0, 2], at.port()));
-    // Of documentation alone: no machine has it.
+    // 2001:db8::1 is reserved for documentation, so no machine has it.
     let lists = [
         ("--resp-bind", format!("{resp} {} -[2001:db8::1]:{}", second(resp), resp.port())),
         ("--admin-bind", format!("{admin},{}", second(admin))),

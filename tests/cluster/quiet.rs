@@ -1,4 +1,4 @@
-//! What a node's log tells while another node is away: that it is, and that it is back. Nothing else.
+//! While a peer is down, a node logs only that it is unreachable, and that it is reachable again.
 
 use quorate_resp::Value;
 use quorate_testkit::process::STARTUP_TIMEOUT;
@@ -6,7 +6,7 @@ use quorate_testkit::{Cluster, until};
 
 use crate::{QUORATE, calm};
 
-/// For how long the leader runs on without the node.
+/// How long the leader runs without the node.
 const SECONDS: u64 = 16;
 
 #[test]
@@ -26,7 +26,7 @@ fn a_node_that_is_away_costs_its_peers_two_lines() {
     });
     let mut client = cluster.client(leader);
     for _ in 0..SECONDS {
-        // It begins and ends with an entry of the log.
+        // Each call adds a log entry at its start and at its end.
         assert_eq!(client.call(&["BLPOP", "nothing", "1"]).ok(), Some(Value::Null), "the cluster goes on");
     }
     assert_eq!(count_lines(&cluster, " WARN "), 1, "{}", cluster.log_tail(number));

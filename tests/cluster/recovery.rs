@@ -28,8 +28,8 @@ fn reported(cluster: &Cluster, node: usize, field: &str) -> u64 {
     cluster.nodes[node].get("/v1/node").expect("a report")[field].as_u64().expect("a number")
 }
 
-/// Changes the first segment of a stopped node. `change` gets its bytes from the last occurrence of `value` on, and their
-/// offset.
+/// Modifies the first segment of a stopped node. `change` gets the bytes from the last occurrence of `value` on, and
+/// their offset.
 fn change_log(cluster: &Cluster, node: usize, value: &str, change: impl FnOnce(&mut [u8], usize)) {
     let segment = cluster.nodes[node].data.join("log/0000000000000001.log");
     let mut bytes = fs::read(&segment).expect("a segment");
@@ -43,7 +43,8 @@ fn flip_bit(cluster: &Cluster, node: usize, value: &str) {
     change_log(cluster, node, value, |bytes, _| bytes[0] ^= 1);
 }
 
-/// Three stopped nodes: the leader and a follower, whose logs end with the write of `value`, and a node without it.
+/// Returns three stopped nodes: the leader and a follower, whose logs end with the write of `value`, and one without
+/// it.
 fn written_to_two(value: &str) -> (Cluster, [usize; 3]) {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
     let leader = cluster.leader();
@@ -236,7 +237,7 @@ fn number_after(text: &str, words: &str) -> String {
     rest.chars().take_while(char::is_ascii_digit).collect()
 }
 
-/// A node under a limit that it does not know of: an allocation of 512 MiB aborts it.
+/// A node under a memory limit that it does not know of. An allocation of 512 MiB aborts it.
 struct Limited(Child);
 
 impl Limited {
@@ -344,7 +345,7 @@ fn catching_up_by_a_snapshot_does_not_hold_the_data_twice() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--log-kept-bytes-max", "64kb"]));
     let (leader, node) = (cluster.leader(), cluster.follower());
     let mut client = cluster.client(leader);
-    // Short requests make the data, so that it is not in the log as well.
+    // Create the data with short requests, so that it is not in the log as well.
     for key in 0..DATA_MIB {
         client.integer(&["SETRANGE", &format!("key:{key}"), "1048575", "v"]);
     }

@@ -1,4 +1,4 @@
-//! Starts: in any order, over what a `kill -9` left, without a disk, and never twice on one disk.
+//! Restarts: in any order, after `kill -9`, with a lost or rolled-back disk, and never twice on one disk.
 
 use std::path::Path;
 use std::process::Command;
@@ -27,7 +27,7 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
         for node in order {
             if round % 2 == 0 { cluster.stop(node) } else { cluster.kill(node) }
         }
-        // Two are enough, whichever they are.
+        // Any two nodes are enough.
         for node in order.iter().rev().take(2) {
             cluster.spawn(*node);
         }
@@ -39,7 +39,7 @@ fn nodes_stopped_or_killed_start_again_in_any_order() {
     }
 }
 
-/// A node without one of its tasks would look alive and do nothing; its supervisor can only start what has ended.
+/// A node without one of its tasks would look alive and do nothing. It must exit, so that its supervisor restarts it.
 #[test]
 fn a_node_that_loses_a_critical_task_exits_and_the_cluster_continues() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--enable-debug-command", "yes"]));
@@ -58,7 +58,7 @@ fn a_node_that_loses_a_critical_task_exits_and_the_cluster_continues() {
     }
 }
 
-/// An image of a disk, taken while its node stood: the node has written, voted and confirmed since.
+/// The image was taken while the node was stopped. The node has written, voted and acknowledged entries since.
 #[test]
 fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -80,7 +80,7 @@ fn a_node_with_a_rolled_back_disk_rejoins_as_if_it_were_lost() {
     cluster.wait_logged(node, "the data directory is an older copy");
 }
 
-/// A disk that has never done what it had confirmed. The ledger, which knows better, is gone.
+/// The disk dropped writes that it had acknowledged, and the ledger that would reveal this is gone.
 #[test]
 fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -93,7 +93,7 @@ fn a_node_that_lost_acknowledged_entries_rejoins_as_if_its_disk_were_lost() {
     for n in 1..=30 {
         assert_eq!(cluster.client(leader).integer(&["INCR", "n"]), n);
     }
-    // It has them all.
+    // After this write, the node has all entries.
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 31);
     cluster.kill(node);
     for lost in ["log", "ledger"] {
@@ -117,7 +117,7 @@ fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
     let segment = cluster.nodes[node].data.join("log/0000000000000001.log");
     let mut bytes = std::fs::read(&segment).expect("a segment");
     let end = bytes.iter().rposition(|byte| *byte != 0).expect("it holds something");
-    // Not in the padding between two records.
+    // Avoid the padding between records.
     let middle = (end / 2..end).find(|at| bytes[*at] != 0).expect("a record");
     bytes[middle] ^= 1;
     std::fs::write(&segment, bytes).expect("it is written");
@@ -125,7 +125,7 @@ fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
     until("the node has ended", STARTUP_TIMEOUT, || cluster.has_exited(node).then_some(()));
     cluster.wait_logged(node, "is corrupt at byte");
     cluster.wait_logged(node, "restart the node with an empty directory");
-    // So it is done.
+    // Apply the remedy.
     cluster.kill(node);
     cluster.lose_disk(node);
     cluster.spawn(node);
@@ -133,7 +133,7 @@ fn a_node_with_a_corrupt_log_exits_and_names_the_remedy() {
     assert_eq!(cluster.client(node).integer(&["INCR", "n"]), 101);
 }
 
-/// A host that was cloned with everything on it, while the original goes on.
+/// A host is cloned with its data directory, while the original keeps running.
 #[test]
 fn a_copy_of_a_running_node_ends_and_says_why() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -163,8 +163,8 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.is_ok_and(|status| status.success()), "a folder of the test can be copied");
 }
 
-/// All are started at once, and one has lost its disk. If it is the one that would form a new cluster, it must not take
-/// the others for blank while they still read theirs; if it is another, it must not be given its old id.
+/// All nodes start at once, and one has lost its disk. If it is the node that would form a new cluster, it must not
+/// take the others for empty while they still read their disks. Otherwise, it must not get its old id back.
 #[test]
 fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -181,7 +181,7 @@ fn a_lost_disk_at_a_start_of_all_makes_no_second_cluster_and_no_forgotten_vote()
         cluster.wait_ready();
         assert_eq!(cluster.client(lost).text(&["GET", "key"]).as_deref(), Some("value"));
         assert_eq!(cluster.nodes[lost].get("/v1/cluster").expect("a status")["cluster"], id);
-        // Its new life takes the place of the old one before it loses its disk again.
+        // Wait until it has replaced its old membership, before another disk is lost.
         until("three voters", STARTUP_TIMEOUT, || {
             let status = cluster.nodes[1].get("/v1/cluster").ok()?;
             let nodes = status["nodes"].as_object()?;
@@ -219,7 +219,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
     tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 
-    // Its vote counts: with one of the others dead, the majority is it and the one left.
+    // Its vote counts: with another node dead, it is needed for the majority.
     cluster.kill(cluster.leader());
     let left: Vec<_> = others.iter().copied().filter(|i| cluster.is_running(*i)).chain([lost]).collect();
     cluster.leader_among(&left);
@@ -234,7 +234,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_id_and_votes_again() {
 fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop_blocks_no_start() {
     let mut cluster = Cluster::start(QUORATE, 1, &calm(&[]));
     let mut second = cluster.command(0);
-    // Its own ports: it must be the directory that stops it.
+    // Use other ports, so that only the directory lock can stop it.
     second.args(["--resp-bind", "127.0.0.1:0", "--admin-bind", "127.0.0.1:0", "--peer-bind", "127.0.0.1:0"]);
     let second = second.stdin(std::process::Stdio::null()).output().expect("the program starts");
     assert!(!second.status.success(), "two processes share a data directory");
@@ -249,7 +249,7 @@ fn a_second_process_on_a_data_directory_ends_with_the_reason_and_an_unclean_stop
         let mut client = cluster.client(0);
         assert_eq!(client.integer(&["INCR", "counter"]), i64::try_from(expected).expect("few"));
     }
-    // Killed while it starts, again and again.
+    // Kill it repeatedly during startup.
     for pause in 0..count(4, 20) {
         cluster.kill(0);
         cluster.spawn(0);
@@ -265,7 +265,7 @@ fn members(status: &Json) -> impl Iterator<Item = &Json> {
     status["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values())
 }
 
-/// The id of a node, as another tells.
+/// Returns the id of `node`, as `reporter` knows it.
 fn id_of(cluster: &Cluster, reporter: usize, node: usize) -> Option<u64> {
     let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
     members(&status).find(|member| member["number"] == cluster.nodes[node].number)?["id"].as_u64()

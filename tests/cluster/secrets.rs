@@ -1,4 +1,4 @@
-//! The secret that nodes share is replaced while they run.
+//! Rotation of the cluster secret while the nodes run.
 
 use quorate_testkit::Cluster;
 
@@ -22,7 +22,7 @@ fn the_secret_is_rotated_without_a_restart() {
     for i in 0..3 {
         cluster.wait_logged(i, "secret-file: the file has changed");
     }
-    // A node that knows the new one alone is let in by those that were never restarted.
+    // A node that has only the new secret is accepted by nodes that were never restarted.
     write(0, format!("{new}\n"));
     cluster.kill(0);
     cluster.spawn(0);

@@ -1,4 +1,4 @@
-//! Clients that find their Redis through Sentinels find it here, before and after the leader is gone.
+//! The Sentinel emulation: Sentinel clients find the master before and after a failover.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use redis::sentinel::{SentinelClient, SentinelServerType};
 
 use crate::{QUORATE, calm};
 
-/// Where the Sentinel ports are, as the nodes told the cluster: the system has chosen them.
+/// Returns the Sentinel addresses that the nodes advertise. The system chose their ports.
 fn sentinels(cluster: &Cluster) -> Vec<SocketAddr> {
     until("all nodes have told where their Sentinel ports are", Duration::from_secs(60), || {
         let status = cluster.nodes[0].get("/v1/cluster").ok()?;
@@ -33,7 +33,7 @@ fn master(client: &mut Client) -> Option<SocketAddr> {
     }
 }
 
-/// What a node calls itself.
+/// Returns the role that a node reports.
 fn role(cluster: &Cluster, i: usize) -> String {
     match cluster.client(i).call(&["ROLE"]) {
         Ok(Value::Array(parts)) => match parts.first() {
@@ -55,7 +55,7 @@ fn the_leader_is_the_master_where_there_are_sentinel_ports_and_its_successor_is_
         (master(&mut sentinel)? == cluster.nodes[leader].resp).then_some(())
     });
     assert_eq!((role(&cluster, leader), role(&cluster, survivor)), ("master".into(), "slave".into()));
-    // A replica by name only: it writes as every node does.
+    // It is a replica only by name, and accepts writes like every node.
     assert_eq!(cluster.client(survivor).text(&["SET", "through", "a replica"]).as_deref(), Some("OK"));
     let mut subscriber = Client::connect(sentinels[survivor]).expect("a Sentinel port");
     subscriber.call(&["SUBSCRIBE", "+switch-master"]).expect("it subscribes");
@@ -85,7 +85,7 @@ fn every_node_is_the_master_of_its_own_clients_and_hands_them_on_when_it_is_stop
     let sentinels = sentinels(&cluster);
     for (i, address) in sentinels.iter().enumerate() {
         let mut client = Client::connect(*address).expect("a Sentinel port");
-        // The port takes a look at the node now and then.
+        // The Sentinel port refreshes its view of the node periodically.
         until("the node is the master", Duration::from_secs(30), || {
             (master(&mut client) == Some(cluster.nodes[i].resp)).then_some(())
         });
@@ -125,7 +125,7 @@ fn redis_rs_finds_master_and_replicas_through_sentinels_and_the_master_after_tha
 
     cluster.kill(leader);
     let (at, mut connection) = until("a connection to the next master", Duration::from_secs(60), || {
-        // While the old one is not yet known to be gone, it is still what they are sent to.
+        // Clients are sent to the old master until it is known to be down.
         found(&mut masters).filter(|(at, _)| *at != cluster.nodes[leader].resp.to_string())
     });
     assert_eq!(at, cluster.nodes[cluster.leader()].resp.to_string());
@@ -149,7 +149,7 @@ fn clients_are_sent_to_the_port_that_a_node_has_since_its_last_start() {
     });
 }
 
-/// What the replica at this address is said to be.
+/// Returns the flags of the replica at `address`.
 fn flags(sentinel: &mut Client, address: &str) -> Option<String> {
     let Ok(Value::Array(replicas)) = sentinel.call(&["SENTINEL", "REPLICAS", "mymaster"]) else {
         return None;

@@ -1,4 +1,4 @@
-//! A node that missed more than the log keeps.
+//! A follower that is behind the purged log catches up by a snapshot.
 
 use quorate_resp::Value;
 use quorate_testkit::process::STARTUP_TIMEOUT;
@@ -33,7 +33,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     cluster.spawn(late);
     cluster.wait_ready();
     let mut client = cluster.client(late);
-    // Linearizable from its first answer on.
+    // Its first read is already linearizable.
     let known = counter.acknowledged();
     let seen: u64 = client.text(&["GET", "counter"]).expect("there").parse().expect("a counter");
     assert!(seen >= known, "the late node shows {seen}, when {known} were acknowledged");
@@ -46,7 +46,7 @@ fn a_follower_that_missed_more_than_the_log_keeps_catches_up_by_a_snapshot_and_s
     tally.assert_no_errors();
     check_counter(&cluster, &[0, 1, 2], "counter", &tally);
 
-    // It writes as well, and what it has is on its own disk.
+    // It also accepts writes, and its data is on its own disk.
     let writer: Worker = Box::new(move || match client.call(&["INCR", "late"]) {
         Ok(Value::Integer(_)) => crate::load::Step::Acknowledged,
         other => crate::load::Step::Unknown(format!("{other:?}")),

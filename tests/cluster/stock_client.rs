@@ -1,4 +1,4 @@
-//! A stock client, redis-rs, that knows nothing of a cluster.
+//! A stock client, redis-rs, that is unaware of the cluster.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ fn connect(cluster: &Cluster, node: usize, db: u8, protocol: &str) -> Connection
     client.get_connection().expect("a node takes a connection")
 }
 
-/// What is written over one connection is read over the other at once.
+/// Checks that writes over one connection are at once visible over the other.
 fn works(here: &mut Connection, there: &mut Connection) -> redis::RedisResult<()> {
     let () = redis::cmd("FLUSHDB").query(here)?;
     let () = here.set("greeting", "hello")?;

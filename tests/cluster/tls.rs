@@ -1,5 +1,5 @@
-//! TLS between nodes and with clients, on real processes: certificates that are renewed, expired, foreign or
-//! another's, and a living cluster that moves from plain connections.
+//! TLS between nodes and with clients: rotated, expired, untrusted and mismatched certificates, and a rolling migration
+//! from plaintext.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,12 +12,12 @@ use quorate_tls::{BlockingStream, ClientOptions};
 
 use crate::{QUORATE, calm};
 
-/// Where each node has files of its own.
+/// Returns the paths of a node's certificate and key.
 fn files(dir: &Path, i: usize) -> [String; 2] {
     ["crt", "key"].map(|kind| dir.join(format!("node{i}.{kind}")).display().to_string())
 }
 
-/// Three nodes with a certificate each, and the CA of these.
+/// Prepares three nodes, each with a certificate from `ca`.
 pub(crate) fn prepare(ca: &Authority, more: &[&'static str]) -> Cluster {
     let mut cluster = Cluster::prepare(QUORATE, 3, &calm(more));
     let dir = cluster.dir().to_owned();
@@ -42,15 +42,15 @@ fn write(client: &mut Client, key: &str, value: &str) {
     assert_eq!(client.text(&["SET", key, value]).as_deref(), Some("OK"), "{key}");
 }
 
-/// What a node knows of why another does not answer.
+/// Returns the error that node `reporter` has for its connection to node `about`.
 fn peer_error(cluster: &Cluster, reporter: usize, about: usize) -> Option<String> {
     let status = cluster.nodes[reporter].get("/v1/cluster").ok()?;
     let number = cluster.nodes[about].number.to_string();
     status["nodes"][&number]["trouble"].as_str().map(str::to_owned).filter(|text| !text.is_empty())
 }
 
-/// A node whose certificate does not do is told apart from one that is away; the others go on, and it comes back as
-/// soon as it has a good one, without a restart of anybody.
+/// A bad certificate is reported differently from a node that is down. The others keep serving, and the node returns
+/// without any restart once its certificate is good.
 #[test]
 fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     let (ours, foreign) = (Authority::new("ours"), Authority::new("foreign"));
@@ -83,7 +83,7 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
             });
             cluster.wait_logged(*i, others_say);
         }
-        // A node that is refused learns it from the others; of a wrong name the others alone know.
+        // A rejected node learns the reason from the others, except for a wrong name.
         if round < 2 {
             cluster.wait_logged(bad, it_says);
         }
@@ -98,7 +98,7 @@ fn a_node_with_a_bad_certificate_stays_out_until_it_has_a_good_one() {
     }
 }
 
-/// From plain connections to TLS and nothing else, one node after the other, while a client goes on writing.
+/// A rolling migration from plaintext to TLS only, while a client keeps writing.
 #[test]
 fn a_running_cluster_migrates_to_tls() {
     let ca = Authority::new("ours");
@@ -123,7 +123,7 @@ fn a_running_cluster_migrates_to_tls() {
             assert_eq!(cluster.client(i).text(&["GET", "moved"]), Some(round.to_string()), "{mode} {i}");
         }
     }
-    // A node without TLS is not let in any more, and both sides say why.
+    // A node without TLS is now rejected, and the log says why.
     cluster.stop(2);
     cluster.add_args(2, &["--peer-tls", "no"]);
     cluster.spawn(2);
@@ -158,14 +158,14 @@ fn ping(stream: &mut BlockingStream) {
     assert_eq!(&reply, b"+PONG\r\n");
 }
 
-/// A line of a node's metrics, by what it begins with.
+/// Returns the value of the metric line that starts with `name`.
 fn metric(cluster: &Cluster, i: usize, name: &str) -> Option<i64> {
     let text = cluster.nodes[i].get("/metrics").ok()?;
     let line = text.as_str()?.lines().find_map(|line| line.strip_prefix(name))?;
     line.trim().parse().ok()
 }
 
-/// Metrics and logs tell administrators of a certificate that is about to expire, and of clients that are turned away.
+/// Metrics and logs report certificate expiry and failed client handshakes.
 #[test]
 fn certificate_expiry_and_failed_handshakes_are_reported() {
     let ca = Authority::new("ours");
@@ -200,7 +200,7 @@ fn certificate_expiry_and_failed_handshakes_are_reported() {
     assert!(left("clients", "own").is_some_and(|left| left < 0));
 }
 
-/// New certificates are taken at a signal, and connections stay; a bad file changes nothing and is told.
+/// SIGHUP loads new certificates and keeps connections open. An invalid file is logged and changes nothing.
 #[test]
 fn certificates_of_clients_ports_are_renewed_without_a_restart() {
     let ca = Authority::new("ours");

@@ -1,4 +1,4 @@
-//! Transactions: one point of the log for all nodes, and exactly once, while leaders are killed.
+//! Transactions are atomic on all nodes and run exactly once, even while leaders are killed.
 
 mod scripts;
 
@@ -8,7 +8,6 @@ use quorate_testkit::{Client, Cluster};
 use crate::load::{Load, Reconnecting, Step, Worker};
 use crate::{QUORATE, calm, count};
 
-/// What a client of one node changes, a watching client of any other sees.
 #[test]
 fn a_watch_on_one_node_sees_a_change_on_another() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -77,8 +76,7 @@ fn counting_by_watch_and_exec_on_all_nodes_is_exact_while_leaders_are_killed() {
     println!("{counted} increments by WATCH and EXEC over {kills} kills");
 }
 
-/// A cache that fills itself through one transaction: one entry of the log, which every node takes, stores and reads
-/// again at its next start.
+/// A large transaction is one log entry, which every node must accept, store, and replay at its next start.
 #[test]
 fn a_transaction_of_many_megabytes_is_taken_from_any_node_and_lasts() {
     const PAGES: usize = 50;
@@ -107,7 +105,7 @@ fn call(client: &mut Client, args: &[&str]) -> Value {
     client.call(args).expect("an undisturbed node answers")
 }
 
-/// A step from the replies of requests in turn: the first error or broken connection, else the last reply.
+/// Sends requests one after another. Returns the last reply, or the first failure as a step.
 fn in_turn(line: &mut Reconnecting, requests: &[&[&str]]) -> Result<Value, Step> {
     let mut last = Value::Null;
     for request in requests {
@@ -122,7 +120,7 @@ fn in_turn(line: &mut Reconnecting, requests: &[&[&str]]) -> Result<Value, Step>
     Ok(last)
 }
 
-/// Adds one to a counter that others add to as well; tries until nobody was faster.
+/// Returns a worker that increments a shared counter with `WATCH`, retrying on conflicts.
 fn counter(cluster: &Cluster, node: usize) -> Worker {
     let mut line = Reconnecting::new(cluster, node);
     let mut step = move || loop {
@@ -138,7 +136,7 @@ fn counter(cluster: &Cluster, node: usize) -> Worker {
     Box::new(move || step().unwrap_or_else(|step: Step| step))
 }
 
-/// Moves from one account to the other.
+/// Returns a worker that transfers between two accounts.
 fn transfer(cluster: &Cluster, node: usize, worker: usize) -> Worker {
     let mut line = Reconnecting::new(cluster, node);
     let amount = (worker + 1).to_string();
@@ -149,7 +147,7 @@ fn transfer(cluster: &Cluster, node: usize, worker: usize) -> Worker {
     })
 }
 
-/// Sees both accounts at one point, in a transaction that only reads, and in one that writes as well.
+/// Returns a worker that checks the accounts' sum, alternately in a read-only and a writing transaction.
 fn audit(cluster: &Cluster, node: usize) -> Worker {
     let mut line = Reconnecting::new(cluster, node);
     let mut writes = false;
@@ -171,7 +169,7 @@ fn audit(cluster: &Cluster, node: usize) -> Worker {
     })
 }
 
-/// What an account holds; the number of audits is none.
+/// Returns an account's balance, or 0 for the reply to `INCR audits`.
 fn balance(value: &Value) -> i64 {
     match value {
         Value::Bulk(bytes) => String::from_utf8_lossy(bytes).parse().expect("a balance"),

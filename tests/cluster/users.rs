@@ -1,4 +1,4 @@
-//! Users and passwords: set on one node they hold on all, and survive what a cluster survives.
+//! Users and passwords are replicated to all nodes, and survive restarts.
 
 use quorate_resp::Value;
 use quorate_testkit::{Client, Cluster, until};
@@ -18,7 +18,7 @@ fn ok(client: &mut Client, args: &[&str]) {
     assert_eq!(client.text(args).as_deref(), Some("OK"), "{args:?}");
 }
 
-/// What auditors check of a node's database: nothing without the password, on any node, at any time.
+/// No node ever serves data without the password.
 #[test]
 fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -32,7 +32,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
 
     for round in 0..2 {
         for node in 0..3 {
-            // A node may be a moment behind the one that was told.
+            // A node may lag the one that received the change.
             let mut client =
                 until("the node asks for the password", quorate_testkit::process::STARTUP_TIMEOUT, || {
                     let mut client = cluster.client(node);
@@ -63,7 +63,7 @@ fn a_password_set_on_one_node_holds_on_all_and_after_a_kill_of_all() {
     });
 }
 
-/// Users are the cluster's: made on one node, met on all, gone from all.
+/// A user created or deleted on one node is created or deleted on all.
 #[test]
 fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -82,7 +82,7 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
             ok(&mut client, &["SET", "ann:1", "x"]);
             assert!(error(&mut client, &["SET", "bob:1", "x"]).starts_with("NOPERM "));
             assert!(error(&mut client, &["FLUSHALL"]).starts_with("NOPERM "));
-            // What a script calls is decided where it is applied: on every node alike, or their states would differ.
+            // A script's calls are checked at apply, identically on every node. Otherwise the states would diverge.
             let script =
                 "redis.call('SET', 'ann:2', ARGV[1]); redis.pcall('SET', 'bob:2', ARGV[1]); return 1";
             assert_eq!(client.integer(&["EVAL", script, "0", &node.to_string()]), 1);
@@ -116,7 +116,7 @@ fn users_are_the_same_on_all_nodes_and_their_connections_end_with_them() {
     });
 }
 
-/// A node that was down when a user went goes by its own disk until it hears from a leader: that must let nobody in.
+/// A node that was down when a user was deleted has stale ACLs until it hears from a leader. They must admit no client.
 #[test]
 fn a_restarted_node_accepts_no_stale_credentials() {
     let mut cluster = Cluster::start(QUORATE, 3, &calm(&["--hold-max", "2s"]));
@@ -131,8 +131,8 @@ fn a_restarted_node_accepts_no_stale_credentials() {
     assert_eq!(admin.integer(&["ACL", "DELUSER", "ann"]), 1);
     ok(&mut admin, &["CONFIG", "SET", "requirepass", "a-secret"]);
 
-    // Alone it has nobody to ask. It says that it starts, and after a while that there is no leader; in between it may
-    // have found out either.
+    // Alone, the node cannot reach a leader. It replies `LOADING` first and `CLUSTERDOWN` later, with either in
+    // between.
     others.iter().for_each(|node| cluster.pause(*node, true));
     cluster.spawn(late);
     let mut early = cluster.client(late);
@@ -145,7 +145,7 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         for args in [&["AUTH", "ann", "a-password"][..], &["HELLO", "3", "AUTH", "ann", "a-password"]] {
             refused(&mut early, args);
         }
-        // When it was stopped it was open.
+        // The node had no password when it was stopped.
         let mut client = cluster.client(late);
         let info = client.text(&["INFO"]).expect("what clients wait by");
         assert!(info.contains("loading:1") && !info.contains("keys="), "{info}");
@@ -160,13 +160,13 @@ fn a_restarted_node_accepts_no_stale_credentials() {
         text.starts_with("WRONGPASS ").then_some(())
     });
     cluster.wait_ready();
-    // A client that came early gets in no more than any other.
+    // A client that connected early must authenticate like any other.
     assert_eq!(error(&mut early, &["GET", "key"]), NO_AUTH);
     ok(&mut early, &["AUTH", "a-secret"]);
     ok(&mut early, &["SET", "key", "value"]);
 }
 
-/// A cluster that begins with a password was never open, and an administrator's later word stays.
+/// A cluster that starts with a password file is never open, and a later `CONFIG SET` overrides the file.
 #[test]
 fn a_password_file_sets_only_the_initial_password() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -189,7 +189,7 @@ fn a_password_file_sets_only_the_initial_password() {
         (0..3).for_each(|node| cluster.spawn(node));
         cluster.wait_ready();
         for node in 0..3 {
-            // A node that comes back may be a moment behind the others.
+            // A restarted node may lag the others.
             until("the node knows the last word", quorate_testkit::process::STARTUP_TIMEOUT, || {
                 let mut client = cluster.client(node);
                 let request: &[&str] =
@@ -198,7 +198,7 @@ fn a_password_file_sets_only_the_initial_password() {
             });
             let mut client = cluster.client(node);
             if password.is_empty() {
-                // It was taken away on purpose.
+                // The password was removed on purpose.
                 assert_eq!(client.text(&["GET", "key"]).as_deref(), Some("value"));
                 continue;
             }

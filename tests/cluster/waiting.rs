@@ -1,4 +1,4 @@
-//! What clients are told while they wait, and waiting for more nodes than a majority.
+//! `WAIT` for more nodes than a majority, and push messages to blocked clients.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use quorate_testkit::{Client, Cluster};
 use crate::blocking::wait_until_blocked;
 use crate::{QUORATE, calm, count};
 
-/// A reply means a majority; `WAIT` for more is answered when they have it, and no sooner.
+/// A write's reply implies a majority. `WAIT` for more returns only when that many nodes have the write.
 #[test]
 fn a_wait_for_all_nodes_ends_when_all_have_it() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -44,7 +44,7 @@ fn a_wait_for_all_nodes_ends_when_all_have_it() {
     }
 }
 
-/// A client that waits hears what it is subscribed to at once, and its reply has its place among that.
+/// A blocked client receives its messages at once, in log order with its reply.
 #[test]
 fn a_blocked_clients_messages_and_reply_keep_log_order() {
     let cluster = Cluster::start(QUORATE, 3, &calm(&[]));
@@ -74,7 +74,7 @@ fn a_blocked_clients_messages_and_reply_keep_log_order() {
                 Value::Array(popped),
                 "node {node}, round {round}"
             );
-            // What is asked next is answered without regard to what is told meanwhile.
+            // The reply to the next request is not ordered with later messages.
             let mut rest = [0, 1].map(|_| waiting.receive().expect("a reply or a push"));
             rest.sort_by_key(|value| matches!(value, Value::Push(_)));
             assert_eq!(rest[0], Value::Bulk("behind".into()));
@@ -87,7 +87,7 @@ fn next_message(client: &mut Client) -> String {
     text(&client.receive().expect("a push"))
 }
 
-/// The text of a message.
+/// Returns the payload of a message.
 fn text(value: &Value) -> String {
     match value {
         Value::Push(parts) if parts.len() == 3 => parts[2].as_str().unwrap_or_default().to_owned(),

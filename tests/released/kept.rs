@@ -1,8 +1,8 @@
-//! What a released version wrote, beside what this one writes of the same state.
+//! Format fixtures: compares what this version writes with what a released version wrote for the same state.
 //!
-//! The tests of all formats include this file, so that the developer who breaks one is told what was promised.
-//! A fixture is a text: for each record a line with its name and its bytes in hexadecimal digits, `61*300` for 300 times the same.
-//! `QUORATE_WRITE_FIXTURES=1` writes the files that do not exist yet; it never replaces one.
+//! The tests of all formats include this file, so that a failure explains the compatibility guarantee. A text fixture
+//! has one line per record, with its name and its bytes in hex; `61*300` is a run of 300. `QUORATE_WRITE_FIXTURES=1`
+//! writes missing fixtures, and never replaces one.
 #![allow(dead_code, reason = "each test uses a part")]
 
 use std::{
@@ -10,19 +10,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a test says that finds other bytes.
+/// The explanation that a test prints when the bytes differ.
 pub(crate) const PROMISE: &str = "What a released version wrote is opened by every later one, and nodes of neighbouring \
     versions work together. A changed layout needs a new version of its format; this one stays readable, and this fixture \
     as it is. See the rules of versions in docs/formats.md.";
 
-/// Longer runs of one byte are written as one.
+/// Runs of one byte from this length on are abbreviated.
 const RUN_BYTES_MIN: usize = 16;
 
 fn path_of(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
 }
 
-/// Compares a file, as it is written today, with the one in this crate's folder; gives the latter.
+/// Compares `written` with a binary fixture in the crate's directory, and returns the fixture.
 pub(crate) fn check_file(file: &str, written: &[u8]) -> Vec<u8> {
     let path = path_of(file);
     if !path.exists() && std::env::var_os("QUORATE_WRITE_FIXTURES").is_some() {
@@ -34,7 +34,7 @@ pub(crate) fn check_file(file: &str, written: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Compares records with those of a text; gives the latter, in their order.
+/// Compares records with those of a text fixture, and returns the fixture's records in order.
 pub(crate) fn check(file: &str, written: &[(impl AsRef<str>, Vec<u8>)]) -> Vec<Vec<u8>> {
     if !path_of(file).exists() {
         let line =
@@ -51,7 +51,7 @@ pub(crate) fn check(file: &str, written: &[(impl AsRef<str>, Vec<u8>)]) -> Vec<V
     kept.into_iter().map(|(_, bytes)| bytes).collect()
 }
 
-/// The records of a text: names and bytes.
+/// Returns the names and bytes of a text fixture's records.
 pub(crate) fn records(file: &str) -> Vec<(String, Vec<u8>)> {
     let path = path_of(file);
     let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

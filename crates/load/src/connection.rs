@@ -1,9 +1,6 @@
-//! One connection of the load: greeting, sending and receiving at once, the next address after a failure.
+//! One connection of the load generator: handshake, full-duplex pipelining, and failover to the next address.
 //!
-//! Left to others: what is sent (`mix`, `nodeapi`), when (`pace`), and what is counted (`tally`).
-//!
-//! Invariant: sending never waits for receiving or the other way round, so that a full pipeline in both
-//! directions cannot block both ends.
+//! Sending never waits for receiving, or vice versa, so a pipeline that is full in both directions cannot deadlock.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,43 +17,43 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::encode::request;
 use crate::reply::{Reply, Scanner};
 
-/// How much is read at once, in bytes.
+/// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
-/// Between two attempts to connect, at first and at most.
+/// Bounds of the backoff between connection attempts.
 const RECONNECT_BACKOFF_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// Where and as whom to connect.
+/// The servers to connect to, and the credentials.
 #[derive(Debug, Clone)]
 pub struct Target {
-    /// `host:port` of every node that may be connected to.
+    /// `host:port` of each server.
     pub addresses: Vec<String>,
     /// `None` is the server's default user.
     pub user: Option<String>,
-    /// Sent if there is one.
+    /// `None` skips authentication.
     pub password: Option<String>,
     /// The database to select.
     pub db: u32,
     /// Whether to speak RESP3.
     pub resp3: bool,
-    /// How long a connection attempt or a reply may take.
+    /// The timeout of a connection attempt or a reply.
     pub timeout: Duration,
-    /// What TLS is spoken with, if it is.
+    /// `None` means plain TCP.
     pub tls: Option<Client>,
 }
 
-/// A socket, with TLS around it or not.
+/// A socket, with or without TLS.
 #[derive(Debug)]
 enum Stream {
     Plain(TcpStream),
     Tls(Box<quorate_tls::Stream<TcpStream>>),
 }
 
-/// An open, greeted connection.
+/// A connection that has completed its handshake.
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
-    /// What is to be sent; requests are appended to it.
+    /// The output buffer. Append requests to it.
     pub out: Vec<u8>,
     sent: usize,
     input: Vec<u8>,
@@ -67,24 +64,24 @@ pub struct Connection {
     pub(crate) bytes_received: u64,
 }
 
-/// What became of the attempts to connect.
+/// Counts failed connection attempts.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Attempts {
     pub(crate) failed: u64,
 }
 
 impl Connection {
-    /// Connects to one address and greets the server.
+    /// Connects to one address and performs the handshake.
     ///
     /// # Errors
-    /// Nobody answers there in time, or the server refuses the user: `PermissionDenied`.
+    /// The connection fails or times out, or the server rejects the user (`PermissionDenied`).
     pub async fn open(target: &Target, address: &str) -> io::Result<Self> {
         let late = || io::Error::new(io::ErrorKind::TimedOut, format!("timed out connecting to {address}"));
         let opened = timeout(target.timeout, Self::handshake(target, address)).await;
         opened.map_err(|_| late())?
     }
 
-    /// Connects to the address with this number, or the next one that takes the connection, until `end`.
+    /// Tries the addresses in turn, starting at index `from`, until one connects or `end` has passed.
     pub(crate) async fn open_any(
         target: &Rc<Target>,
         from: usize,
@@ -102,7 +99,7 @@ impl Connection {
             if Instant::now() >= end() {
                 break;
             }
-            // One round over all addresses at once: the next node is there when one is not.
+            // Back off only after a full round, since another node is likely to be up.
             if (attempt + 1) % count == 0 {
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
@@ -158,8 +155,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Makes sure that a server is there that speaks RESP and lets this user in. Error replies to a load would only be
-    /// counted.
+    /// Checks that the server speaks RESP and accepts this user. During the run, error replies would only be counted.
     pub(crate) async fn check(&mut self, reply_timeout: Duration) -> io::Result<()> {
         request(&mut self.out, &["PING"]);
         let replies = self.exchange(1, reply_timeout).await.map_err(|error| match error.kind() {
@@ -180,7 +176,7 @@ impl Connection {
         }
     }
 
-    /// Waits until a reply is whole; sends what is to be sent meanwhile.
+    /// Waits for a complete reply, sending buffered requests meanwhile.
     pub(crate) async fn receive(&mut self) -> io::Result<()> {
         loop {
             if self.find()?.is_some() {
@@ -190,7 +186,7 @@ impl Connection {
         }
     }
 
-    /// Sends and receives what is possible now; waits until something is.
+    /// Sends and receives as much as possible, waiting until one of them makes progress.
     pub(crate) async fn transfer(&mut self) -> io::Result<()> {
         if let Stream::Tls(_) = self.stream {
             return poll_fn(|context| self.poll_tls(context)).await;
@@ -239,7 +235,7 @@ impl Connection {
         }
     }
 
-    /// As of a plain socket, by what TLS gives.
+    /// The TLS counterpart of `transfer_plain`.
     fn poll_tls(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Stream::Tls(stream) = &mut self.stream else { return Poll::Ready(Ok(())) };
         let mut stream = Pin::new(stream);
@@ -278,14 +274,14 @@ impl Connection {
         }
     }
 
-    /// The length of the next whole reply; messages are skipped.
+    /// Returns the length of the next complete reply. Skips push messages.
     fn find(&mut self) -> io::Result<Option<usize>> {
         loop {
             let rest = &self.input[self.at..];
             if rest.is_empty() {
                 return Ok(None);
             }
-            // The reply may have been found before: a second look finds the same end.
+            // Scanning a complete reply again finds the same end.
             let mut scanner = std::mem::take(&mut self.scanner);
             let found = scanner.scan(rest).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?;
             match found {
@@ -299,7 +295,7 @@ impl Connection {
         }
     }
 
-    /// The next whole reply of those that have arrived.
+    /// Takes the next complete reply from the input buffer.
     pub(crate) fn next_reply(&mut self) -> io::Result<Option<Reply<'_>>> {
         let Some(length) = self.find()? else { return Ok(None) };
         let from = self.at;
@@ -307,10 +303,10 @@ impl Connection {
         Ok(Some(Reply(&self.input[from..from + length])))
     }
 
-    /// Sends what is in `out` and waits for so many replies. An error reply is a reply.
+    /// Sends `out` and waits for `count` replies. Error replies count as replies.
     ///
     /// # Errors
-    /// The connection is of no use any more, and what became of the requests is unknown.
+    /// The connection is broken, and the outcome of the requests is unknown.
     pub async fn exchange(&mut self, count: usize, reply_timeout: Duration) -> io::Result<Replies> {
         let mut replies = Replies::default();
         let all = async {
@@ -327,17 +323,17 @@ impl Connection {
     }
 }
 
-/// Drops what has been taken from the input, and makes room for a read.
+/// Discards consumed input, and reserves space for a read.
 fn compact_and_reserve(input: &mut Vec<u8>, at: &mut usize) {
     if *at > 0 {
         input.drain(..*at);
         *at = 0;
     }
-    // A long reply is read in ever larger steps.
+    // Grow the buffer geometrically for long replies.
     input.reserve(READ_BYTES.max(input.len() / 2));
 }
 
-/// The replies to one batch of requests, in their order.
+/// The replies to one batch of requests, in order.
 #[derive(Debug, Default)]
 pub struct Replies {
     bytes: Vec<u8>,
@@ -345,16 +341,16 @@ pub struct Replies {
 }
 
 impl Replies {
-    /// The reply to the request of this number, from 0 on.
+    /// Returns the reply at this index.
     ///
     /// # Panics
-    /// If there are fewer replies.
+    /// The index is out of range.
     pub fn get(&self, number: usize) -> Reply<'_> {
         let from = if number == 0 { 0 } else { self.ends[number - 1] };
         Reply(&self.bytes[from..self.ends[number]])
     }
 
-    /// All of them.
+    /// Iterates over the replies.
     pub fn iter(&self) -> impl Iterator<Item = Reply<'_>> {
         (0..self.ends.len()).map(|number| self.get(number))
     }

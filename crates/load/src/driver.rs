@@ -1,6 +1,6 @@
-//! A plain load: each connection keeps its pipeline full, or sends when a request is due.
+//! Drives one connection of a command workload: keeps its pipeline full, or sends each request when it is due.
 //!
-//! One task a connection, all of them on one thread; nothing is shared but that thread's tally.
+//! Each connection is a task on a worker thread, and shares only that thread's tally.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -18,10 +18,10 @@ use crate::mix::{Dataset, Mix};
 use crate::pace::{Budget, Run, Schedule};
 use crate::tally::{Tally, micros};
 
-/// How often a connection that waits looks whether the run was ended.
+/// How often a waiting connection checks whether the run has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What all connections of a thread have in common.
+/// State shared by the connections of a thread.
 pub(crate) struct Shared {
     pub(crate) target: Rc<Target>,
     pub(crate) run: Arc<Run>,
@@ -32,19 +32,19 @@ pub(crate) struct Shared {
     pub(crate) tally: Rc<RefCell<Tally>>,
 }
 
-/// A request whose last reply has not come.
+/// A request whose last reply is outstanding.
 struct InFlight {
     kind: usize,
-    /// Replies that have not come.
+    /// The number of outstanding replies.
     missing: usize,
-    /// One of them was an error.
+    /// One of the replies was an error.
     failed: bool,
-    /// Since when its delay counts.
+    /// The time from which its latency counts.
     from: Instant,
     sent_at: Instant,
 }
 
-/// One connection's load, over as many sockets as it takes.
+/// The workload of one connection, across reconnects.
 pub(crate) struct Driver {
     shared: Rc<Shared>,
     chance: Chance,
@@ -55,7 +55,7 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// The connection of this number among `of`, of all threads.
+    /// Creates the driver of connection `number`, out of `total` on all threads.
     pub(crate) fn new(shared: Rc<Shared>, number: usize, total: usize, rate: Option<f64>, seed: u64) -> Self {
         let start = shared.run.started;
         let turn = shared.material.keys.count / total as u64 * number as u64;
@@ -69,7 +69,7 @@ impl Driver {
         }
     }
 
-    /// Sends until the run is over; begins at the address with this number.
+    /// Sends requests until the run is over, starting with the address at this index.
     pub(crate) async fn run(mut self, address: usize) {
         let mut from = address;
         let mut first = true;
@@ -88,7 +88,7 @@ impl Driver {
             if ended.is_ok() {
                 return;
             }
-            // Whether these took effect, nobody can say.
+            // The outcome of these requests is unknown.
             for sent in self.in_flight.drain(..) {
                 tally.requests[sent.kind].unknown += 1;
             }
@@ -100,7 +100,7 @@ impl Driver {
         now < self.shared.run.end() && !self.shared.budget.is_empty()
     }
 
-    /// Over one socket; an error says that it is of no use any more.
+    /// Runs the workload over one connection. An error means that the connection is broken.
     async fn drive(&mut self, connection: &mut Connection) -> io::Result<()> {
         let mut now = Instant::now();
         loop {
@@ -125,7 +125,7 @@ impl Driver {
         }
     }
 
-    /// Appends what is due and has room.
+    /// Appends the requests that are due, as far as the pipeline allows.
     fn fill(&mut self, connection: &mut Connection, now: Instant) {
         let shared = Rc::clone(&self.shared);
         while self.in_flight.len() < shared.pipeline && self.is_running(now) {
@@ -145,12 +145,12 @@ impl Driver {
         }
     }
 
-    /// When to look up though nothing has arrived: for the next request, or for a reply that is overdue.
+    /// Sets the timer for the next request, or for the next check for an overdue reply.
     fn set_timer(&mut self, now: Instant) {
         let has_capacity = self.in_flight.len() < self.shared.pipeline;
         let next = self.schedule.next().filter(|_| has_capacity).unwrap_or(now + POLL_INTERVAL);
         let next = next.min(now + POLL_INTERVAL);
-        // Without a schedule the alarm is only moved once it is over: moving it costs more than leaving it.
+        // Resetting the timer is expensive, so do it only when it has fired or must fire sooner.
         if self.timer.is_elapsed() || next < self.timer.deadline() {
             self.timer.as_mut().reset(next);
         }
@@ -165,7 +165,7 @@ impl Driver {
         while let Some(reply) = connection.next_reply()? {
             let sent = self.in_flight.front_mut().ok_or(io::ErrorKind::InvalidData)?;
             sent.missing -= 1;
-            // A request has one outcome: its first error, or none.
+            // A request has one outcome, so only its first error counts.
             if let Some(text) = reply.error().filter(|_| !sent.failed) {
                 sent.failed = true;
                 if counts {

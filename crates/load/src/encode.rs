@@ -1,4 +1,4 @@
-//! Requests as bytes, appended to a buffer that is used again and again.
+//! Encodes requests into a reusable buffer.
 
 /// Appends one request.
 pub fn request<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
@@ -15,7 +15,7 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends the line that tells how many arguments or bytes follow.
+/// Appends an array or bulk string header.
 pub(crate) fn header(out: &mut Vec<u8>, kind: u8, count: usize) {
     out.push(kind);
     decimal(out, count as u64, 1);

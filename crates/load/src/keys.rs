@@ -1,4 +1,4 @@
-//! Which key comes next, which value, and the chance behind both.
+//! Key distributions and value sizes.
 
 use std::str::FromStr;
 
@@ -34,19 +34,19 @@ impl Chance {
     }
 }
 
-/// In which order keys are used.
+/// The distribution of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pattern {
-    /// All alike.
+    /// Uniform.
     Random,
-    /// One after the other, each connection from a place of its own.
+    /// In order, with each connection starting at a different key.
     Sequential,
-    /// A few much more often than the others.
+    /// Zipfian: a few hot keys.
     Zipf,
 }
 
 impl Pattern {
-    /// All of them, with their names and what they are.
+    /// All patterns, with their names and descriptions.
     pub const ALL: [(&'static str, &'static str, Pattern); 3] = [
         ("random", "Uniform distribution", Pattern::Random),
         ("sequential", "In order, with each connection starting at a different key", Pattern::Sequential),
@@ -60,7 +60,7 @@ pub(crate) struct Keys {
     pub(crate) prefix: String,
     pub(crate) count: u64,
     pub(crate) pattern: Pattern,
-    /// The sum that Zipf's shares are parts of.
+    /// The normalisation constant of the Zipfian distribution.
     zeta: f64,
 }
 
@@ -75,7 +75,7 @@ impl Keys {
         Self { prefix, count, pattern, zeta }
     }
 
-    /// The number of the next key; `turn` counts the requests of this connection from its own start.
+    /// Returns the number of the next key. `turn` is the connection's position in the sequential pattern.
     pub(crate) fn pick(&self, chance: &mut Chance, turn: u64) -> u64 {
         match self.pattern {
             Pattern::Random => chance.below(self.count),
@@ -100,7 +100,7 @@ impl Keys {
     }
 }
 
-/// The sum of 1/i^θ up to n; by an integral beyond the first million.
+/// Returns the sum of 1/i^θ for i up to n, approximated by an integral beyond the first million terms.
 fn zeta(n: u64) -> f64 {
     let exact = n.min(1_000_000);
     let sum: f64 = (1..=exact).map(|i| (i as f64).powf(-THETA)).sum();
@@ -108,7 +108,7 @@ fn zeta(n: u64) -> f64 {
     sum + area(n as f64) - area(exact as f64)
 }
 
-/// How long values are: `128`, `10-1000` (all lengths alike), `100:9,10000:1` (lengths with weights).
+/// The distribution of value sizes: `128` (fixed), `10-1000` (uniform), or `100:9,10000:1` (weighted).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sizes(Vec<(u64, usize, usize)>);
 
@@ -145,7 +145,7 @@ impl FromStr for Sizes {
 }
 
 impl Sizes {
-    /// The longest.
+    /// Returns the largest size.
     pub(crate) fn max(&self) -> usize {
         self.0.iter().map(|(_, _, to)| *to).max().unwrap_or(0)
     }
@@ -165,7 +165,7 @@ fn between(chance: &mut Chance, from: usize, to: usize) -> usize {
     if from == to { from } else { from + chance.below((to - from + 1) as u64) as usize }
 }
 
-/// Bytes that values are cut from: printable, and different wherever they begin.
+/// Returns random printable bytes that values are sliced from.
 pub(crate) fn filler(bytes: usize, seed: u64) -> Vec<u8> {
     let mut chance = Chance::new(seed, 0);
     (0..bytes)

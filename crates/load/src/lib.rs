@@ -1,19 +1,17 @@
-//! A load on nodes, or on any Redis, and what came of every request: the engine of `quorate bench`.
+//! The load generator behind `quorate bench`, for Quorate or any Redis.
 //!
 //! ```text
-//!  run ──► plan ──► worker (a thread) ──► load (a connection): any commands, pipelined
+//!  run ──► plan ──► worker (a thread) ──► driver (a connection): any commands, pipelined
 //!   │                     └─────────────► nodeapi (a connection): the model of a file-transfer site
-//!   └──◄── tally, once a second ──► report: live line, table, JSON
+//!   └──◄── tally, once a second ──► report: progress line, table, JSON
 //! ```
 //!
-//! It is as lean as it can be, because it often shares a machine with what it measures: a thread has one
-//! runtime, replies are scanned and not taken apart, nothing is shared between threads but the time.
-//! [`Connection`] is that client alone, for programs that send what they like.
+//! It often shares a machine with the server, so it keeps its overhead low: each thread has its own runtime, replies
+//! are scanned but not decoded, and threads share only timing state. It uses only the client port. Flags, terminal
+//! output and signals are up to the caller.
 //!
-//! Leaves to others: flags, terminals and signals. It knows nothing of a node but its client port.
-//!
-//! Invariants: every request that is sent is counted once (`tally`); a delay holds the wait that a slow server
-//! caused (`pace`).
+//! Every request that is sent is counted exactly once (`tally`), and latencies are corrected for coordinated omission
+//! (`pace`).
 
 mod connection;
 mod driver;

@@ -1,17 +1,17 @@
-//! The commands of a plain load: templates, and how often each is sent.
+//! The commands of a workload: weighted templates.
 //!
-//! A template is encoded once; per request only the key's number and the value are filled in.
+//! A template is encoded once. Each request fills in only the key number and the value.
 
 use crate::encode::{bulk, decimal, header};
 use crate::keys::{Chance, KEY_DIGITS, Keys, Sizes};
 
-/// What stands for a key and for a value in a template.
+/// Placeholders for the key and the value in a template.
 const KEY: &str = "__key__";
 const DATA: &str = "__data__";
-/// The most arguments of a template.
+/// The maximum number of arguments of a template.
 const ARGS_MAX: usize = 1024;
 
-/// Commands that are known by a short name.
+/// The templates that `--mix` can name.
 const KNOWN: &[(&str, &str)] = &[
     ("set", "SET __key__ __data__"),
     ("get", "GET __key__"),
@@ -27,19 +27,19 @@ const KNOWN: &[(&str, &str)] = &[
     ("ping", "PING"),
 ];
 
-/// What keys hold.
+/// The data type that a command operates on.
 #[derive(Debug, PartialEq, Eq)]
 struct KeyType {
-    /// How the names of its commands begin.
+    /// Prefixes of the type's command names.
     commands: &'static [&'static str],
-    /// What stands in a key's name behind the prefix, unless the prefix was given: a load that finds keys of another
-    /// kind, left by the one before, measures error replies.
+    /// Inserted after the default key prefix. Otherwise a run would find keys of another type, left by an earlier run,
+    /// and measure error replies.
     infix: &'static str,
-    /// The command that makes one.
+    /// The template that creates a key of this type.
     create: &'static str,
 }
 
-/// The first that fits counts, the last fits all.
+/// The first match wins, and the last entry matches every command.
 const KEY_TYPES: &[KeyType] = &[
     KeyType { commands: &["h"], infix: "hash:", create: "HSET __key__ field __data__" },
     KeyType {
@@ -61,35 +61,35 @@ const KEY_TYPES: &[KeyType] = &[
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
-    /// Bytes as they are sent.
+    /// Literal bytes.
     Text(Vec<u8>),
     Key,
     Data,
 }
 
-/// One command, as it is sent.
+/// A pre-encoded command with placeholders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Template {
     pub(crate) name: String,
     parts: Vec<Part>,
     weight: u64,
-    /// What the keys of the command hold, as a place in [`KEY_TYPES`].
+    /// The command's index in [`KEY_TYPES`].
     key_type: usize,
     infix: &'static str,
 }
 
-/// Commands by weight.
+/// Weighted command templates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mix {
     pub(crate) templates: Vec<Template>,
     weights: u64,
-    /// What each request ends with.
+    /// A command that follows each request.
     then: Option<Template>,
-    /// Whether what a key holds is part of its name.
+    /// Whether key names include their type.
     typed_names: bool,
 }
 
-/// Keys and values to fill in.
+/// The keys and values that templates are filled with.
 #[derive(Debug, Clone)]
 pub(crate) struct Dataset {
     pub(crate) keys: Keys,
@@ -137,7 +137,7 @@ impl Template {
         Ok(Self { name, parts, weight, key_type, infix })
     }
 
-    /// Appends the command, with the key of that number.
+    /// Appends the command for key number `key`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, key: u64, dataset: &Dataset, chance: &mut Chance) {
         for part in &self.parts {
             match part {
@@ -161,8 +161,8 @@ impl Template {
 }
 
 impl Mix {
-    /// Of `set=1,get=10` and of lines such as `SET __key__ __data__` or `3=INCR __key__`. With `typed_names` keys that hold
-    /// something else have other names.
+    /// Parses a list such as `set=1,get=10`, and lines such as `SET __key__ __data__` or `3=INCR __key__`. With
+    /// `typed_names`, keys of different types have different names.
     pub(crate) fn parse(names: Option<&str>, lines: &[String], typed_names: bool) -> Result<Self, String> {
         let mut templates = Vec::new();
         let weight = |text: &str| match text.parse::<u32>() {
@@ -195,18 +195,18 @@ impl Mix {
         Ok(Self { templates, weights, then: None, typed_names })
     }
 
-    /// Has each request end with one more command, for the same key.
+    /// Appends one more command, for the same key, to each request.
     pub(crate) fn follow_with(&mut self, line: &str) -> Result<(), String> {
         self.then = Some(Template::parse(line, 1, self.typed_names)?);
         Ok(())
     }
 
-    /// The replies that a request gets.
+    /// Returns the number of replies per request.
     pub(crate) fn replies(&self) -> usize {
         1 + usize::from(self.then.is_some())
     }
 
-    /// Appends a request of this kind, with the key of that number.
+    /// Appends a request of template `kind` for key number `key`.
     pub(crate) fn write(
         &self,
         kind: usize,
@@ -220,7 +220,7 @@ impl Mix {
         }
     }
 
-    /// The number of the next command.
+    /// Picks the index of a template, by weight.
     pub(crate) fn pick(&self, chance: &mut Chance) -> usize {
         if self.templates.len() == 1 {
             return 0;
@@ -235,12 +235,12 @@ impl Mix {
         self.templates.len() - 1
     }
 
-    /// The commands that make what this load reads, for one key.
+    /// Returns the templates that create the data that this mix reads, for one key number.
     pub(crate) fn prefill_templates(&self) -> Result<Vec<Template>, String> {
         let mut kinds: Vec<_> = self.templates.iter().map(|template| template.key_type).collect();
         kinds.sort_unstable();
         kinds.dedup();
-        // One name is one key, which holds one thing.
+        // Without typed names, a key can have only one type.
         kinds.truncate(if self.typed_names { kinds.len() } else { 1 });
         kinds.into_iter().map(|kind| Template::parse(KEY_TYPES[kind].create, 1, self.typed_names)).collect()
     }

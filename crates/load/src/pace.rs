@@ -1,9 +1,8 @@
-//! When a request is due, and when the run is over.
+//! Request scheduling, and the end of the run.
 //!
-//! With a rate, the requests of a connection are due at fixed times. One that could not be sent at its time,
-//! because the server had not answered those before it, counts its delay from when it was due: the wait that a
-//! slow server caused is not left out (no coordinated omission). One that was late because this program or its
-//! timer was, counts from when it was sent, and its lateness is kept apart.
+//! With a rate, each connection's requests are due at fixed times. If the server delays a request by not replying to
+//! earlier ones, its latency counts from its due time, which corrects for coordinated omission. If the load generator
+//! or its timer is late, latency counts from the send time, and the lag is recorded separately.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -14,20 +13,20 @@ use tokio::time::Instant;
 
 use crate::tally::Pause;
 
-/// What all threads share: the bounds of the run.
+/// The time bounds of the run, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) started: Instant,
     /// The end, in microseconds after the start.
     end: AtomicU64,
-    /// Until then nothing is counted.
+    /// Nothing is counted during this time.
     pub(crate) warm_up: Duration,
     pub(crate) pause: Pause,
     stopped: AtomicBool,
 }
 
 impl Run {
-    /// A run that begins now.
+    /// Starts a run now.
     pub(crate) fn new(warm_up: Duration, measured: Option<Duration>) -> Self {
         let end = measured.map_or(u64::MAX / 4, |time| crate::tally::micros(warm_up + time));
         Self {
@@ -46,42 +45,42 @@ impl Run {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it was ended early.
+    /// Returns whether the run was ended early.
     pub(crate) fn was_stopped(&self) -> bool {
         self.stopped.load(Ordering::Relaxed)
     }
 
-    /// When nothing is sent any more.
+    /// Returns the time after which no request is sent.
     pub(crate) fn end(&self) -> Instant {
         self.started + Duration::from_micros(self.end.load(Ordering::Relaxed))
     }
 
-    /// Whether what is answered at `now` counts.
+    /// Returns whether the warm-up is over, so that a reply at `now` is counted.
     pub(crate) fn is_measuring(&self, now: Instant) -> bool {
         now >= self.started + self.warm_up
     }
 }
 
-/// When the requests of one connection are due.
+/// The due times of one connection's requests.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    /// Between two of them; none: as fast as it goes.
+    /// The time between requests. `None` means as fast as possible.
     interval: Option<Duration>,
     next: Instant,
-    /// Since when one more could have been sent.
+    /// The time since which the pipeline has had capacity for another request.
     free_since: Instant,
 }
 
-/// A request's time, as its delay is counted.
+/// The time from which a request's latency counts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Due {
     pub(crate) from: Instant,
-    /// By how much this program was late.
+    /// The load generator's own lag.
     pub(crate) late: Option<Duration>,
 }
 
 impl Schedule {
-    /// For one of `of` connections that share `rate` requests a second, and take turns.
+    /// Creates the schedule of connection `number`, out of `total` that take turns at a combined `rate` per second.
     pub(crate) fn new(rate: Option<f64>, number: usize, total: usize, start: Instant) -> Self {
         let interval = rate.map(|rate| Duration::from_secs_f64(total as f64 / rate));
         let offset =
@@ -89,17 +88,17 @@ impl Schedule {
         Self { interval, next: start + offset, free_since: start }
     }
 
-    /// When the next is due; none: at once.
+    /// Returns the next due time, or `None` without a rate.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.interval.map(|_| self.next)
     }
 
-    /// From now on there is room for one more.
+    /// Records that the pipeline has capacity from `now` on.
     pub(crate) fn freed(&mut self, now: Instant) {
         self.free_since = now;
     }
 
-    /// Takes the next request, which is sent at `now`, if it is due.
+    /// Takes the next request, to be sent at `now`, if it is due.
     pub(crate) fn take(&mut self, now: Instant) -> Option<Due> {
         let Some(interval) = self.interval else { return Some(Due { from: now, late: None }) };
         if now < self.next {
@@ -128,7 +127,7 @@ impl Budget {
         self.0.get() == 0
     }
 
-    /// Takes one, if there is one.
+    /// Takes one request from the budget. Returns false if it is empty.
     pub(crate) fn take(&self) -> bool {
         let left = self.0.get();
         self.0.set(left.saturating_sub(1));
@@ -144,14 +143,14 @@ mod tests {
     fn latency_includes_server_stalls_but_not_generator_lag() {
         let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        // 2 connections, 200 a second together: every 10 ms each, the second one 5 ms after the first.
+        // Two connections at 200 ops/s in total: each sends every 10 ms, the second 5 ms after the first.
         let mut schedule = Schedule::new(Some(200.0), 1, 2, start);
         assert_eq!(schedule.next(), Some(at(5)));
         assert!(schedule.take(at(4)).is_none());
         // The timer came 1 ms late.
         let due = schedule.take(at(6)).expect("due");
         assert_eq!((due.from, due.late), (at(6), Some(Duration::from_millis(1))));
-        // The server took until 48: those of 15, 25, 35 and 45 count from when they were due.
+        // The server stalled until 48 ms, so the requests due at 15, 25, 35 and 45 count from their due times.
         schedule.freed(at(48));
         for expected in [15, 25, 35, 45] {
             let due = schedule.take(at(50)).expect("due");

@@ -1,4 +1,4 @@
-//! What is asked for, checked and complete.
+//! The options of a run, and the validated plan that is built from them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,71 +11,70 @@ use crate::tally::Names;
 
 /// The most connections of one run.
 const CONNECTIONS_MAX: usize = 100_000;
-/// How long a run takes that is bounded neither by time nor by number.
+/// The duration of a run that has neither a time limit nor a request limit.
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);
-/// What values of a site are cut from, in bytes.
+/// The size of the filler that a site's values are sliced from.
 const SITE_FILLER_BYTES: usize = 1 << 20;
 
-/// What to send where, how fast and for how long.
+/// The options of a benchmark run.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Where to connect; connections are spread over all addresses, and one that is lost goes to the next.
+    /// The servers. Connections are spread over all addresses, and fail over to the next one.
     pub target: Target,
-    /// `set`, `get`, `incr`, `hset`: that command alone. `P1`, `P2`, `P3`: the model of a file-transfer site.
+    /// `set`, `get`, `incr` or `hset` for that command alone; `P1`, `P2` or `P3` for the model of a file-transfer site.
     pub profile: Option<String>,
-    /// Known commands and their weights, `set=1,get=10`; excludes `profile`.
+    /// Known commands with weights, such as `set=1,get=10`. Excludes `profile`.
     pub mix: Option<String>,
-    /// Commands with `__key__` and `__data__`, with a weight if one begins with `3=`.
+    /// Command templates with `__key__` and `__data__`, and an optional weight prefix such as `3=`.
     pub commands: Vec<String>,
-    /// A command that is sent right behind each of them and waited for with it, such as `WAIT 1 0`.
+    /// A command that is pipelined after each request and timed with it, such as `WAIT 1 0`.
     pub then: Option<String>,
-    /// Connections of all threads together; `None`: 50, or as the profile has it.
+    /// Total connections. `None` means the profile's number, or else 50.
     pub connections: Option<usize>,
-    /// Threads, from 1 on.
+    /// Worker threads, at least 1.
     pub threads: u16,
-    /// Requests of a connection that may be open at a time, from 1 on.
+    /// Requests in flight per connection, at least 1.
     pub pipeline: u32,
-    /// Requests (of a site: operations) a second of all connections together; `None`: as fast as it goes, or as the
-    /// profile has it.
+    /// Total requests (for a site: operations) per second. `None` means the profile's rate, or else unlimited.
     pub rate: Option<f64>,
-    /// Times the rate of the profile; 0: as fast as it goes.
+    /// Multiplies the profile's rate. 0 means unlimited.
     pub scale: f64,
-    /// How long, the warm-up not counted; `None`: ten seconds, or until all `requests` are sent.
+    /// The duration, without the warm-up. `None` means until all `requests` are sent, or else ten seconds.
     pub duration: Option<Duration>,
-    /// How many requests (of a site: operations), of all connections together.
+    /// Total number of requests (for a site: operations).
     pub requests: Option<u64>,
-    /// How long to send before anything is counted.
+    /// Time at the start during which nothing is counted.
     pub warm_up: Duration,
-    /// How many keys there are, from 1 on.
+    /// The number of keys, at least 1.
     pub keys: u64,
-    /// What all keys begin with; `None`: `key:`, of a site `m:`.
+    /// The prefix of all keys. `None` means `key:`, or `m:` for a site.
     pub key_prefix: Option<String>,
-    /// In which order keys are used.
+    /// The distribution of keys.
     pub key_pattern: Pattern,
-    /// Bytes of a value.
+    /// The distribution of value sizes.
     pub sizes: Sizes,
     /// Whether to write every key once before the run.
     pub prefills: bool,
-    /// Whether to compare, at the end and on every address, what was acknowledged with what is there. Of a site alone.
+    /// Whether to check at the end that every address holds the acknowledged writes. Only for a site.
     pub verifies: bool,
-    /// What chance follows from.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What is sent.
+/// The kind of workload.
 #[derive(Debug)]
 pub(crate) enum Workload {
-    /// Commands without a meaning.
+    /// Independent commands.
     Commands(Arc<Mix>),
     /// The model of a site.
     Site(Profile),
 }
 
-/// A whole run.
+/// A validated benchmark run.
 #[derive(Debug)]
 pub struct Plan {
     pub(crate) workload: Workload,
-    /// What reports call it.
+    /// The workload's name in reports.
     pub(crate) title: String,
     pub(crate) target: Target,
     pub(crate) connections: usize,
@@ -89,17 +88,17 @@ pub struct Plan {
     pub(crate) site_filler: Arc<Vec<u8>>,
     pub(crate) names: Names,
     pub(crate) seed: u64,
-    /// What tells this run from others on the same data.
+    /// Distinguishes this run from others on the same data.
     pub(crate) label: String,
     pub(crate) prefills: bool,
     pub(crate) verifies: bool,
 }
 
 impl Plan {
-    /// Completes what is asked for.
+    /// Validates the options and fills in the defaults.
     ///
     /// # Errors
-    /// A sentence on what is contradictory or unknown.
+    /// An option is invalid, or contradicts another.
     pub fn new(options: Options) -> Result<Self, String> {
         if options.target.addresses.is_empty() {
             return Err("no server address given".into());
@@ -176,8 +175,8 @@ impl Plan {
     }
 }
 
-/// What no other run is called.
-#[expect(clippy::disallowed_methods, reason = "a name for people and keys; nothing is decided by it")]
+/// Returns a unique label for this run.
+#[expect(clippy::disallowed_methods, reason = "only used as a unique name")]
 fn label() -> String {
     let millis = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis());
     format!("{millis:x}-{:x}", std::process::id())

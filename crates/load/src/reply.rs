@@ -1,34 +1,32 @@
-//! Where a reply ends, and of which kind it is, without taking it apart.
+//! Zero-copy scanning of replies: finds where a reply ends without decoding it.
 //!
-//! A load generator shares its machine with what it measures, so it looks at each reply once and copies nothing.
-//! What a reply says is read only by those who ask ([`Reply`]).
-//!
-//! Invariant: any bytes give a reply, "not whole yet" or an error; nothing is read twice however it is split.
+//! A load generator shares its machine with the server, so [`Reply`] parses content only on demand. Any input yields a
+//! reply, "incomplete" or an error, and scanning resumes where it stopped however the input is split.
 
 use quorate_resp::parse_i64;
 
-/// Finds the ends of the replies in a buffer that bytes are appended to.
+/// Finds the ends of replies in a growing buffer.
 ///
-/// An aggregate needs no stack: what counts is how many elements are still to come, on all levels together.
+/// Nested aggregates need no stack, only the total number of outstanding elements.
 #[derive(Debug, Default)]
 pub(crate) struct Scanner {
-    /// How far the reply under way has been looked at, from its first byte.
+    /// How far the current reply has been scanned.
     at: usize,
-    /// Elements that must still come; none before a reply begins.
+    /// The number of outstanding elements; zero between replies.
     left: u64,
 }
 
-/// The bytes are no reply.
+/// The bytes are not valid RESP.
 #[derive(Debug)]
 pub(crate) struct Malformed;
 
-/// The most elements of one reply: what is longer is taken for garbage.
+/// A reply with more elements is malformed.
 const ELEMENTS_MAX: u64 = 1 << 32;
-/// The longest line, in bytes, that is not taken for garbage.
+/// A longer line is malformed.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
 impl Scanner {
-    /// The length of the reply at the start of `buf`, or nothing while it is not whole.
+    /// Returns the length of the reply at the start of `buf`, or `None` while it is incomplete.
     pub(crate) fn scan(&mut self, buf: &[u8]) -> Result<Option<usize>, Malformed> {
         if self.left == 0 {
             self.left = 1;
@@ -58,7 +56,7 @@ impl Scanner {
                 return Err(Malformed);
             }
             if rest.len() < length && matches!(kind, b'$' | b'=' | b'!') {
-                // Nothing of it has been counted: the header is read again once the string is there.
+                // Nothing was consumed, so the header is read again once the string is complete.
                 return Ok(None);
             }
             self.at += length;
@@ -73,12 +71,12 @@ fn memchr_line(bytes: &[u8]) -> Option<usize> {
     (bytes.get(at + 1) == Some(&b'\n')).then_some(at)
 }
 
-/// One whole reply.
+/// One complete reply.
 #[derive(Debug, Clone, Copy)]
 pub struct Reply<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reply<'a> {
-    /// The error's text, if it is one.
+    /// Returns the text of an error reply.
     pub fn error(self) -> Option<&'a [u8]> {
         match self.0.first() {
             Some(b'-') => Some(self.line()),
@@ -87,23 +85,23 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Whether it is a message and answers no request.
+    /// Returns whether this is a push message rather than a reply.
     pub fn is_push(self) -> bool {
         self.0.first() == Some(&b'>')
     }
 
-    /// Whether it says that there is nothing.
+    /// Returns whether this is a null.
     pub fn is_null(self) -> bool {
         self.0.starts_with(b"$-1") || self.0.starts_with(b"*-1") || self.0.starts_with(b"_")
     }
 
-    /// The number, if it is one or a string that looks like one.
+    /// Returns the value of a non-negative integer, or of a string that holds one.
     pub fn integer(self) -> Option<u64> {
         let text = if self.0.first() == Some(&b':') { self.line() } else { self.string()? };
         parse_i64(text).and_then(|value| u64::try_from(value).ok())
     }
 
-    /// The string, if it is one.
+    /// Returns the content of a string reply.
     pub fn string(self) -> Option<&'a [u8]> {
         match self.0.first() {
             Some(b'+' | b',') => Some(self.line()),
@@ -112,7 +110,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// How many elements an aggregate has.
+    /// Returns the number of elements of an aggregate.
     pub fn elements(self) -> usize {
         match self.0.first() {
             Some(b'*' | b'~' | b'%') => {
@@ -122,7 +120,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// The elements of an aggregate, each whole.
+    /// Iterates over the elements of an aggregate.
     pub fn items(self) -> impl Iterator<Item = Reply<'a>> {
         let mut rest = match self.0.first() {
             Some(b'*' | b'~' | b'%') => self.0.get(self.line().len() + 3..).unwrap_or_default(),
@@ -136,7 +134,7 @@ impl<'a> Reply<'a> {
         })
     }
 
-    /// The first line without its type.
+    /// Returns the first line without its type byte.
     fn line(self) -> &'a [u8] {
         let end = memchr_line(self.0).unwrap_or(self.0.len());
         self.0.get(1..end).unwrap_or_default()

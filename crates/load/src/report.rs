@@ -1,4 +1,4 @@
-//! What a run has shown: a table for people, one JSON object for programs, a live line meanwhile.
+//! The results of a run: a table, a JSON object, and a progress line during the run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::nodeapi::Verified;
 use crate::tally::{Count, Names, Tally};
 
-/// The most seconds that are told one by one in JSON.
+/// The maximum number of per-second samples in the JSON report.
 pub(crate) const SECONDS_MAX: usize = 3600;
 
 /// The result of a run.
@@ -20,7 +20,7 @@ pub struct Report {
     pub(crate) connections: usize,
     pub(crate) threads: usize,
     pub(crate) pipeline: usize,
-    /// Requests or operations a second that were asked for.
+    /// The target rate, in requests or operations per second.
     pub(crate) rate: Option<f64>,
     pub(crate) seconds: f64,
     /// All requests.
@@ -33,22 +33,22 @@ pub struct Report {
     pub(crate) reconnects: u64,
     pub(crate) refused_connections: u64,
     pub(crate) longest_pause_ms: f64,
-    /// By how much this program was late in sending.
+    /// The load generator's scheduling lag.
     pub(crate) lateness: Option<Latencies>,
     pub(crate) bytes_sent: u64,
     pub(crate) bytes_received: u64,
-    /// Seconds of processor time that this program took.
+    /// The load generator's CPU time.
     pub(crate) client_cpu_seconds: Option<f64>,
     pub(crate) each_second: Vec<Second>,
     pub(crate) stopped: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verified: Option<Verified>,
-    /// All delays.
+    /// The counts and latency histogram of all requests.
     #[serde(skip)]
     pub(crate) sum: Count,
 }
 
-/// Of one kind of request or operation.
+/// The results of one kind of request or operation.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) per_second: f64,
@@ -58,7 +58,7 @@ pub(crate) struct Row {
     pub(crate) delays: Option<Latencies>,
 }
 
-/// Milliseconds.
+/// Latency statistics in milliseconds.
 #[derive(Debug, Serialize)]
 pub(crate) struct Latencies {
     mean: f64,
@@ -119,7 +119,7 @@ impl Row {
     }
 }
 
-/// Lines of all kinds that occurred.
+/// Returns a row for each kind that occurred.
 pub(crate) fn rows(names: &[String], counts: &[Count], seconds: f64) -> BTreeMap<String, Row> {
     let mut sums: BTreeMap<String, Count> = BTreeMap::new();
     for (name, count) in names.iter().zip(counts) {
@@ -135,13 +135,13 @@ pub(crate) fn rows(names: &[String], counts: &[Count], seconds: f64) -> BTreeMap
     sums.into_iter().map(|(name, sum)| (name, Row::of(&sum, seconds))).collect()
 }
 
-/// The line of all requests.
+/// Returns the row of all requests.
 pub(crate) fn total(tally: &Tally, seconds: f64) -> Row {
     Row::of(&tally.total(), seconds)
 }
 
 impl Second {
-    /// What was counted in the second that ended `at` seconds after the start.
+    /// Summarises the second that ended `at` after the start.
     pub(crate) fn of(tally: &Tally, at: Duration) -> Self {
         let total = tally.total();
         let value = |quantile: f64| millis(total.latencies.value_at_quantile(quantile));
@@ -156,7 +156,7 @@ impl Second {
         }
     }
 
-    /// The live line.
+    /// Formats the progress line.
     pub(crate) fn progress_line(&self, sum: &Count) -> String {
         format!(
             "{:7.1} s {:>9}/s  p50 {:.2} ms  p99 {:.2} ms  max {:.1} ms  {} errors, {} unknown",
@@ -166,19 +166,19 @@ impl Second {
 }
 
 impl Report {
-    /// Whether any request was answered well.
+    /// Returns whether any request succeeded.
     #[must_use]
     pub fn has_successes(&self) -> bool {
         self.total.ok > 0
     }
 
-    /// Whether all that was acknowledged is there, and nothing twice or refused; also if nobody asked.
+    /// Returns whether the verification passed, or was not requested.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.verified.as_ref().is_none_or(Verified::is_valid)
     }
 
-    /// For people.
+    /// Formats the report as a table.
     #[must_use]
     pub fn text(&self) -> String {
         let mut out = String::new();
@@ -232,7 +232,7 @@ impl Report {
         out
     }
 
-    /// The distribution of all delays as HdrHistogram's own tools print and plot it.
+    /// Formats the latency distribution in HdrHistogram's percentile format.
     #[must_use]
     pub fn distribution(&self) -> String {
         distribution(&self.sum)
@@ -312,7 +312,7 @@ fn distribution(count: &Count) -> String {
     out
 }
 
-/// For the names of what is counted.
+/// Returns the rows of the requests and of the operations, by name.
 pub(crate) fn by_name(tally: &Tally, names: &Names, seconds: f64) -> [BTreeMap<String, Row>; 2] {
     [rows(&names.requests, &tally.requests, seconds), rows(&names.operations, &tally.operations, seconds)]
 }

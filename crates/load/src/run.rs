@@ -1,4 +1,4 @@
-//! A whole run: data, threads, the seconds as they pass, and the comparison at the end.
+//! Runs a benchmark: prepares the data, starts the workers, collects their counts, and verifies the result.
 
 use std::io;
 use std::pin::pin;
@@ -15,36 +15,36 @@ use crate::report::{Latencies, Report, Second};
 use crate::tally::Tally;
 use crate::{nodeapi, report, worker};
 
-/// Why there is no report.
+/// Why a run failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No address takes a connection; this is what is wrong with the first. Of kind `PermissionDenied` where the server
-    /// refuses the user.
+    /// No address is usable, and this is the first one's error. Its kind is `PermissionDenied` if the server rejects
+    /// the user.
     #[error("cannot run the benchmark against {address}")]
     Connect {
-        /// Where.
+        /// The first address.
         address: String,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
-    /// The data that the load needs could not be written.
+    /// The initial data could not be written.
     #[error("cannot prepare the data")]
     Prepare(#[source] io::Error),
-    /// The system gives no thread.
+    /// A worker thread could not be spawned.
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),
-    /// A thread has ended before its time.
+    /// A worker thread panicked.
     #[error("a worker thread exited unexpectedly")]
     Ended,
 }
 
-/// Prepares the data, runs the load and looks at what came of it.
+/// Prepares the data, runs the workload, and returns the report.
 ///
-/// `stop` ends the run early, and what came of it until then is told all the same. `live` gets a line for people each
-/// second, and `None` after the last one.
+/// `stop` ends the run early, with a report of the results so far. `on_progress` gets a progress line every second, and
+/// `None` after the last one.
 ///
 /// # Errors
-/// The run could not begin, or a thread of it has ended early.
+/// The run could not start, or a worker thread panicked.
 pub async fn run(
     plan: &Arc<Plan>,
     stop: impl Future<Output = ()>,
@@ -76,7 +76,7 @@ pub async fn run(
     drop(sender);
     let (tally, each_second) = collect(&run, receiver, stop, on_progress).await;
     let now = Instant::now();
-    // Of a load that is bounded by a number of requests the end is now.
+    // A run with a request limit ends now.
     let end = if run.end() < now { run.end() } else { now };
     run.pause.record(end - run.started);
     let seconds = end.duration_since(run.started + run.warm_up.min(end - run.started)).as_secs_f64();
@@ -119,7 +119,7 @@ pub async fn run(
     })
 }
 
-/// A connection to any address; what is wrong with the first of them, if there is none.
+/// Connects to any address. If all fail, returns the first one's error.
 async fn first_connection(plan: &Plan) -> Result<Connection, Error> {
     let mut failure = None;
     for address in &plan.target.addresses {
@@ -137,7 +137,7 @@ async fn first_connection(plan: &Plan) -> Result<Connection, Error> {
     Err(failure.expect("a plan has an address"))
 }
 
-/// Adds up what the threads hand over, second by second, until all of them have ended.
+/// Sums the workers' tallies second by second, until all workers have ended.
 async fn collect(
     run: &Run,
     mut deltas: UnboundedReceiver<Tally>,
@@ -187,7 +187,7 @@ fn take_second(
     }
 }
 
-/// What this process has used of processors. The kernel counts it in hundredths on every architecture.
+/// Returns this process's CPU time. The kernel reports it in hundredths of a second on every architecture.
 fn cpu_seconds() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = stat.rsplit_once(')')?;

@@ -1,11 +1,9 @@
-//! What is counted: requests by outcome, delays as histograms, pauses of the whole load.
+//! Statistics of a run: requests by outcome, latency histograms, and the longest stall.
 //!
-//! A worker thread fills one [`Tally`] and hands it over every second; the sum of all of them is the result.
+//! Each worker fills a [`Tally`] and sends it off every second. Their sum is the result.
 //!
-//! Invariants:
-//! - Every request that was sent is counted once: as answered well, as answered with an error, or as unknown,
-//!   when its connection was lost before the reply.
-//! - Delays are of answered requests alone, in microseconds.
+//! Every request that was sent is counted once: as a success, as an error, or as unknown if its connection was lost
+//! before the reply. Latencies cover only answered requests, and are in microseconds.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,14 +11,14 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// The most kinds of error that are told apart; the rest is counted as `…`.
+/// The number of distinct error codes that are counted. The rest are counted as `…`.
 const ERROR_KINDS_MAX: usize = 32;
-/// The longest delay that is told apart: a day, in microseconds.
+/// Longer latencies are clamped to this: one day.
 const LATENCY_MICROS_MAX: u64 = 86_400_000_000;
-/// Significant decimal digits of a delay.
+/// Significant decimal digits of a latency.
 const DIGITS: u8 = 3;
 
-/// Of one kind of request, or of operation.
+/// The statistics of one kind of request or operation.
 #[derive(Debug, Clone)]
 pub(crate) struct Count {
     /// Microseconds.
@@ -45,27 +43,26 @@ impl Count {
         self.unknown += other.unknown;
     }
 
-    /// Notes one delay, in microseconds.
     pub(crate) fn record_latency(&mut self, micros: u64) {
         self.latencies.record(micros.min(LATENCY_MICROS_MAX)).expect("the histogram grows as needed");
     }
 
-    /// Answered requests.
+    /// Returns the number of requests that got a reply.
     pub(crate) fn answered(&self) -> u64 {
         self.ok + self.errors
     }
 }
 
-/// All that one thread has counted since it last handed over.
+/// One thread's statistics since it last reported.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Tally {
-    /// What was sent, in the order of [`Names`].
+    /// By request kind, in the order of [`Names`].
     pub(crate) requests: Vec<Count>,
-    /// Operations of several requests each, where there are such.
+    /// By operation kind, for workloads whose operations consist of several requests.
     pub(crate) operations: Vec<Count>,
     /// Error replies by their first word.
     pub(crate) errors: BTreeMap<String, u64>,
-    /// By how much the load generator itself was late, in microseconds, where there is a schedule.
+    /// The load generator's own lag in microseconds, if there is a rate.
     pub(crate) lateness: Option<Histogram<u64>>,
     pub(crate) reconnects: u64,
     pub(crate) refused: u64,
@@ -73,7 +70,7 @@ pub(crate) struct Tally {
     pub(crate) bytes_received: u64,
 }
 
-/// What the counts are of.
+/// The names of the request and operation kinds.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     pub(crate) requests: Vec<String>,
@@ -89,7 +86,7 @@ impl Tally {
         }
     }
 
-    /// Notes an error reply's kind.
+    /// Counts an error reply under its first word.
     pub(crate) fn error(&mut self, text: &[u8]) {
         let word = text.split(|byte| *byte == b' ').next().unwrap_or_default();
         let word = String::from_utf8_lossy(word).into_owned();
@@ -97,19 +94,19 @@ impl Tally {
         *self.errors.entry(if known { word } else { "…".into() }).or_default() += 1;
     }
 
-    /// Notes that a connection was made after so many attempts that failed, its first or another one.
+    /// Counts a connection that was made after `failed` attempts.
     pub(crate) fn connected(&mut self, failed: u64, first: bool) {
         self.refused += failed;
         self.reconnects += u64::from(!first);
     }
 
-    /// Notes by how much a request was sent after its time, for no fault of the server.
+    /// Records how late a request was sent through no fault of the server.
     pub(crate) fn late(&mut self, by: Duration) {
         let lateness = self.lateness.get_or_insert_with(|| Count::default().latencies);
         lateness.record(micros(by).min(LATENCY_MICROS_MAX)).expect("the histogram grows as needed");
     }
 
-    /// Adds what another has counted.
+    /// Adds another tally.
     pub(crate) fn add(&mut self, other: &Self) {
         for (to, from) in [(&mut self.requests, &other.requests), (&mut self.operations, &other.operations)] {
             for (to, from) in to.iter_mut().zip(from) {
@@ -129,7 +126,7 @@ impl Tally {
         self.bytes_received += other.bytes_received;
     }
 
-    /// All kinds of request together.
+    /// Returns the sum over all request kinds.
     pub(crate) fn total(&self) -> Count {
         let mut total = Count::default();
         for count in &self.requests {
@@ -139,21 +136,21 @@ impl Tally {
     }
 }
 
-/// A delay as histograms have it.
+/// Converts a duration to the histograms' unit.
 pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The longest time in which nobody of all connections got an answer.
+/// Tracks the longest time in which no connection got a reply.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// When the last answer came, in microseconds of the run; 0 before the first.
+    /// The time of the last reply, in microseconds since the start; 0 before the first.
     last: AtomicU64,
     longest: AtomicU64,
 }
 
 impl Pause {
-    /// An answer came, or the run ends, at this time of the run.
+    /// Records a reply, or the end of the run, at this time since the start.
     pub(crate) fn record(&self, at: Duration) {
         let at = micros(at).max(1);
         let last = self.last.fetch_max(at, Ordering::Relaxed);

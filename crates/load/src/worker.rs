@@ -1,4 +1,4 @@
-//! One thread of the load: a runtime of its own, and a task for each of its connections.
+//! A worker thread of the load generator, with its own runtime and a task per connection.
 
 use std::cell::RefCell;
 use std::io;
@@ -19,12 +19,12 @@ use crate::pace::{Budget, Run};
 use crate::plan::{Plan, Workload};
 use crate::tally::Tally;
 
-/// How often a thread hands over what it has counted.
+/// How often a worker sends its tally.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Keys that are written at once before the run.
+/// Keys per batch when prefilling.
 const PREFILL_BATCH: u64 = 500;
 
-/// Starts the thread of this number; it ends with what its clients were told.
+/// Starts worker number `thread`. The thread returns its ledger.
 pub(crate) fn start(
     plan: Arc<Plan>,
     run: Arc<Run>,
@@ -109,7 +109,7 @@ async fn work(plan: Arc<Plan>, run: Arc<Run>, thread: usize, sender: UnboundedSe
         }
     }
     reporter.abort();
-    // A receiver that has gone has no use for it.
+    // If the receiver is gone, the tally is not needed.
     let _ = sender.send(tally.take());
     ledger
 }

@@ -1,30 +1,30 @@
-//! Certificates of every kind, good and bad, in files as an administrator would lay them out.
+//! Valid and invalid test certificates, written to files as an administrator would lay them out.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
-/// A CA of a test.
+/// A test CA.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
-/// When a certificate is valid.
+/// The validity period of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Valid {
-    /// Now.
+    /// Currently valid.
     Now,
-    /// Until some years ago.
+    /// Expired years ago.
     Past,
 }
 
 impl Authority {
-    /// A CA of this name, with a key of its own.
+    /// Creates a CA with a new key.
     ///
     /// # Panics
-    /// If the system gives no randomness.
+    /// The system provides no randomness.
     #[must_use]
     pub fn new(name: &str) -> Authority {
         let key = KeyPair::generate().expect("a key");
@@ -43,11 +43,11 @@ impl Authority {
         write_atomically(dir, &format!("{name}.crt"), &self.pem)
     }
 
-    /// Writes a certificate for these hosts, names or addresses, and its key: `NAME.crt` and `NAME.key`. Files that are
-    /// there are replaced as a whole, as the programs that renew certificates do it.
+    /// Writes `NAME.crt` and `NAME.key` for the given host names or addresses. Existing files are replaced atomically,
+    /// as certificate renewal tools do.
     ///
     /// # Panics
-    /// If they cannot be written.
+    /// The files cannot be written.
     pub fn issue(&self, dir: &Path, name: &str, hosts: &[&str], valid: Valid) -> (PathBuf, PathBuf) {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).expect("names of hosts");

@@ -1,5 +1,4 @@
-//! A plain blocking RESP client: sends what it is told and says what came back, errors and broken
-//! connections apart. It never retries by itself.
+//! A plain blocking RESP client for tests. It distinguishes error replies from broken connections, and never retries.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,7 +7,6 @@ use std::time::Duration;
 use bytes::BytesMut;
 use quorate_resp::{Value, encode_request};
 
-/// No test waits longer for one reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One connection.
@@ -90,7 +88,7 @@ impl Client {
         }
     }
 
-    /// Waits for the next reply or push, but no longer than this; nothing if none has come.
+    /// Waits up to `limit` for the next reply or push message. Returns `None` on a timeout.
     ///
     /// # Errors
     /// The connection broke.
@@ -114,10 +112,10 @@ impl Client {
         self.stream.local_addr()
     }
 
-    /// A call whose reply must be this integer's kind.
+    /// Sends a command and returns its integer reply.
     ///
     /// # Panics
-    /// If the connection breaks or the reply is no integer.
+    /// The connection breaks, or the reply is not an integer.
     pub fn integer(&mut self, args: &[&str]) -> i64 {
         match self.call(args) {
             Ok(Value::Integer(value)) => value,
@@ -125,10 +123,10 @@ impl Client {
         }
     }
 
-    /// A call whose reply must be a string or nothing.
+    /// Sends a command and returns its string reply, or `None` for a null.
     ///
     /// # Panics
-    /// If the connection breaks or the reply is something else.
+    /// The connection breaks, or the reply has another type.
     pub fn text(&mut self, args: &[&str]) -> Option<String> {
         match self.call(args) {
             Ok(Value::Bulk(bytes)) => Some(String::from_utf8_lossy(&bytes).into_owned()),

@@ -1,8 +1,8 @@
-//! What tests need to run whole clusters: real processes on loopback, a plain client, waiting for conditions, and the
-//! lists of what has been released.
+//! Support for cluster tests: real processes on loopback, a plain client, waiting for conditions, and the compatibility
+//! lists.
 //!
-//! Invariants: every process that a test starts ends with the test; every wait is for a condition and has
-//! a bound; ports are free ones of loopback.
+//! Every process that a test starts ends with the test. Every wait is for a condition and has a timeout. All ports are
+//! free loopback ports.
 
 pub mod certificates;
 pub mod client;

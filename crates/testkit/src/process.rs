@@ -1,4 +1,4 @@
-//! A cluster of real processes on loopback, each killed with `kill -9` whenever a test wants.
+//! A cluster of real processes on loopback, which tests can kill, pause and restart.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener};
@@ -13,24 +13,24 @@ use tempfile::TempDir;
 
 use crate::{Client, until};
 
-/// How long a cluster may take to come up or a node to come back, on a busy machine.
+/// Time for a cluster to start or a node to recover, on a busy machine.
 pub const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Two are made when a node starts for the first time.
+/// Two segments are created at a node's first start.
 const SEGMENT_BYTES: &str = "4mb";
 
-/// One node's process, addresses and folder. The process may be dead.
+/// A node's addresses, data directory and process, which may be dead.
 #[derive(Debug)]
 pub struct Node {
-    /// Its number, from 1.
+    /// The node number, from 1.
     pub number: u32,
-    /// Where clients connect.
+    /// The client address.
     pub resp: SocketAddr,
-    /// The admin API.
+    /// The admin API's address.
     pub admin: SocketAddr,
-    /// Where peers connect.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// Its data directory.
+    /// The data directory.
     pub data: PathBuf,
     arguments: Vec<String>,
     child: Option<Child>,
@@ -43,13 +43,13 @@ pub struct Cluster {
     dir: TempDir,
     /// Arguments of every node, those that join later included.
     extra: Vec<String>,
-    /// The nodes, by position; their numbers are one higher.
+    /// The nodes. Each node's number is its index plus one.
     pub nodes: Vec<Node>,
 }
 
 impl Cluster {
-    /// Prepares `count` nodes of the program at `binary`, which form a cluster by static peers, and starts
-    /// them. `extra` arguments go to each.
+    /// Starts `count` nodes of `binary` with static peers, and waits until they are ready. Each gets the `extra`
+    /// arguments.
     pub fn start(binary: impl AsRef<Path>, count: u32, extra: &[&str]) -> Cluster {
         let mut cluster = Cluster::prepare(binary, count, extra);
         for i in 0..cluster.nodes.len() {
@@ -61,9 +61,9 @@ impl Cluster {
 
     /// As [`start`](Cluster::start), without starting anything.
     pub fn prepare(binary: impl AsRef<Path>, count: u32, extra: &[&str]) -> Cluster {
-        let dir = TempDir::with_prefix("quorate-test").expect("a folder for the test");
+        let dir = TempDir::with_prefix("quorate-test").expect("a temporary directory");
         let extra = extra.iter().map(ToString::to_string).collect();
-        // To see a new test fail on a released version.
+        // Allows checking that a new test fails on a released version.
         let binary =
             std::env::var_os("QUORATE_TEST_BINARY").map_or(binary.as_ref().to_owned(), PathBuf::from);
         let mut cluster = Cluster { binary, dir, extra, nodes: Vec::new() };
@@ -81,7 +81,7 @@ impl Cluster {
         cluster
     }
 
-    /// Prepares one more node, which joins through the first, and starts it. Returns its position.
+    /// Starts another node, which joins through the first. Returns its index.
     pub fn join(&mut self) -> usize {
         let number = self.nodes.len() as u32 + 1;
         let mut node = self.node(number, &free_ports(3));
@@ -102,7 +102,7 @@ impl Cluster {
             ("--resp-bind", text(ports[0])),
             ("--admin-bind", text(ports[1])),
             ("--peer-bind", text(ports[2])),
-            // Each is written with zeros before it is used, which is most of what the tests would write.
+            // Segments are zero-filled before use, so large ones would dominate the tests' disk writes.
             ("--segment-bytes", SEGMENT_BYTES.to_owned()),
         ];
         let arguments = arguments.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect();
@@ -119,7 +119,7 @@ impl Cluster {
         self.spawn_logging_to(i, log);
     }
 
-    /// The same, with another place for its log.
+    /// Starts a node's process with its log sent to `log`.
     pub fn spawn_logging_to(&mut self, i: usize, log: impl Into<OwnedFd>) {
         assert!(self.nodes[i].child.is_none(), "node {} runs already", self.nodes[i].number);
         let log = log.into();
@@ -133,14 +133,14 @@ impl Cluster {
         self.nodes[i].child = Some(child);
     }
 
-    /// What starts a node's process, without settings from the environment of the test.
+    /// Returns the command that starts a node, without the test's `QUORATE_*` variables.
     pub fn command(&self, i: usize) -> Command {
         let mut command = self.binary_command();
         command.arg("serve").args(&self.nodes[i].arguments);
         command
     }
 
-    /// Another command of the same program, without settings from the environment of the test.
+    /// Returns a command for the same binary, without arguments and without the test's `QUORATE_*` variables.
     pub fn binary_command(&self) -> Command {
         let mut command = Command::new(&self.binary);
         for (name, _) in std::env::vars_os() {
@@ -151,20 +151,20 @@ impl Cluster {
         command
     }
 
-    /// More arguments for one node, from its next start on; the last of several wins.
+    /// Adds arguments for a node's next start. If a flag repeats, the last one wins.
     pub fn add_args(&mut self, i: usize, arguments: &[&str]) {
         self.nodes[i].arguments.extend(arguments.iter().map(ToString::to_string));
     }
 
-    /// Gives one node another port for clients, from its next start on.
+    /// Gives a node a new client port, from its next start on.
     pub fn move_clients(&mut self, i: usize) {
         let address = free_ports(1)[0];
         self.nodes[i].resp = address;
         self.add_args(i, &["--resp-bind", &address.to_string()]);
     }
 
-    /// Gives nodes other addresses for peers, from their next start on. They are told of all addresses as they are then; the
-    /// settings of the others stay as they are.
+    /// Gives nodes new peer addresses, from their next start on. The moved nodes get all current addresses; the other
+    /// nodes' settings do not change.
     pub fn move_peers(&mut self, moved: &[usize]) {
         for (i, address) in moved.iter().zip(free_ports(moved.len())) {
             self.nodes[*i].peer = address;
@@ -180,28 +180,28 @@ impl Cluster {
         }
     }
 
-    /// Has a running node read its certificates again (SIGHUP).
+    /// Makes a running node reload its certificates (SIGHUP).
     pub fn reload(&self, i: usize) {
         signal(self.nodes[i].child.as_ref().expect("it runs"), "-HUP");
     }
 
-    /// A folder of the test.
+    /// Returns the test's temporary directory.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Whether a node's log says this.
+    /// Returns whether a node's log contains `text`.
     pub fn has_logged(&self, i: usize, text: &str) -> bool {
         let path = self.dir.path().join(format!("node-{}.log", self.nodes[i].number));
         std::fs::read_to_string(path).unwrap_or_default().contains(text)
     }
 
-    /// Waits until a node has logged this: lines are written on a thread of their own, after what they tell of.
+    /// Waits until a node's log contains `text`. Lines are written by a background thread, so they lag their events.
     pub fn wait_logged(&self, i: usize, text: &str) {
         until(&format!("node {i} logs {text:?}"), STARTUP_TIMEOUT, || self.has_logged(i, text).then_some(()));
     }
 
-    /// The flags that a node is started with.
+    /// Returns the flags that a node is started with.
     pub fn flags(&self, i: usize) -> &[String] {
         &self.nodes[i].arguments
     }
@@ -216,7 +216,7 @@ impl Cluster {
         }
     }
 
-    /// A planned stop, as a supervisor asks for it (SIGTERM); waits for the end.
+    /// Shuts a node down gracefully (SIGTERM), and waits for it to exit.
     pub fn stop(&mut self, i: usize) {
         let Some(mut child) = self.nodes[i].child.take() else { return };
         signal(&child, "-TERM");
@@ -226,11 +226,11 @@ impl Cluster {
         });
     }
 
-    /// Takes a dead node's disk away.
+    /// Deletes a dead node's data directory.
     pub fn lose_disk(&mut self, i: usize) {
         let node = &self.nodes[i];
         assert!(node.child.is_none(), "node {} runs", node.number);
-        std::fs::remove_dir_all(&node.data).expect("our own folder can be removed");
+        std::fs::remove_dir_all(&node.data).expect("the data directory can be removed");
     }
 
     /// `kill -9`.
@@ -241,28 +241,28 @@ impl Cluster {
         }
     }
 
-    /// Whether a node was started, and not killed or stopped since.
+    /// Returns whether a node was started, and not killed or stopped since.
     pub fn is_running(&self, i: usize) -> bool {
         self.nodes[i].child.is_some()
     }
 
-    /// Whether a node's process has ended by itself.
+    /// Returns whether a node's process has exited by itself.
     pub fn has_exited(&mut self, i: usize) -> bool {
         self.exit_status(i).is_some()
     }
 
-    /// With what a node's process has ended by itself, if it has.
+    /// Returns the exit status of a node's process, if it has exited by itself.
     pub fn exit_status(&mut self, i: usize) -> Option<ExitStatus> {
         self.nodes[i].child.as_mut()?.try_wait().ok().flatten()
     }
 
-    /// Stops a node's process for a while, as a long pause of its machine would (SIGSTOP), or lets it go on.
+    /// Pauses a node's process (SIGSTOP), or resumes it.
     pub fn pause(&self, i: usize, paused: bool) {
         let Some(child) = &self.nodes[i].child else { return };
         signal(child, if paused { "-STOP" } else { "-CONT" });
     }
 
-    /// Waits until every running node serves.
+    /// Waits until every running node is ready.
     pub fn wait_ready(&self) {
         for node in self.nodes.iter().filter(|node| node.child.is_some()) {
             until(
@@ -273,7 +273,7 @@ impl Cluster {
         }
     }
 
-    /// The end of a node's log, for messages.
+    /// Returns the end of a node's log, for failure messages.
     pub fn log_tail(&self, number: u32) -> String {
         let path = self.dir.path().join(format!("node-{number}.log"));
         let text = std::fs::read_to_string(path).unwrap_or_default();
@@ -281,19 +281,19 @@ impl Cluster {
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }
 
-    /// A connection to a node.
+    /// Connects to a node, retrying until it accepts.
     pub fn client(&self, i: usize) -> Client {
         let address = self.nodes[i].resp;
         until("a node takes a connection", STARTUP_TIMEOUT, || Client::connect(address).ok())
     }
 
-    /// The position of the leader, as the running nodes agree on it.
+    /// Waits until the running nodes agree on a leader, and returns its index.
     pub fn leader(&self) -> usize {
         let running: Vec<_> = (0..self.nodes.len()).filter(|i| self.nodes[*i].child.is_some()).collect();
         self.leader_among(&running)
     }
 
-    /// The position of the leader, as the nodes at these positions agree on it; it is one of them.
+    /// Waits until the given nodes agree on a leader among themselves, and returns its index.
     pub fn leader_among(&self, indexes: &[usize]) -> usize {
         until("the nodes agree on a leader", STARTUP_TIMEOUT, || {
             let leaders: Vec<_> = indexes
@@ -302,13 +302,13 @@ impl Cluster {
                 .collect();
             let first = *leaders.first()?;
             let agreed = leaders.len() == indexes.len() && leaders.iter().all(|leader| *leader == first);
-            // A node that lost its disk has its number and a thousand for each life.
+            // A node's id is its number plus 1000 for each time that it lost its disk.
             let position = usize::try_from(first % 1000).ok()?.checked_sub(1)?;
             (agreed && indexes.contains(&position)).then_some(position)
         })
     }
 
-    /// The position of a running node that does not lead.
+    /// Returns the index of a running follower.
     pub fn follower(&self) -> usize {
         let leader = self.leader();
         (0..self.nodes.len())
@@ -331,15 +331,15 @@ impl Drop for Cluster {
 }
 
 impl Node {
-    /// Asks the admin API.
+    /// Sends a GET request to the admin API.
     ///
     /// # Errors
-    /// The text of what went wrong, the body of an error answer included.
+    /// The request fails, or the status is an error. The text includes the response body.
     pub fn get(&self, path: &str) -> Result<Json, String> {
         self.request("GET", path, None)
     }
 
-    /// Tells the admin API something.
+    /// Sends a request to the admin API.
     ///
     /// # Errors
     /// As for [`get`](Node::get).
@@ -373,13 +373,12 @@ fn signal(child: &Child, signal: &str) {
     assert!(sent.is_ok_and(|status| status.success()), "a signal to our own child");
 }
 
-/// The ports of tests: below those that the system gives to outgoing connections, so that none of these takes
-/// the port of a node that is dead for a while.
+/// The tests' port range. It is below the ephemeral range, so no outgoing connection takes the port of a dead node.
 const PORT_MIN: u16 = 20_000;
 const PORT_MAX: u16 = 30_000;
 
-/// Free ports of loopback. Another process may take one before the test does, which then fails to bind
-/// and says so; processes begin at different places, so that is rare.
+/// Returns free loopback ports. Another process may take one first, and the node then fails to bind. That is rare,
+/// because each process starts at a different offset.
 fn free_ports(count: usize) -> Vec<SocketAddr> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let span = PORT_MAX - PORT_MIN;

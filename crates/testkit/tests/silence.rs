@@ -1,8 +1,8 @@
-//! A leader that loses its power says nothing: no connection is closed, nothing that is sent to it is answered or refused.
-//! Clients of the other nodes wait for an election and for nothing else.
+//! Failover after the leader loses power: no connection is closed, and nothing sent to it is answered or refused.
+//! Clients of the other nodes must wait for one election and nothing else.
 //!
-//! Clock, network and disks are simulated, so that the pause is measured in elections and not in what a busy machine
-//! makes of them. `QUORATE_SEEDS=20 cargo test -p quorate-testkit --test silence` tries more seeds than one.
+//! Clock, network and disks are simulated, so a busy machine does not affect the measured pause. `QUORATE_SEEDS=20
+//! cargo test -p quorate-testkit --test silence` runs more seeds.
 
 #[expect(dead_code, reason = "this test uses few of the faults")]
 #[path = "simulation/disk_latency.rs"]
@@ -32,17 +32,15 @@ use crate::sim::network::{self, Network};
 use crate::world::{Quotas, Seeds, SimNet, SkewedClock};
 
 const NODES: u32 = 3;
-/// The others agree after one election that they hear nothing; the rest is for that question, votes, and the way of a
+/// The followers detect the failure after one election timeout. The rest allows for the pre-vote, the vote and a
 /// request.
 const PAUSE_MAX_PERCENT: u32 = 130;
-/// What a disk takes at most.
 const DISK_LATENCY_MAX: Duration = Duration::from_millis(1);
-/// How long a cluster may take to form.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(40);
 /// Some futures of a debug build are large.
 const STACK_BYTES: usize = 64 << 20;
 
-/// What one kind of request is answered with, and when it was last: simulated time.
+/// The last reply and the longest gap between replies, by node and kind of request, in simulated time.
 #[derive(Debug, Default)]
 struct Answers {
     last: BTreeMap<(u32, &'static str), Duration>,
@@ -60,7 +58,7 @@ impl Answers {
     }
 }
 
-/// One client that does one thing over and over.
+/// A client that repeats one request.
 async fn repeat_request(node: Node, number: u32, kind: &'static str, answers: Arc<Mutex<Answers>>) {
     let client = node.client();
     let request: &[&[u8]] = if kind == "write" { &[b"INCR", b"counter"] } else { &[b"GET", b"counter"] };
@@ -114,7 +112,7 @@ fn run_for(sim: &mut Sim, span: Duration) {
     }
 }
 
-/// The longest pause of each client of the surviving nodes, in simulated time.
+/// Returns the longest pause of each client of the surviving nodes, in simulated time.
 fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     quorate_raft::seed_simulation(seed);
     let seeds = Seeds::new(seed);
@@ -135,10 +133,10 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
     };
     let leader = (1..=NODES).find(leads).expect("a cluster that serves has a leader");
     network::with(|network| network.set_power(leader, false));
-    // Everything before this moment is another question.
+    // Measure only from the failure on.
     answers.lock().longest.clear();
     run_for(&mut sim, world::options(1, NODES, Quotas::default()).election * 5);
-    // A node answers others to the end, and can do so only in its network.
+    // Stop the nodes while their network still exists.
     (1..=NODES).for_each(|number| sim.kill(number));
     let answers = answers.lock();
     let errors: Vec<_> = answers.errors.iter().filter(|e| !e.contains(&format!("node {leader}"))).collect();
@@ -152,7 +150,7 @@ fn pauses(seed: u64) -> BTreeMap<(u32, &'static str), Duration> {
 fn a_leader_without_power_costs_one_election() {
     let election = world::options(1, NODES, Quotas::default()).election;
     let body = move || {
-        // What the standard library and tokio draw, once for the process.
+        // Seed the randomness of the standard library and tokio, once per process.
         mad_turmoil::rand::set_rng(StdRng::seed_from_u64(1));
         let seeds =
             std::env::var("QUORATE_SEEDS").map_or(1, |text| text.parse().expect("QUORATE_SEEDS is a number"));

@@ -1,4 +1,4 @@
-//! redis-rs: a connection that is lost stays lost, and the client is asked for another one.
+//! A client that uses redis-rs. A lost connection is not restored, so the program requests a new one.
 //!
 //! ```text
 //! redis-rs WAY KEY HOST:PORT…
@@ -10,12 +10,12 @@ use std::time::Duration;
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{Client, Commands, Connection, RedisResult};
 
-/// Between two numbers: many of these programs share a machine.
+/// The pause between two numbers, since many of these programs share a machine.
 const PAUSE: Duration = Duration::from_millis(10);
-/// For a connection and for a reply.
+/// The timeout of a connection attempt and of a reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connections, one after the other, to wherever they are to lead.
+/// A connection that is reopened after each error.
 struct Connections {
     find: Box<dyn FnMut() -> RedisResult<Connection>>,
     now: Option<Connection>,

@@ -57,7 +57,7 @@ const FILL: &str = "
 const KEYS: &[&str] = &["string", "list", "set", "zset", "hash", "stream", "new"];
 /// Requests between two refills of the data.
 const REQUESTS_PER_REFILL: usize = 25;
-/// How long a reply is waited for that may never come.
+/// How long to wait for the reply of a command that may block.
 const BLOCKED_TIMEOUT: Duration = Duration::from_millis(20);
 
 #[test]
@@ -99,7 +99,7 @@ fn refill(cluster: &Cluster) {
     });
 }
 
-/// Sends a request alone, or several times in a pipeline, a transaction or a script; says which.
+/// Sends a request alone, or several times in a pipeline, a transaction or a script. Returns which.
 fn send(mut client: Client, command: &Command, request: &[String], chance: &mut Chance) -> &'static str {
     let request: Vec<&str> = request.iter().map(String::as_str).collect();
     // The node may close the connection: whether it is alive is checked afterwards.
@@ -119,7 +119,7 @@ fn send(mut client: Client, command: &Command, request: &[String], chance: &mut 
     way
 }
 
-/// Appends what stands for one argument of a row.
+/// Appends random values for one argument of a command.
 fn draw(command: &Command, argument: &Argument, chance: &mut Chance, request: &mut Vec<String>) {
     if argument.optional && chance.percent(50) {
         return;

@@ -1,6 +1,4 @@
-//! One client of the site: batches of requests over its connection, counted, each with its outcome.
-//!
-//! Left to others: which batches make an operation (`operations`), what was told (`ledger`).
+//! One client of the site. It sends batches of requests over its connection, and counts their outcomes.
 
 use std::cell::RefCell;
 use std::io;
@@ -17,19 +15,19 @@ use crate::keys::Chance;
 use crate::pace::Run;
 use crate::tally::{Tally, micros};
 
-/// Kinds of batch, as they are counted.
+/// The names under which batches are counted.
 pub(crate) const BATCHES: [&str; 2] = ["read batch", "write batch"];
 
-/// What all clients of a thread have in common.
+/// State shared by the clients of a thread.
 pub(crate) struct Site {
     pub(crate) target: Rc<Target>,
     pub(crate) run: Arc<Run>,
     pub(crate) profile: Profile,
-    /// What all keys begin with.
+    /// The prefix of all keys.
     pub(crate) prefix: String,
-    /// What tells the transfers of this run from those of others.
+    /// Distinguishes this run's transfers from those of other runs.
     pub(crate) label: String,
-    /// This thread's number, of so many.
+    /// This thread's index, out of `threads`.
     pub(crate) thread: usize,
     pub(crate) threads: usize,
     pub(crate) filler: Arc<Vec<u8>>,
@@ -37,27 +35,27 @@ pub(crate) struct Site {
     pub(crate) state: RefCell<State>,
 }
 
-/// What changes while the site works.
+/// The mutable state of a site.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) ledger: Ledger,
-    /// How many transfers have been begun.
+    /// The number of transfers started.
     pub(super) started: u64,
-    /// Places in the ledger of transfers that have been acknowledged and not ended.
+    /// Ledger indexes of the transfers that were acknowledged and have not ended.
     pub(super) active: Vec<usize>,
-    /// Where the pollers of changes and of events have got to.
+    /// The cursors of the pollers of changes and of events.
     pub(super) changes_token: u64,
     pub(super) events_token: u64,
 }
 
 impl State {
-    /// Nothing has happened yet, but for what the ledger says.
+    /// Creates the initial state, with the given ledger.
     pub(crate) fn new(ledger: Ledger) -> Self {
         Self { ledger, ..Self::default() }
     }
 }
 
-/// Requests that go out together.
+/// Pipelined requests.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     bytes: Vec<u8>,
@@ -66,31 +64,31 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Requests that change nothing.
+    /// Creates a read-only batch.
     pub(super) fn reads() -> Self {
         Self::default()
     }
 
-    /// Requests of which at least one changes something.
+    /// Creates a batch with at least one write.
     pub(super) fn writes() -> Self {
         Self { writes: true, ..Self::default() }
     }
 
-    /// Appends a request of texts and gives its number.
+    /// Appends a request of strings, and returns its index.
     pub(super) fn add(&mut self, args: &[&str]) -> usize {
         request(&mut self.bytes, args);
         self.count += 1;
         self.count - 1
     }
 
-    /// Appends a request and gives its number.
+    /// Appends a request, and returns its index.
     pub(super) fn add_bytes(&mut self, args: &[&[u8]]) -> usize {
         request(&mut self.bytes, args);
         self.count += 1;
         self.count - 1
     }
 
-    /// Appends a line as a person types it.
+    /// Appends an inline command, and returns its index.
     pub(super) fn add_inline(&mut self, line: &str) -> usize {
         self.bytes.extend_from_slice(line.as_bytes());
         self.bytes.extend_from_slice(b"\r\n");
@@ -103,20 +101,20 @@ impl Batch {
     }
 }
 
-/// A client: the site, its connection, its chance.
+/// One connection to the site.
 pub(super) struct Client {
     pub(super) site: Rc<Site>,
     pub(super) connection: Connection,
     pub(super) chance: Chance,
-    /// The address that it is connected to.
+    /// The index of the address that it is connected to.
     pub(super) address: usize,
-    /// Error replies so far, to tell an operation that met one.
+    /// The number of error replies so far, which shows whether an operation got one.
     pub(super) errors: u64,
 }
 
 impl Client {
-    /// Sends a batch and waits for all its replies. An error: the connection is of no use any more, and the
-    /// outcome of the batch is unknown.
+    /// Sends a batch and waits for all its replies. After an error, the connection is broken and the batch's outcome is
+    /// unknown.
     pub(super) async fn call(&mut self, batch: Batch) -> io::Result<Replies> {
         let begun = Instant::now();
         let (count, kind) = (batch.count, usize::from(batch.writes));

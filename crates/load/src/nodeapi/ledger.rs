@@ -1,22 +1,21 @@
-//! What clients were told: every create, every step of a counter, every event, with its outcome.
+//! The record of every create, counter increment and event, with its outcome.
 //!
-//! Filled during the run, by one thread, and compared with what the nodes hold at the end (`verify`).
-//!
-//! Invariant: nothing is noted as acknowledged or refused without a reply that says so. What was sent and not
-//! answered is unknown, and may or may not be found.
+//! Each thread fills one ledger during the run, and `verify` compares them with the nodes' data at the end. A write is
+//! recorded as acknowledged or rejected only on a reply that says so. An unanswered write is unknown, and may or may
+//! not be found.
 
-/// What a client knows of a write.
+/// The outcome of a write, as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Answered well: it must be found.
+    /// It succeeded, so it must be found.
     Acknowledged,
-    /// Answered with an error: it must not be found.
+    /// It got an error reply, so it must not be found.
     Rejected,
-    /// Not answered: either is right.
+    /// It got no reply, so it may or may not be found.
     Unknown,
 }
 
-/// A number that only grows: what it must be at least, and what it may be.
+/// A growing total. It must be at least `acknowledged`, and may be up to `unknown` more.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Sum {
     pub(super) acknowledged: u64,
@@ -38,13 +37,13 @@ impl Sum {
     }
 }
 
-/// A counter whose every step answered with a value.
+/// A counter whose increments return its new value.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Counter {
     pub(super) sum: Sum,
-    /// Each acknowledged step: the value after it, and by how much.
+    /// For each acknowledged increment: the new value, and the amount.
     pub(super) steps: Vec<(u64, u64)>,
-    /// The highest value that a reply told.
+    /// The highest value returned so far.
     pub(super) highest: u64,
 }
 
@@ -53,37 +52,37 @@ pub(super) struct Counter {
 pub(super) struct Transfer {
     pub(super) id: u64,
     pub(super) tenant: u64,
-    /// Of its hash, its place in the list of changes, and its place in its tenant's list.
+    /// The outcomes of writing its hash, its entry in the change list, and its entry in the tenant's list.
     pub(super) outcomes: [Outcome; 3],
     pub(super) files: Sum,
     pub(super) files_completed: Sum,
 }
 
-/// An event, and what became of its two parts.
+/// An event, and the outcomes of its two writes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Event {
     pub(super) number: u64,
     pub(super) text: Outcome,
-    /// Its place in the list of events.
+    /// The outcome of adding it to the event list.
     pub(super) listed: Outcome,
 }
 
-/// All that one thread's clients were told.
+/// The outcomes of all writes of one thread's clients.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     pub(super) transfers: Vec<Transfer>,
     pub(super) sequence: Counter,
     pub(super) event_sequence: Counter,
-    /// Those that were given a number.
+    /// The events that were assigned a number.
     pub(super) events: Vec<Event>,
-    /// Bytes of each tenant.
+    /// Bytes used, by tenant.
     pub(super) usage: Vec<Sum>,
-    /// What was wrong at the moment that it was seen.
+    /// Violations detected during the run.
     pub(super) violations: Vec<String>,
     pub(super) violation_count: u64,
 }
 
-/// The most wrongs that are told one by one.
+/// The number of violations that are described. All are counted.
 pub(super) const VIOLATIONS_MAX: usize = 20;
 
 impl Ledger {
@@ -91,7 +90,7 @@ impl Ledger {
         Self { usage: vec![Sum::default(); tenants as usize], ..Self::default() }
     }
 
-    /// Notes something that must not be.
+    /// Records a violation.
     pub(super) fn record_violation(&mut self, what: String) {
         self.violation_count += 1;
         if self.violations.len() < VIOLATIONS_MAX {
@@ -99,7 +98,7 @@ impl Ledger {
         }
     }
 
-    /// Adds another thread's.
+    /// Merges another thread's ledger.
     pub(crate) fn add(&mut self, other: Self) {
         self.transfers.extend(other.transfers);
         for (to, from) in
@@ -123,8 +122,8 @@ impl Ledger {
 }
 
 impl Counter {
-    /// Notes a step whose reply told `value`; `floor` is the highest value that was told before it was sent.
-    /// A value at or below it was given out twice, or went back.
+    /// Records an increment that returned `value`. `floor` is the highest value seen before it was sent, so a value
+    /// below `floor + amount` means that the counter repeated a value or went back.
     pub(super) fn step(&mut self, value: u64, amount: u64, floor: u64) -> Result<(), String> {
         self.sum.record(Outcome::Acknowledged, amount);
         self.steps.push((value, amount));
@@ -135,7 +134,7 @@ impl Counter {
         Ok(())
     }
 
-    /// How many values were given out more than once.
+    /// Returns how many values were returned more than once.
     pub(super) fn duplicates(&mut self) -> u64 {
         self.steps.sort_unstable();
         let pairs = self.steps.windows(2);

@@ -1,23 +1,23 @@
-//! What a site does seldom: reaping, cleaning up, deleting a tenant, and looking around.
+//! The site's rare maintenance operations: reaping, cleanup, deleting a tenant, and inspection.
 //!
-//! Each of these is a burst, of reads or of deletions, beside everything else. What is deleted was made for it, under
-//! names of its own: what the ledger knows of stays.
+//! Each is a burst of reads or deletes alongside the normal workload. They create the data that they delete under
+//! separate names, so the data in the ledger is untouched.
 
 use std::io;
 
 use super::client::{Batch, Client};
 
-/// What is cleaned up, and made for it, at once.
+/// Transfers that one cleanup creates and deletes.
 const OLD_TRANSFERS: u64 = 100;
-/// Transfers that are reaped at once.
+/// Transfers that one reaping inspects.
 const REAPED_MAX: usize = 500;
-/// What a tenant leaves behind.
+/// Keys of a deleted tenant.
 const TENANT_KEYS: u64 = 200;
-/// Steps of a walk over all keys that an administrator waits for.
+/// `SCAN` calls that an administrator waits for.
 const SCAN_CALLS_MAX: usize = 20;
 
 impl Client {
-    /// O: the state of each transfer that has not ended.
+    /// O: reads the status of each unfinished transfer.
     pub(super) async fn reap(&mut self) -> io::Result<()> {
         let mut batch = Batch::reads();
         batch.add(&["SMEMBERS", &self.keys().active()]);
@@ -34,7 +34,7 @@ impl Client {
         Ok(())
     }
 
-    /// P: transfers of long ago, with all that belongs to them, and the events of then.
+    /// P: deletes old transfers, with their related keys, and old events.
     pub(super) async fn clean(&mut self) -> io::Result<()> {
         let made = self.chance.next();
         let index = format!("{}old:{made}:bymod:zset", self.site.prefix);
@@ -63,7 +63,7 @@ impl Client {
         Ok(())
     }
 
-    /// Q: everything of one tenant, found by walking over all keys.
+    /// Q: deletes all keys of one tenant, found with `SCAN`.
     pub(super) async fn delete_tenant(&mut self) -> io::Result<()> {
         let tenant = format!("{}gone:{}:", self.site.prefix, self.chance.next());
         let mut batch = Batch::writes();
@@ -90,7 +90,7 @@ impl Client {
         }
     }
 
-    /// A step of a walk over all keys: the next cursor, and the keys that were found. Nothing if it was refused.
+    /// Sends one `SCAN`. Returns the next cursor and the keys, or `None` if it was rejected.
     async fn scan(&mut self, request: &[&str]) -> io::Result<Option<(String, Vec<String>)>> {
         let mut batch = Batch::reads();
         batch.add(request);
@@ -101,7 +101,7 @@ impl Client {
         Ok(next.map(|next| (String::from_utf8_lossy(next).into_owned(), found.unwrap_or_default())))
     }
 
-    /// T: an administrator looks around.
+    /// T: an administrator inspects the store.
     pub(super) async fn inspect(&mut self) -> io::Result<()> {
         let mut batch = Batch::reads();
         for question in [&["INFO"][..], &["DBSIZE"], &["CONFIG", "GET", "maxmemory"]] {

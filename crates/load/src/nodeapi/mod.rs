@@ -1,14 +1,12 @@
-//! The load of a file-transfer site: what the NodeAPI of Aspera HSTS asks of its store, by a model of it.
+//! A workload that models how the NodeAPI of Aspera HSTS, a file-transfer server, uses its store.
 //!
 //! ```text
-//!  profile ──► which operation, how often          what was told ──► ledger ──► verify ──► lost? twice?
-//!     └──► Clients (one task a connection) ──► operations, transfers ──► client (batches) ──► a node
+//!  profile ──► operations and their rates          outcomes ──► ledger ──► verify ──► lost? duplicated?
+//!     └──► clients (one task per connection) ──► operations, transfers ──► client (batches) ──► a node
 //! ```
 //!
-//! The names of keys and the commands are the model's, not the original's: they have its types, sizes, batches
-//! and rates. Left to others: sockets (`connection`), due times (`pace`), counting (`tally`).
-//!
-//! Invariant: a client waits for each batch before it sends the next one, as the original's library does.
+//! Key names and commands are the model's own, but have the original's types, sizes, batches and rates. A client waits
+//! for each batch before it sends the next, as the original's library does.
 
 mod client;
 mod ledger;
@@ -39,7 +37,7 @@ use self::client::Client;
 use self::operations::{CLUSTER_MASTER, KeyNames as Keys, TENANTS};
 use self::profile::OPERATIONS;
 
-/// What a site's requests and operations are called.
+/// Returns the names of the site's request and operation kinds.
 pub(crate) fn names() -> Names {
     Names {
         requests: BATCHES.iter().map(ToString::to_string).collect(),
@@ -47,12 +45,12 @@ pub(crate) fn names() -> Names {
     }
 }
 
-/// A ledger of nothing yet.
+/// Returns an empty ledger.
 pub(crate) fn ledger() -> Ledger {
     Ledger::new(TENANTS)
 }
 
-/// Writes what every site has before anything happens: tenants, permissions, keys.
+/// Writes the site's initial data: tenants, permissions and keys.
 pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Connection) -> io::Result<()> {
     let keys = Keys(prefix);
     let config = String::from_utf8(filler(2000, 1)).expect("the filler is text");
@@ -77,7 +75,7 @@ pub(crate) async fn prepare(target: &Target, prefix: &str, connection: &mut Conn
     }
 }
 
-/// The part of connection `number` among `of`, until the run is over; begins at the address with this number.
+/// Runs connection `number` out of `total` until the run is over, starting with the address at this index.
 pub(crate) async fn run(
     site: Rc<Site>,
     budget: Budget,
@@ -113,7 +111,7 @@ pub(crate) async fn run(
 }
 
 impl Client {
-    /// Does what is due over this connection; an error says that it is of no use any more.
+    /// Performs operations as they become due. An error means that the connection is broken.
     async fn work(&mut self, schedule: &mut Schedule, budget: &Budget) -> io::Result<()> {
         let run = Arc::clone(&self.site.run);
         loop {

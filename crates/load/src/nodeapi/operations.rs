@@ -1,8 +1,9 @@
-//! The operations of the workload model, as the commands that they send.
+//! The operations of the workload model. Those that change transfers are in `transfers`, the rare ones in
+//! `maintenance`.
 //!
-//! Those that change transfers are in `transfers`, those that are seldom done in `upkeep`. Each runs over one client's connection, batch after batch, as a server does that answers an HTTP request.
-//! What must be found later is noted in the ledger with its outcome; what a read shows that cannot be is noted
-//! at once (a transfer that was acknowledged and is not there).
+//! An operation sends one batch after another on one connection, like a server that handles an HTTP request. Writes are
+//! recorded in the ledger with their outcome. A read that reveals a violation, such as an acknowledged transfer that is
+//! missing, records it at once.
 
 use std::io;
 use std::rc::Rc;
@@ -17,12 +18,12 @@ pub(super) const TENANTS: u64 = 20;
 const FOLDERS: u64 = 200;
 /// The one key whose name is known from the original.
 pub(super) const CLUSTER_MASTER: &str = "skv:clmaster:str";
-/// The most entries that a poller takes at once.
+/// The most entries that a poller fetches at once.
 const LIST_MAX: &str = "200";
-/// Changes of a watched folder at once.
+/// Changes of a watched folder per batch.
 const WATCH_CHANGES: u64 = 100;
 
-/// The keys, by their names in the model.
+/// Builds the model's key names from a prefix.
 pub(super) struct KeyNames<'a>(pub(super) &'a str);
 
 impl KeyNames<'_> {
@@ -68,7 +69,7 @@ impl KeyNames<'_> {
 }
 
 impl Client {
-    /// Does one operation.
+    /// Performs one operation.
     pub(super) async fn perform(&mut self, operation: Operation) -> io::Result<()> {
         match operation {
             Operation::Create => self.create().await,
@@ -93,23 +94,22 @@ impl Client {
         }
     }
 
-    /// The names of the site's keys.
     pub(super) fn keys(&self) -> KeyNames<'_> {
         KeyNames(&self.site.prefix)
     }
 
-    /// The name of the transfer of this number.
+    /// Returns the id of the transfer with this number.
     pub(super) fn id(&self, number: u64) -> String {
         format!("{}.{number}", self.site.label)
     }
 
-    /// So many bytes that mean nothing.
+    /// Returns `bytes` of filler.
     pub(super) fn text(&mut self, bytes: usize) -> Vec<u8> {
         let from = self.chance.below((self.site.filler.len() - bytes) as u64) as usize;
         self.site.filler[from..from + bytes].to_vec()
     }
 
-    /// Any transfer of those that were acknowledged and have not ended, by its place in the ledger.
+    /// Picks the ledger index of a transfer that was acknowledged and has not ended.
     pub(super) fn any_active(&mut self) -> Option<usize> {
         let active = self.site.state.borrow().active.len() as u64;
         (active > 0).then(|| {
@@ -118,7 +118,7 @@ impl Client {
         })
     }
 
-    /// A: who asks?
+    /// A: authenticates a request, and returns its tenant.
     pub(super) async fn authenticate(&mut self) -> io::Result<u64> {
         let tenant = self.chance.below(TENANTS);
         let mut batch = Batch::reads();
@@ -127,7 +127,7 @@ impl Client {
         Ok(tenant)
     }
 
-    /// C: an acknowledged transfer is there, on every node.
+    /// C: reads a transfer. An acknowledged transfer must exist on every node.
     async fn poll(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let Some(index) = self.any_active() else { return Ok(()) };
@@ -160,7 +160,7 @@ impl Client {
         Ok(())
     }
 
-    /// I: the transfers that changed since the last time, and each of them.
+    /// I: lists the transfers that changed since the last poll, and reads each.
     async fn list(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let token = format!("({}", self.site.state.borrow().changes_token);
@@ -183,7 +183,7 @@ impl Client {
         Ok(())
     }
 
-    /// J: the events since the last time; each that is listed is there.
+    /// J: reads the events since the last poll. Every listed event must exist.
     async fn events(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let token = format!("({}", self.site.state.borrow().events_token);
@@ -209,7 +209,7 @@ impl Client {
         Ok(())
     }
 
-    /// K: a folder, by its ancestors' permissions; four of five times its list is kept.
+    /// K: reads a folder and its ancestors' permissions. Four times in five, the listing is cached.
     async fn browse(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let folder = self.chance.below(FOLDERS);
@@ -235,7 +235,7 @@ impl Client {
         Ok(())
     }
 
-    /// L: a token for an upload or a download.
+    /// L: creates a token for an upload or a download.
     async fn token(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let mut batch = Batch::reads();
@@ -244,7 +244,7 @@ impl Client {
         self.event().await
     }
 
-    /// M: a permission is given and taken.
+    /// M: grants one permission and revokes another.
     async fn permit(&mut self) -> io::Result<()> {
         self.authenticate().await?;
         let permissions = self.keys().permissions(FOLDERS);
@@ -256,7 +256,7 @@ impl Client {
         self.event().await
     }
 
-    /// N: a host is alive, and asks who leads.
+    /// N: a host writes its heartbeat and reads the cluster's master.
     async fn heartbeat(&mut self) -> io::Result<()> {
         let host = self.chance.below(3);
         let mut batch = Batch::writes();
@@ -266,7 +266,7 @@ impl Client {
         Ok(())
     }
 
-    /// S: a watched folder's changes, and its latest snapshots.
+    /// S: records a watched folder's changes, and keeps its latest snapshots.
     async fn watch(&mut self) -> io::Result<()> {
         let watch = self.chance.below(10);
         let hash = format!("{}watch:{watch}:hash", self.site.prefix);
@@ -288,7 +288,7 @@ impl Client {
         Ok(())
     }
 
-    /// R: what a balancer sends: lines, over a connection of its own.
+    /// R: a load balancer's health check, with inline commands on a new connection.
     async fn check(&mut self) -> io::Result<()> {
         self.on_new_connection(async |client| {
             let mut batch = Batch::reads();
@@ -301,12 +301,12 @@ impl Client {
         .await
     }
 
-    /// A connection that authenticates one request and goes.
+    /// Opens a connection, authenticates one request, and closes it.
     async fn connect(&mut self) -> io::Result<()> {
         self.on_new_connection(async |client| client.authenticate().await.map(|_| ())).await
     }
 
-    /// Does something over a new connection to the same address, which is closed after it.
+    /// Runs `work` on a new connection to the same address, and closes it afterwards.
     pub(super) async fn on_new_connection(
         &mut self,
         work: impl AsyncFnOnce(&mut Self) -> io::Result<()>,

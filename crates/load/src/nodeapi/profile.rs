@@ -1,52 +1,52 @@
-//! How much of each operation a site does: the three profiles of the workload model, and one of what they seldom do.
+//! The rate of each operation: the three profiles of the workload model, and one for the rare operations.
 //!
-//! The figures are assumptions about three hosts of a file-transfer server whose state lies in one store: what an
-//! office does, what a site with all logging does, and a flood of small files with watched folders.
+//! The rates are assumptions about a file-transfer server with three hosts and one store: an office (P1), a site with
+//! full logging (P2), and a flood of small files with watched folders (P3).
 
-/// What one client of the store does at a time. The letters are those of the workload model.
+/// An operation of one client. The letters are those of the workload model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Operation {
     /// B: a transfer is created.
     Create,
-    /// C: its state is asked for, by somebody else and over another node.
+    /// C: another client polls its state, through another node.
     Poll,
-    /// D: a session of it starts, over a connection of its own.
+    /// D: a session starts, on its own connection.
     Start,
-    /// E: a session tells how far it is.
+    /// E: a session reports its progress.
     Progress,
-    /// G: files of it are done; each is an event.
+    /// G: files complete, each with an event.
     Files,
     /// H: a session ends.
     End,
-    /// I: what has changed since the last time.
+    /// I: a poll for changed transfers.
     List,
-    /// J: what has happened since the last time.
+    /// J: a poll for new events.
     Events,
-    /// K: a folder is looked at.
+    /// K: a folder is browsed.
     Browse,
-    /// L: a token is made.
+    /// L: a token is created.
     Token,
-    /// M: a permission is given.
+    /// M: a permission is granted.
     Permit,
-    /// N: a host is alive.
+    /// N: a host's heartbeat.
     Heartbeat,
-    /// R: a balancer's check, inline, over a connection of its own.
+    /// R: a load balancer's health check, inline, on its own connection.
     Check,
     /// S: a watched folder's changes.
     Watch,
-    /// A connection that only comes, authenticates a request and goes.
+    /// A short-lived connection that authenticates one request.
     Connect,
-    /// O: transfers that have not ended are looked at.
+    /// O: unfinished transfers are inspected.
     Reap,
-    /// P: what is long over is removed.
+    /// P: old transfers are deleted.
     Clean,
     /// Q: a tenant is removed, with all its data.
     DeleteTenant,
-    /// T: an administrator looks around.
+    /// T: an administrator inspects the store.
     Inspect,
 }
 
-/// All of them, in the order of reports.
+/// All operations, in report order.
 pub(super) const OPERATIONS: &[(Operation, &str)] = &[
     (Operation::Create, "create"),
     (Operation::Poll, "poll"),
@@ -69,26 +69,26 @@ pub(super) const OPERATIONS: &[(Operation, &str)] = &[
     (Operation::Inspect, "look around"),
 ];
 
-/// A site. Rates are for each second.
+/// The workload of a site. Rates are per second.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Profile {
     pub(crate) name: &'static str,
-    /// Connections that stay.
+    /// Long-lived connections.
     pub(crate) connections: usize,
-    /// Connections that come and go.
+    /// Short-lived connections.
     churn: f64,
     transfers: f64,
-    /// Sessions at a time.
+    /// Concurrent sessions.
     pub(super) sessions: usize,
     progress: f64,
     files: f64,
-    /// Files that are told of at once.
+    /// Completed files per report.
     pub(super) files_batch: usize,
     polls: f64,
     pollers: f64,
     browses: f64,
     watches: f64,
-    /// How much more often than every few minutes or hours what is seldom done is done.
+    /// Multiplies the rate of the rare maintenance operations.
     maintenance: f64,
 }
 
@@ -156,7 +156,7 @@ pub(crate) const PROFILES: &[Profile] = &[
     },
 ];
 
-/// Seconds between two questions of a poller, two changes of a watched folder, two heartbeats, two checks.
+/// Intervals of the periodic operations, in seconds.
 const POLL_INTERVAL: f64 = 5.0;
 const WATCH_INTERVAL: f64 = 3.0;
 const HEARTBEAT_INTERVAL: f64 = 5.0;
@@ -169,7 +169,7 @@ const INSPECT_INTERVAL: f64 = 300.0;
 const HOSTS: f64 = 3.0;
 
 impl Profile {
-    /// How often in a second it is done.
+    /// Returns an operation's rate per second.
     pub(super) fn rate(&self, operation: Operation) -> f64 {
         match operation {
             Operation::Create | Operation::Start | Operation::End | Operation::Token => self.transfers,
@@ -190,12 +190,12 @@ impl Profile {
         }
     }
 
-    /// All operations of a second.
+    /// Returns the total rate of all operations.
     pub(crate) fn operations_rate(&self) -> f64 {
         OPERATIONS.iter().map(|(operation, _)| self.rate(*operation)).sum()
     }
 
-    /// The operation at this part, from 0 to below 1, of all that are done.
+    /// Maps `uniform`, in [0, 1), to an index in `OPERATIONS`, weighted by rate.
     pub(super) fn pick(&self, uniform: f64) -> usize {
         let mut at = uniform * self.operations_rate();
         for (number, (operation, _)) in OPERATIONS.iter().enumerate() {

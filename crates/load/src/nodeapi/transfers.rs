@@ -1,7 +1,6 @@
-//! The operations that change transfers: each write noted with its outcome.
+//! The operations that change transfers.
 //!
-//! A transfer that is created, a step of a counter, a file and an event are noted as acknowledged, refused or
-//! unknown, one by one; `verify` compares them with what the nodes hold.
+//! Each create, counter increment, file and event is recorded as acknowledged, rejected or unknown, for `verify`.
 
 use std::io;
 use std::rc::Rc;
@@ -12,34 +11,34 @@ use crate::connection::Replies;
 
 /// How long events are kept, in seconds.
 const EVENT_SECONDS: &[u8] = b"129600";
-/// Bytes of a transfer's specification, of a session, of a file and of an event.
+/// Sizes of a transfer's specification, a session, a file record and an event.
 const SPEC_BYTES: usize = 4000;
 const SESSION_BYTES: usize = 700;
 const FILE_BYTES: usize = 400;
 const EVENT_BYTES: usize = 500;
-/// Bytes that a transfer counts for its tenant.
+/// Bytes that a transfer adds to its tenant's usage.
 const TRANSFER_BYTES: u64 = 1_000_000;
 
-/// What an event says first: which run made it, and its number.
+/// Returns the start of an event's text, which names its run and its number.
 pub(super) fn event_prefix(label: &str, number: u64) -> String {
     format!("{{\"run\":\"{label}\",\"event\":{number},")
 }
 
-/// What became of the request of this number.
+/// Returns the outcome of the request at this index.
 fn outcome(replies: &io::Result<Replies>, number: usize) -> Outcome {
     let Ok(replies) = replies else { return Outcome::Unknown };
     let reply = replies.get(number);
     if reply.error().is_some() { Outcome::Rejected } else { Outcome::Acknowledged }
 }
 
-/// What became of an event whose text and place are the requests from this number on.
+/// Returns the ledger record of an event whose two writes start at index `from`.
 fn event_record(replies: &io::Result<Replies>, number: u64, from: usize) -> Event {
     Event { number, text: outcome(replies, from), listed: outcome(replies, from + 1) }
 }
 
 impl Client {
-    /// Takes the next numbers of changes and of events, so many at once; none that was refused. The numbers
-    /// given are the last of each.
+    /// Allocates ranges of change and event numbers. Returns the last number of each range, or `None` if it was
+    /// rejected.
     async fn allocate_numbers(
         &mut self,
         changes: u64,
@@ -84,7 +83,7 @@ impl Client {
         Ok((given[0], given[1]))
     }
 
-    /// Appends an event and its entry in the list of events.
+    /// Appends the writes of an event and of its entry in the event list.
     fn add_event(&mut self, batch: &mut Batch, number: u64) {
         let mark = event_prefix(&self.site.label, number);
         let mut text = mark.into_bytes();
@@ -97,7 +96,7 @@ impl Client {
         batch.add(&["ZADD", &self.keys().events(), &number, &number]);
     }
 
-    /// F: one event.
+    /// F: writes one event.
     pub(super) async fn event(&mut self) -> io::Result<()> {
         let (_, Some(number)) = self.allocate_numbers(0, 1).await? else { return Ok(()) };
         let mut batch = Batch::writes();
@@ -107,7 +106,7 @@ impl Client {
         replies.map(|_| ())
     }
 
-    /// B: a transfer and all lists that it is in, sometimes as a transaction.
+    /// B: creates a transfer and adds it to all lists, sometimes in a transaction.
     pub(super) async fn create(&mut self) -> io::Result<()> {
         let tenant = self.authenticate().await?;
         let (Some(change), Some(event)) = self.allocate_numbers(1, 1).await? else { return Ok(()) };
@@ -146,7 +145,7 @@ impl Client {
         self.add_event(&mut batch, event);
         let executed = in_transaction.then(|| batch.add(&["EXEC"]));
         let replies = self.call(batch).await;
-        // In a transaction the replies tell that commands are queued; what becomes of them, the last one tells.
+        // In a transaction, the reply to `EXEC` decides the outcome of every command.
         let part = |number: usize| outcome(&replies, executed.unwrap_or(number));
         let outcomes = [from, from + 1, from + 2].map(part);
         let event = Event { number: event, text: part(event_from), listed: part(event_from + 1) };
@@ -167,7 +166,7 @@ impl Client {
         replies.map(|_| ())
     }
 
-    /// D: a session's own process connects, reads its key, and starts.
+    /// D: a session's process connects, reads its key, and starts.
     pub(super) async fn start(&mut self) -> io::Result<()> {
         self.on_new_connection(async |client| {
             let Some(id) = client.active_or_new().await?.map(|(_, id)| id) else { return Ok(()) };
@@ -187,7 +186,7 @@ impl Client {
         .await
     }
 
-    /// A transfer under way, by place and name; one is created while there are fewer than there should be.
+    /// Returns the ledger index and id of an active transfer. Creates one first if there are too few.
     async fn active_or_new(&mut self) -> io::Result<Option<(usize, String)>> {
         let few =
             self.site.state.borrow().active.len() < self.site.profile.sessions.div_ceil(self.site.threads);
@@ -199,7 +198,7 @@ impl Client {
         Ok(Some((index, self.id(number))))
     }
 
-    /// E: a session tells how far it is.
+    /// E: a session reports its progress.
     pub(super) async fn progress(&mut self) -> io::Result<()> {
         let Some((_, id)) = self.active_or_new().await? else { return Ok(()) };
         let (Some(change), _) = self.allocate_numbers(1, 0).await? else { return Ok(()) };
@@ -215,7 +214,7 @@ impl Client {
         self.call(batch).await.map(|_| ())
     }
 
-    /// G: files of one transfer are done; each is counted, listed, and an event.
+    /// G: files of one transfer complete. Each is counted, listed, and gets an event.
     pub(super) async fn files(&mut self) -> io::Result<()> {
         let Some((index, id)) = self.active_or_new().await? else { return Ok(()) };
         let count = self.site.profile.files_batch as u64;
@@ -242,7 +241,7 @@ impl Client {
         replies.map(|_| ())
     }
 
-    /// H: the oldest transfer ends, and counts for its tenant.
+    /// H: the oldest transfer ends, and is added to its tenant's usage.
     pub(super) async fn end(&mut self) -> io::Result<()> {
         let ended = {
             let mut state = self.site.state.borrow_mut();

@@ -1,11 +1,10 @@
-//! At the end: does every node hold what was acknowledged, and nothing that was refused or done twice?
+//! The final verification: every node must hold all acknowledged writes, and no rejected or duplicated ones.
 //!
-//! Each node that answers is asked for each transfer, event and counter of the ledger, over its own connection.
-//! Counters are compared from a base that was read before the run, so nobody else may work under the same prefix
-//! meanwhile.
+//! Each reachable node is queried for every transfer, event and counter in the ledger. Counters are compared with a
+//! baseline read before the run, so no other client may use the same prefix meanwhile.
 //!
-//! Invariant: what is unknown is never an error, and never hides one: a sum must lie between what was
-//! acknowledged and that plus what is unknown.
+//! An unknown outcome is never a violation, and never hides one: a sum must lie between the acknowledged total and that
+//! plus the unknown total.
 
 use std::io;
 use std::time::Duration;
@@ -19,14 +18,14 @@ use super::transfers::event_prefix;
 use crate::connection::{Connection, Replies, Target};
 use crate::encode::request;
 
-/// How many requests are asked at once.
+/// Ledger items that are queried per batch.
 const CHUNK: usize = 200;
-/// How long a node may take to come back, and to answer without an error.
+/// Time for a node to accept a connection, and to reply without errors.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const NODE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// What the counters were before the run.
+/// The counters before the run.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Baseline {
     sequence: u64,
@@ -35,40 +34,40 @@ pub(crate) struct Baseline {
     usage: Vec<u64>,
 }
 
-/// What was compared of one kind.
+/// The comparison results for one kind of write.
 #[derive(Debug, Default, Clone, Copy, Serialize)]
 pub(crate) struct Compared {
     pub(crate) acknowledged: u64,
     pub(crate) refused: u64,
     pub(crate) unknown: u64,
-    /// Of the unknown ones, those that have taken effect.
+    /// Writes of unknown outcome that took effect.
     pub(crate) unknown_done: u64,
-    /// Acknowledged, and not there on at least one node.
+    /// Acknowledged, but missing on at least one node.
     pub(crate) lost: u64,
-    /// There twice, or there though refused.
+    /// Duplicated, or present although rejected.
     pub(crate) too_many: u64,
 }
 
-/// The result.
+/// The result of the verification.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Verified {
-    /// The addresses that were asked for everything.
+    /// The addresses that were fully checked.
     pub(crate) asked: Vec<String>,
-    /// The addresses that did not answer, and why.
+    /// The addresses that could not be checked, with the reason.
     pub(crate) silent: Vec<String>,
     pub(crate) creates: Compared,
     pub(crate) files: Compared,
     pub(crate) events: Compared,
-    /// Steps of the counters.
+    /// Counter increments.
     pub(crate) steps: Compared,
-    /// All that must not be.
+    /// The number of violations.
     pub(crate) wrong_count: u64,
-    /// The first of them, in words.
+    /// Descriptions of the first violations.
     pub(crate) wrong: Vec<String>,
 }
 
 impl Compared {
-    /// Counts one thing by its parts, each with its outcome and whether it is there; says what is wrong with it.
+    /// Counts one item, given each write's outcome and whether it is present. Returns the violation, if any.
     fn record(&mut self, parts: &[(Outcome, bool)]) -> Option<&'static str> {
         let any = |outcome: Outcome, there: bool| parts.contains(&(outcome, there));
         let (lost, denied) = (any(Outcome::Acknowledged, false), any(Outcome::Rejected, true));
@@ -91,7 +90,7 @@ impl Compared {
 }
 
 impl Verified {
-    /// Whether nothing was wrong, and somebody could be asked.
+    /// Returns whether at least one node was checked and no violation was found.
     pub(crate) fn is_valid(&self) -> bool {
         self.wrong_count == 0 && !self.asked.is_empty()
     }
@@ -162,7 +161,7 @@ impl Verified {
     }
 }
 
-/// A connection that is asked until it answers.
+/// A connection that retries reads until they succeed.
 struct RetryingReader<'a> {
     connection: &'a mut Connection,
     target: &'a Target,
@@ -170,7 +169,7 @@ struct RetryingReader<'a> {
 }
 
 impl RetryingReader<'_> {
-    /// The replies to all requests, none of them an error. A node that cannot serve now is asked again.
+    /// Returns the replies to `requests`. Retries after error replies, since the node may be unable to serve for now.
     async fn read(&mut self, requests: &[Vec<String>]) -> io::Result<Replies> {
         loop {
             for args in requests {
@@ -206,7 +205,7 @@ fn args(words: &[&str]) -> Vec<String> {
     words.iter().map(ToString::to_string).collect()
 }
 
-/// One node that is compared.
+/// The verification of one node.
 struct Node<'a> {
     address: &'a str,
     prefix: &'a str,
@@ -238,7 +237,7 @@ impl Node<'_> {
         self.found.record_violation(what);
     }
 
-    /// Compares a sum with what it must and may be; gives how much is missing, too much, and of the unknown.
+    /// Compares a sum with its allowed range. Returns the missing amount, the excess, and the applied unknown amount.
     fn check_sum(&mut self, what: &str, found: u64, base: u64, sum: Sum) -> (u64, u64, u64) {
         let least = base + sum.acknowledged;
         let most = least + sum.unknown;
@@ -361,7 +360,7 @@ impl Node<'_> {
 mod tests {
     use super::*;
 
-    /// What became of each part, and the counts that it comes to.
+    /// The outcome and presence of each write, and the expected counts.
     type Case = (&'static [(Outcome, bool)], [u64; 6]);
 
     #[test]

@@ -1,9 +1,9 @@
-//! Clients on a host of their own. Each asks one thing after the other, as those of `quorate chaos` do, and writes down
-//! what it saw. They connect to any node, leave, and move on. Some ask another node each time, at once after a reply: so
-//! they see a node that is behind.
+//! The simulated clients, on their own host. Like those of `quorate chaos`, each performs one operation at a time and
+//! records the outcome. They connect to any node, disconnect and move on. Some switch nodes right after each reply,
+//! which exposes a node that is behind.
 //!
-//! To add a kind of operation: an `Action` and its checker in `quorate-history`, its command in `commands.rs` of
-//! `quorate-chaos`, and who asks it in `generator.rs` there. Then live clusters are tested with it as well.
+//! To add a kind of operation: an `Action` and its checker in `quorate-history`, then its command in `commands.rs` and
+//! its generation in `generator.rs` of `quorate-chaos`. Live clusters are then tested with it too.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -31,22 +31,21 @@ use crate::world::{Seeds, between};
 /// The number of the clients' host.
 pub(crate) const HOST: u32 = 0;
 
-/// For a connection to be taken.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long most clients wait for a reply: longer than a node holds requests while there is no leader.
+/// The usual reply timeout. It is longer than a node holds requests while there is no leader.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest pause of clients that ask all the time, in milliseconds.
+/// The longest pause between requests of busy clients, in milliseconds.
 pub(crate) const PAUSE_BUSY: u64 = 4;
-/// The longest pause of clients while nothing happens to the cluster, in milliseconds.
+/// The longest pause between requests while nothing happens to the cluster, in milliseconds.
 const PAUSE_CALM: u64 = 1_500;
-/// After an error, and between two attempts to connect.
+/// The pause after an error or a failed connection attempt.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// Bytes of the largest value that is there for its weight.
+/// The maximum size of the values that `write_large_values` writes.
 const LARGE_VALUE_BYTES_MAX: u64 = 3_000;
-/// A subscriber that hears nothing for so long connects again.
+/// A subscriber that receives nothing for this long reconnects.
 const SUBSCRIBER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the clients share, with each other and with the run.
+/// State shared by the clients and the run.
 pub(crate) struct Clients {
     pub(crate) record: SharedRecord,
     pub(crate) seeds: Arc<Seeds>,
@@ -54,32 +53,32 @@ pub(crate) struct Clients {
     pub(crate) nodes: u32,
     /// The longest pause between two requests of a client, in milliseconds.
     pub(crate) pause_max: u64,
-    /// Whether something happens to the cluster, or is about to. Requests at other times find little, so there are few.
+    /// Set around faults and elections. Requests at other times find few bugs, so they are rare.
     pub(crate) is_busy: AtomicBool,
-    /// Whether clients send nothing for now.
+    /// Suspends all requests.
     pub(crate) is_quiet: AtomicBool,
     /// Ends all long pauses.
     pub(crate) wake: Notify,
-    /// Whether some read with `CLIENT READMODE LEASE`.
+    /// Whether some clients use `CLIENT READMODE LEASE`.
     pub(crate) has_leases: bool,
     pub(crate) next_client: AtomicU32,
     pub(crate) next_connection: AtomicU32,
-    /// Nodes that are to answer a client, from now on.
+    /// The nodes to start probing.
     pub(crate) to_probe: Mutex<Vec<u32>>,
-    /// How many of them have.
+    /// The number of nodes that have answered their probe.
     pub(crate) answering: AtomicU32,
-    /// Ends the load.
+    /// Ends the workload.
     pub(crate) should_stop: AtomicBool,
-    /// Clients of the load that run.
+    /// The number of workload clients that are still running.
     pub(crate) running: AtomicU32,
-    /// Has everything read that the load was about.
+    /// Starts the final reads.
     pub(crate) start_final_reads: AtomicBool,
-    /// All is read.
+    /// The final reads are done.
     pub(crate) final_reads_done: AtomicBool,
 }
 
 impl Clients {
-    /// Between two requests of a client.
+    /// Waits between two requests of a client.
     async fn pause(&self, busy_max: u64) {
         if !self.is_busy.load(Ordering::Relaxed) && !self.should_stop.load(Ordering::Relaxed) {
             let _either = timeout(between(&self.seeds, 0, PAUSE_CALM), self.wake.notified()).await;
@@ -91,7 +90,7 @@ impl Clients {
     }
 }
 
-/// All that happens on the clients' host.
+/// The main task of the clients' host.
 pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
     for kind in clients {
         load.running.fetch_add(1, Ordering::Relaxed);
@@ -111,14 +110,14 @@ pub(crate) async fn run(load: Arc<Clients>, clients: Vec<Workload>) {
     let operations = load.record.lock().history.operations.clone();
     let mut reader = Client::new(&load);
     read_all(&mut reader, &operations).await;
-    // Whoever hears this one should have heard all before it.
+    // A subscriber that receives this message should have received all earlier ones.
     let (channel, message) = (load.common.channel(), load.common.unique());
     reader.perform(Action::Publish { channel, message }).await;
     sleep(Duration::from_millis(50)).await;
     load.final_reads_done.store(true, Ordering::Relaxed);
 }
 
-/// Asks until it is enough.
+/// Performs operations until the workload ends.
 async fn work(load: Arc<Clients>, kind: Workload) {
     let mut client = Client::new(&load);
     let mut generator = Generator::new(kind, load.seeds.draw(), &load.common);
@@ -136,8 +135,8 @@ async fn work(load: Arc<Clients>, kind: Workload) {
     load.running.fetch_sub(1, Ordering::Relaxed);
 }
 
-/// Writes values of many sectors, so that records are torn and logs grow. Nobody reads them but the nodes, whose states are
-/// compared.
+/// Writes values that span many sectors, so that records get torn and logs grow. No client reads them, but the nodes'
+/// states are compared.
 async fn write_large_values(load: Arc<Clients>) {
     let seeds = Arc::clone(&load.seeds);
     let mut line = None;
@@ -162,7 +161,7 @@ async fn write_large_values(load: Arc<Clients>) {
     }
 }
 
-/// Asks one node until it has answered a read and a write.
+/// Probes a node until it has served a read and a write.
 async fn probe(load: Arc<Clients>, node: u32) {
     loop {
         let answer = async {
@@ -179,7 +178,7 @@ async fn probe(load: Arc<Clients>, node: u32) {
     }
 }
 
-/// Listens to the channel until all is read, and subscribes again whenever it hears nothing.
+/// Subscribes until the final reads are done, and resubscribes after a timeout.
 async fn listen(load: Arc<Clients>) {
     let mut client = Client::new(&load);
     let channel = load.common.channel();
@@ -203,14 +202,14 @@ pub(crate) async fn connect(node: u32) -> io::Result<SimConnection> {
     Ok(SimConnection { stream: connected.map_err(|_| io::ErrorKind::TimedOut)??, received: BytesMut::new() })
 }
 
-/// A connection that speaks RESP.
+/// A RESP connection on the simulated network.
 pub(crate) struct SimConnection {
     stream: Stream,
     received: BytesMut,
 }
 
 impl SimConnection {
-    /// Has its node answer reads alone while it has a lease. False if it did not say so in time.
+    /// Switches to lease reads. Returns false if the node did not confirm in time.
     async fn reads_by_lease(&mut self) -> bool {
         let answer = async {
             self.send(&[&["CLIENT", "READMODE", "LEASE"]]).await?;
@@ -259,13 +258,12 @@ struct OpenConnection {
 struct Client {
     load: Arc<Clients>,
     number: u32,
-    /// Which node is next.
     next_server: u32,
-    /// Whether it asks another node each time.
+    /// Whether it switches nodes between requests.
     roams: bool,
-    /// Whether its nodes are to answer reads alone.
+    /// Whether it uses lease reads.
     wants_leases: bool,
-    /// Its connections, by the place of their node among the history's servers.
+    /// Its connections, by the node's index in the history's servers.
     open: BTreeMap<u32, OpenConnection>,
 }
 
@@ -283,7 +281,7 @@ impl Client {
         }
     }
 
-    /// A connection to the next node that takes it; none if none does for long.
+    /// Connects to the next reachable node. Returns `None` after 100 attempts.
     async fn connect(&mut self) -> Option<OpenConnection> {
         for _ in 0..100 {
             let server = self.next_server % self.load.nodes;
@@ -303,7 +301,7 @@ impl Client {
 impl RecordingClient for Client {
     async fn perform(&mut self, action: Action) -> Option<Reply> {
         let seeds = Arc::clone(&self.load.seeds);
-        // Some leave between two requests, some in the middle of one.
+        // Some clients disconnect between requests, and some in the middle of one.
         if seeds.below(30) == 0 {
             self.open.remove(&(self.next_server % self.load.nodes));
             self.next_server += 1;

@@ -1,4 +1,4 @@
-//! How long a disk takes for what is written durably. Meanwhile its node goes on, as with a thread that writes.
+//! Simulated latency of durable writes. The node keeps running meanwhile, as it does with a real log thread.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use crate::world::Seeds;
 #[derive(Debug)]
 pub(crate) struct DiskLatency {
     seeds: Arc<Seeds>,
-    /// The shortest and the longest time.
+    /// The minimum and maximum latency.
     latency: Mutex<(Duration, Duration)>,
     /// No write completes while this is set.
     is_hung: watch::Sender<bool>,
 }
 
 impl DiskLatency {
-    /// Lives as long as the process, which runs one seed.
+    /// Leaks the value, since the process runs only one seed.
     pub(crate) fn new(seeds: &Arc<Seeds>, most: Duration) -> &'static DiskLatency {
         let pace = DiskLatency {
             seeds: Arc::clone(seeds),

@@ -1,7 +1,7 @@
-//! How faults begin and end: a function for each.
+//! Injects faults and repairs them.
 //!
-//! Invariant: whatever begins here ends by itself, through a [`Repair`], before the run looks whether all is well. The
-//! permanent faults of a liveness run end with [`Run::heal`].
+//! Every fault ends by itself, through a [`Repair`], before the run's final checks. The permanent faults of a liveness
+//! run end with [`Run::heal`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,39 +17,39 @@ use crate::sim;
 use crate::sim::network::{self, Network, Way};
 use crate::world::between;
 
-/// Before a program that has ended is started again, as a supervisor does.
+/// The supervisor's delay before it restarts a process.
 const RESTART_DELAY: Duration = Duration::from_millis(300);
 
-/// A power cut that is to hit a write or a message waits so long for it.
+/// How long a power cut waits for the write or message that it is meant to interrupt.
 const POWER_CUT_DELAY: Duration = Duration::from_millis(100);
 
-/// A node that starts has heard from another one after this, if nothing is wrong between them.
+/// By this time after its start, a node has heard from a peer, unless the network between them is faulty.
 const FIRST_CONTACT_MAX: Duration = Duration::from_millis(150);
 
-/// A node whose replies will be late can still send for so long, and then receives only replies for so long.
+/// A node whose replies will be late can first send for this long, and later receives only replies for this long.
 const LAST_REQUESTS: Duration = Duration::from_millis(30);
 const ONLY_REPLIES: Duration = Duration::from_millis(200);
 
-/// What is to be put right.
+/// A scheduled follow-up of a fault.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Repair {
-    /// A node dies at last, with the power of its computer if so, and is down for so long.
+    /// A node dies, with a power cut if `silent`, and stays down for `down`.
     Die {
         number: u32,
         silent: bool,
         down: Duration,
     },
     Start(u32),
-    /// Nothing: what is wrong with the network or stands still ends by itself.
+    /// No action: network faults and pauses expire by themselves.
     Over,
     Pace(u32),
     Room(u32),
     Unhang(u32),
     Lookups(u32),
     Promote(u64),
-    /// An image is put back, as soon as another node remembers more, and within so many tries.
+    /// Restores an old disk image once another node is up to date, or after this many tries.
     PutBack(u32, u32),
-    /// Something else goes wrong.
+    /// Injects another fault.
     Then(Fault),
 }
 
@@ -136,7 +136,7 @@ impl Run {
             Fault::FullDisk { victim, room, length } => {
                 let number = self.number(victim);
                 let host = self.host_mut(number);
-                // A node needs room to start, and none to go on.
+                // A node needs free space to start, but not to keep running.
                 host.disk_is_healthy &= host.node.lock().as_ref().is_some_and(|node| node.applied() > 0);
                 host.is_full = true;
                 host.disk.set_capacity(Some(host.disk.used_bytes() + room));
@@ -220,7 +220,7 @@ impl Run {
         self.repairs.iter_mut().for_each(|(at, _)| *at = sim::now());
     }
 
-    /// Moves the restart of a node that is down.
+    /// Reschedules the restart of a node that is down.
     pub(crate) fn restart_after(&mut self, number: u32, down: Duration) {
         self.repairs.retain(|(_, repair)| !matches!(repair, Repair::Start(other) if *other == number));
         self.schedule(down, Repair::Start(number));
@@ -249,7 +249,7 @@ impl Run {
         }
     }
 
-    /// Has something be wrong, until a time, with the ways that it hits: each is given by where it begins and ends.
+    /// Applies `degrade` to each link for which `is_hit([from, to])` holds, with the time at which the fault ends.
     fn degrade_links(
         &mut self,
         length: Duration,
@@ -281,7 +281,7 @@ impl Run {
         }
     }
 
-    /// An older image of its disk takes the place of what is there when it starts again.
+    /// Replaces the node's disk with its older image at its next start.
     fn restore_old_image(&mut self, number: u32) {
         let host = self.host_mut(number);
         let Some(image) = host.older.take() else { return };
@@ -327,7 +327,7 @@ impl Run {
 
     fn demote(&mut self, victim: Victim, length: Duration) {
         let number = self.number(victim);
-        // The clock that is wrong is never the only one that counts.
+        // The node with the wrong clock must never be the only voter.
         let stays = self.skewed_node % self.nodes + 1;
         if let Some(id) = self.id(number).filter(|_| number != stays) {
             self.admin_call(Call::Demote { nodes: vec![id], force: true });
@@ -335,7 +335,7 @@ impl Run {
         }
     }
 
-    /// A node's life ends now.
+    /// Kills a node now.
     fn die(&mut self, number: u32, silent: bool, down: Duration) {
         if silent {
             self.host_mut(number).disk.cut_power();
@@ -356,7 +356,8 @@ impl Run {
         self.schedule(down, Repair::Start(number));
     }
 
-    /// Its disk is another one when it starts, or damaged. A node may forget what it knew only while others remember it.
+    /// Replaces or corrupts a node's disk before it starts, if planned. A node may lose data only while another has all
+    /// of it.
     fn lose_data(&mut self, number: u32) {
         let (witness, last) = (self.up_to_date_peer(number), self.invariants.applied_anywhere());
         let is_remembered = witness.is_some();
@@ -373,7 +374,7 @@ impl Run {
         if host.has_lost_data {
             self.data_loss = Some((number, last));
             if let Some(other) = witness.filter(|_| self.seeds.below(2) == 0) {
-                // Those that are left must not go on without what it has told of.
+                // The remaining nodes must not proceed without the entries that the witness reported.
                 let fault =
                     Fault::Pause { victim: Victim::Node(other), length: between(&self.seeds, 500, 2_500) };
                 self.schedule(FIRST_CONTACT_MAX, Repair::Then(fault));
@@ -384,18 +385,19 @@ impl Run {
         }
     }
 
-    /// Whether a node that has forgotten has yet to hear what others remember.
+    /// Returns whether a node that lost data has yet to apply its first entry.
     pub(crate) fn is_recovering_lost_data(&self) -> bool {
         self.data_loss.is_some_and(|(number, _)| self.invariants.applied(number) == 0)
     }
 
-    /// Whether a node lacks what it has forgotten. If it started again now, others might be gone that remember.
+    /// Returns whether a node still lacks entries that it lost. If it restarted now, the nodes that have them might be
+    /// down.
     fn is_behind(&self, number: u32) -> bool {
         self.data_loss.is_some_and(|(other, last)| other == number && self.invariants.applied(number) < last)
     }
 
-    /// Another node that can be asked, and has applied whatever any node has. There is none during an election: only its
-    /// candidate knows of a vote.
+    /// Returns another reachable node that has applied everything that any node has. There is none during an election,
+    /// because only the candidate knows of a vote.
     fn up_to_date_peer(&self, number: u32) -> Option<u32> {
         if !self.invariants.is_leader_settled() {
             return None;
@@ -412,7 +414,7 @@ impl Run {
         })
     }
 
-    /// Flips bits in a byte of its log or of a snapshot.
+    /// Flips bits in one byte of a node's log or snapshots.
     fn corrupt_byte(&mut self, number: u32) {
         let disk = self.hosts[&number].disk.clone();
         let files: Vec<_> = disk.image().into_iter().filter(|(path, _)| path.contains('/')).collect();
@@ -432,19 +434,19 @@ impl Run {
         self.invariants.restarted(number);
         self.sim.start(number);
         let host = self.host_mut(number);
-        // What was to fail while nobody used the disk.
+        // Cancel the disk faults that did not trigger before the restart.
         host.disk.clear_faults();
         host.up = true;
-        // One that finds its disk put back ends, and joins anew at its next start.
+        // A node that finds its disk rolled back exits, and rejoins at its next start.
         host.disk_is_healthy = !(host.is_full | std::mem::take(&mut host.has_lost_data));
         if self.seeds.below(12) == 0 && !self.is_recovering_lost_data() {
-            // In the middle of its recovery.
+            // Crash during recovery.
             let death = Death::TornWrite(self.seeds.below(12));
             self.begin(Fault::Crash { victim: Victim::Node(number), death, down: Duration::ZERO });
         }
     }
 
-    /// Starts programs again that have ended, as a supervisor does. One that was removed finds its disk empty.
+    /// Restarts nodes that have exited, as a supervisor would. A removed node gets an empty disk.
     pub(crate) fn supervise(&mut self) {
         for number in 1..=self.nodes {
             let host = self.host_mut(number);
@@ -463,7 +465,7 @@ impl Run {
         self.repairs.push((sim::now() + pause, repair));
     }
 
-    /// Has a node that is up carry out an administrator's call, wherever that leads.
+    /// Sends an admin call to a random running node, and traces the result.
     fn admin_call(&mut self, call: Call) {
         let chosen = self.seeds.below(self.nodes().count() as u64);
         let Some((number, node)) = self.nodes().nth(chosen as usize) else { return };
@@ -481,7 +483,7 @@ impl Run {
         self.hosts[&number].node.lock().as_ref()?.id().map(|id| id.0)
     }
 
-    /// One node, or all.
+    /// Returns the victim's number, or all node numbers.
     fn numbers(&self, victim: Option<Victim>) -> Vec<u32> {
         victim.map_or_else(|| (1..=self.nodes).collect(), |victim| vec![self.number(victim)])
     }
@@ -498,7 +500,7 @@ impl Run {
     }
 }
 
-/// Whether a way is between two nodes.
+/// Returns whether a link connects two nodes, rather than a node and the clients.
 fn is_peer_link(ends: [u32; 2]) -> bool {
     !ends.contains(&clients::HOST)
 }

@@ -1,7 +1,6 @@
-//! What clients asked and were answered, and the trace of a run.
+//! The client history and the event trace of a run.
 //!
-//! Invariant: no two events have the same time, and times follow the order in which things happened: all clients are on
-//! one host.
+//! Client events have unique times that follow their real order. That is possible because all clients share one host.
 
 use std::sync::Arc;
 
@@ -12,12 +11,12 @@ use crate::invariants::origins::AppliedBatch;
 use crate::parallel::COUNTED;
 use crate::sim;
 
-/// The trace of a run: every event with its simulated time, as one number, and in full if asked for.
+/// Every event of a run with its simulated time: as a digest, and optionally as text.
 #[derive(Debug)]
 pub(crate) struct Trace {
     pub(crate) digest: u64,
     keep: Option<String>,
-    /// Prints every event at once, for runs that do not end.
+    /// Prints each event at once, for runs that do not end.
     print: bool,
 }
 
@@ -44,23 +43,23 @@ impl Trace {
         }
     }
 
-    /// The whole trace, if it was kept.
+    /// Returns the whole trace, if it was kept.
     pub(crate) fn text(&self) -> Option<&str> {
         self.keep.as_deref()
     }
 }
 
-/// What is written down of a run.
+/// Everything that is recorded of a run.
 #[derive(Debug)]
 pub(crate) struct Record {
-    /// All operations of all clients, for `quorate-history` to judge.
+    /// The operations of all clients, for `quorate-history` to check.
     pub(crate) history: History,
     pub(crate) trace: Trace,
-    /// All that nodes have written to clients.
+    /// All bytes that nodes have written to clients.
     pub(crate) written_to_clients: Vec<u8>,
-    /// Batches that have run since the last step.
+    /// Batches that were applied since the last step.
     pub(crate) batches: Vec<AppliedBatch>,
-    /// Since when elements go back that clients did not get, in microseconds.
+    /// The time from which undelivered elements are put back, in microseconds.
     pub(crate) redelivery_from: Option<u64>,
     /// The time of the last event, in microseconds.
     last: u64,
@@ -85,7 +84,7 @@ impl Record {
         }))
     }
 
-    /// The time of an event on the clients' host.
+    /// Returns a unique time for an event on the clients' host.
     fn timestamp(&mut self) -> u64 {
         let now = sim::now().as_micros();
         self.last = u64::try_from(now).unwrap_or(u64::MAX).max(self.last + 1);
@@ -96,32 +95,32 @@ impl Record {
         self.trace.note(u128::from(at / 1_000), what);
     }
 
-    /// An operation begins; gives its number.
+    /// Records the call of an operation, and returns its index.
     pub(crate) fn called(&mut self, client: u32, connection: u32, server: u32, action: Action) -> usize {
         let called = self.timestamp();
         let number = self.history.operations.len();
         self.note(called, format_args!("client {client} asks node {}: {number}: {action}", server + 1));
-        // Without a word about its end, nobody knows what came of it.
+        // The outcome is unknown until `ended` records it.
         let outcome = Outcome::Unknown(called);
         self.history.operations.push(Operation { client, connection, server, called, action, outcome });
         number
     }
 
-    /// It ends.
+    /// Records the outcome of an operation.
     pub(crate) fn ended(&mut self, number: usize, outcome: impl FnOnce(u64) -> Outcome) {
         let outcome = outcome(self.timestamp());
         self.note(self.last, format_args!("{number} ends: {outcome:?}"));
         self.history.operations[number].outcome = outcome;
     }
 
-    /// A fault begins, for those who read the history.
+    /// Records the start of a fault.
     pub(crate) fn fault(&mut self, now: std::time::Duration, what: String) {
         self.trace.note(now.as_millis(), format_args!("{what}"));
         let at = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
         self.history.faults.push(Fault { name: what, from: at, to: at, lasting: false });
     }
 
-    /// What has been counted, with the number of entries of the log, in words.
+    /// Formats the run's counts, including the number of log entries.
     pub(crate) fn summary(&self, entries: u64) -> String {
         let count = |is: fn(&Outcome) -> bool| {
             self.history.operations.iter().filter(|operation| is(&operation.outcome)).count() as u64

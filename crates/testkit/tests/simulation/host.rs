@@ -1,4 +1,4 @@
-//! A node's host: what runs on it, what it is told to do, and how it lives and dies.
+//! The simulated host of a node: its disk, clock and network, and the process that runs on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,53 +19,53 @@ use crate::port;
 use crate::sim::{self, Sim};
 use crate::world::{self, Quotas, Seeds, SimNet, SkewedClock};
 
-/// A node's host, as it is seen from outside.
+/// The run's handle to a host.
 pub(crate) struct Host {
     pub(crate) disk: SimDisk,
-    /// The node of the present life.
+    /// The node of the current process.
     pub(crate) node: Arc<Mutex<Option<Node>>>,
-    /// Has it stop as planned.
+    /// Triggers a graceful shutdown.
     pub(crate) stop: Arc<Notify>,
     pub(crate) clock_error_ms: Arc<AtomicI64>,
     pub(crate) up: bool,
-    /// Whether the node has no reason to fail.
+    /// Whether the disk gives the node no reason to fail.
     pub(crate) disk_is_healthy: bool,
     pub(crate) is_full: bool,
-    /// An older disk was put back, or an empty one, since the last start.
+    /// The disk was rolled back, wiped or corrupted since the last start.
     pub(crate) has_lost_data: bool,
-    /// How long it stays down after its next planned end.
+    /// How long it stays down after its next graceful shutdown.
     pub(crate) stays_down: Duration,
-    /// What its disk holds at its next start.
+    /// The disk's content at its next start.
     pub(crate) image: Option<BTreeMap<String, Vec<u8>>>,
-    /// A copy of the disk that is to be put back later.
+    /// An image of the disk, to be restored later.
     pub(crate) older: Option<BTreeMap<String, Vec<u8>>>,
-    /// Some bits of its disk have flipped at its next start.
+    /// The disk is to be corrupted at the next start.
     pub(crate) corrupt_at_start: bool,
-    /// Its disk may be damaged: whoever runs it replaces the disk if the node does not start.
+    /// The disk may be corrupt, so the operator replaces it if the node does not start.
     pub(crate) may_be_corrupt: Arc<AtomicBool>,
     pub(crate) pace: &'static Pace,
     pub(crate) net: SimNet,
-    /// Attempts to connect to others, before this second.
+    /// The number of connection attempts before the current second.
     pub(crate) attempts_before: u64,
     pub(crate) quotas: Quotas,
     pub(crate) readiness: Arc<Readiness>,
 }
 
-/// What differs from host to host.
+/// The properties that vary between hosts.
 pub(crate) struct HostOptions {
     pub(crate) number: u32,
     pub(crate) nodes: u32,
-    /// How far its wall clock is wrong at first.
+    /// The wall clock's initial error.
     pub(crate) clock_error_ms: i64,
-    /// How much too fast its wall clock runs.
+    /// The wall clock's drift.
     pub(crate) drift_per_million: i64,
     /// How much faster its monotonic clock runs than the slowest one.
     pub(crate) gain_per_thousand: u32,
-    /// The longest time that its disk takes for a write.
+    /// The maximum latency of a disk write.
     pub(crate) disk_pause: Duration,
-    /// By how many feature levels the program of its first life is older.
+    /// How many feature levels behind its first process is.
     pub(crate) levels_behind: u32,
-    /// How long it holds requests while there is no leader, if not as long as by default.
+    /// Overrides how long it holds requests while there is no leader.
     pub(crate) hold: Option<Duration>,
     pub(crate) quotas: Quotas,
 }
@@ -125,7 +125,7 @@ impl Host {
                             if is_decayed.swap(false, Ordering::Relaxed) {
                                 disk.restore_image(&BTreeMap::new());
                             }
-                            // As a supervisor does.
+                            // Retry, as a supervisor would.
                             tokio::time::sleep(Duration::from_millis(300)).await;
                         }
                     }
@@ -146,7 +146,7 @@ impl Host {
         host
     }
 
-    /// What has become of its node, if it does not serve, and is not about to.
+    /// Returns the node's phase, if it is neither starting nor serving.
     pub(crate) fn final_phase(&self) -> Option<Phase> {
         let node = self.node.lock().clone()?;
         let phase = node.phase().borrow().clone();

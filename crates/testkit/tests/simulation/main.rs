@@ -1,19 +1,18 @@
-//! Simulations of whole clusters: clock, network and disk are handed to the nodes, and a seed decides what goes wrong.
+//! Deterministic simulation of whole clusters. Clock, network and disk are simulated, and a seed chooses the faults.
 //!
 //! ```text
-//! cargo test -p quorate-testkit --test simulation      the corpus and some more, one of them twice with the same trace
-//! QUORATE_SEEDS=500 cargo test --profile simulation …  so many seeds, optimised; 100..200 is a range
-//! QUORATE_SEED=17 cargo test …                         one seed, here and now
-//! QUORATE_SEED=17 QUORATE_TRACE=FILE cargo test …      and its every event
-//! QUORATE_SEED=17 QUORATE_PRINT=1 cargo test …         the same at once, with what the nodes log
-//! cargo test … -- liveness [THEME …]                 only the liveness runs among the seeds
-//! cargo test … -- mutations       whether it finds what is put into the product on purpose
+//! cargo test -p quorate-testkit --test simulation      the corpus and some more seeds; one is run twice
+//! QUORATE_SEEDS=500 cargo test --profile simulation …  500 seeds, optimised; 100..200 is a range
+//! QUORATE_SEED=17 cargo test …                         one seed, in this process
+//! QUORATE_SEED=17 QUORATE_TRACE=FILE cargo test …      and write its events to FILE
+//! QUORATE_SEED=17 QUORATE_PRINT=1 cargo test …         and print its events and the nodes' logs
+//! cargo test … -- liveness [THEME …]                   only the liveness runs among the seeds
+//! cargo test … -- mutations                            check that deliberate bugs are found
 //! ```
 //!
-//! A run must be a function of its seed. What the nodes draw themselves comes from the seed; what the
-//! standard library and tokio draw from the operating system (keys of hash maps, the order of `select!`) comes
-//! from a generator that stands in for `getrandom`. Since tokio also counts over the life of a process, each
-//! seed has a process of its own.
+//! A run must be a function of its seed. The nodes' own randomness comes from the seed. The standard library and tokio
+//! get theirs (hash keys, the order of `select!`) from a seeded replacement of `getrandom`. Tokio also has process-wide
+//! counters, so each seed runs in its own process.
 
 mod clients;
 mod disk_latency;
@@ -40,9 +39,9 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::prelude::*;
 
-/// Seeds that once found something: a line for each, with a word on what it was.
+/// Seeds that once found a bug, one per line with a description.
 const CORPUS: &str = include_str!("corpus");
-/// Seeds of a run without wishes, beside the corpus. A number and not a time, so that machines do not differ.
+/// The default seeds besides the corpus. A count rather than a time limit, so that all machines run the same.
 const SEEDS: std::ops::Range<u64> = 1..41;
 /// Some futures of a debug build are large.
 const STACK_BYTES: usize = 64 << 20;
@@ -123,12 +122,12 @@ fn fail(seed: u64, why: &str) -> ! {
     std::process::exit(1)
 }
 
-/// Prints what nodes log, as `RUST_LOG` says, with the simulated time and the node.
+/// Prints the nodes' logs, filtered by `RUST_LOG`, with the simulated time and the node.
 fn print_logs() {
     let stamp: fn(&mut Writer<'_>) -> std::fmt::Result =
         |line| write!(line, "{} node {}", sim::now().as_millis(), sim::here());
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "quorate=info".to_owned());
-    // Other filters make hash maps as they go, which changes the keys of the run's own.
+    // Other filters create hash maps as they run, which would change the hash keys of the run itself.
     let filter: Targets = filter.parse().expect("RUST_LOG is a list of TARGET=LEVEL");
     let lines =
         tracing_subscriber::fmt::layer().with_timer(stamp).with_ansi(false).with_writer(std::io::stderr);

@@ -1,13 +1,12 @@
-//! Whether the simulation finds what is wrong: it runs a product that does something wrong on purpose, seed after seed,
-//! until a run fails.
+//! Mutation testing of the simulation: enables one deliberate bug, and runs seeds until one fails.
 //!
 //! ```text
-//! cargo test -p quorate-testkit --test simulation -- mutations           all of them, and a table
-//! cargo test -p quorate-testkit --test simulation -- mutations quick     some of them, in a minute
-//! cargo test -p quorate-testkit --test simulation -- mutations NAME …    these
+//! cargo test -p quorate-testkit --test simulation -- mutations           all mutations, with a table
+//! cargo test -p quorate-testkit --test simulation -- mutations quick     a few, in a minute
+//! cargo test -p quorate-testkit --test simulation -- mutations NAME …    the named ones
 //! ```
 //!
-//! `QUORATE_SEEDS=100` gives up on one after so many seeds. What there is to be found: `quorate_mutations::Mutation`.
+//! `QUORATE_SEEDS=100` gives up on a mutation after 100 seeds. `quorate_mutations::Mutation` lists the bugs.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -17,7 +16,7 @@ use quorate_mutations::Mutation;
 use crate::parallel::for_each_parallel;
 use crate::worker::{SeedResult, Worker};
 
-/// What `quick` looks for: some that the first seeds find.
+/// The mutations of `quick`, which the first seeds find.
 const QUICK: [Mutation; 5] = [
     Mutation::ConflictKept,
     Mutation::Unsynced,
@@ -25,15 +24,15 @@ const QUICK: [Mutation; 5] = [
     Mutation::BatchTwice,
     Mutation::RepliesSwapped,
 ];
-/// A mutation that takes more seeds is not found.
+/// A mutation that needs more seeds counts as not found.
 const SEEDS_MAX: u64 = 2_000;
-/// So much of what a run says fits a line.
+/// The maximum length of a failure summary.
 const SUMMARY_CHARS_MAX: usize = 110;
 
-/// The mutation, and the first seed that found it with what was said of it.
+/// A mutation, and the first seed that found it with the failure summary.
 type Row = (Mutation, Option<(u64, String)>);
 
-/// Looks for those that are named, or all; fails if one is not found.
+/// Searches for the named mutations, or for all. Fails if one is not found.
 pub(crate) fn find(names: &[String]) -> ExitCode {
     if !quorate_mutations::ARE_BUILT {
         println!("nothing is wrong with an optimised program: build it without --release");
@@ -46,13 +45,13 @@ pub(crate) fn find(names: &[String]) -> ExitCode {
         [quick] if quick == "quick" => QUICK.to_vec(),
         _ => Mutation::ALL.iter().copied().filter(is_named).collect(),
     };
-    assert!(wanted.len() >= names.len(), "one of these is no mutation: {names:?}");
+    assert!(wanted.len() >= names.len(), "one of these is not a mutation: {names:?}");
     let rows = Mutex::new(Vec::<(usize, Row)>::new());
     for_each_parallel(&wanted, |unmutated, index, mutation| {
         let mut mutated = Worker::start(Some(mutation));
         let found = (1..=seeds_max).find_map(|seed| {
             let result = mutated.run(seed);
-            // A seed that fails without the mutation as well says nothing of it.
+            // A seed that also fails without the mutation proves nothing.
             (!result.status.success() && unmutated.run(seed).status.success())
                 .then(|| (seed, failure_summary(&result, seed)))
         });
@@ -87,8 +86,7 @@ fn report(rows: Vec<Row>, seeds_max: u64) -> ExitCode {
     if seeds.len() == rows.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What a run has said of its end: the kinds of anomalies, another violation, or the assertion of the product that did not
-/// hold.
+/// Summarises why a run failed: an assertion in the product, the kinds of anomalies, or a violated invariant.
 fn failure_summary(result: &SeedResult, seed: u64) -> String {
     let output = &result.output;
     let mut after_panic = output.lines().skip_while(|line| !line.contains("panicked at")).skip(1);

@@ -1,4 +1,4 @@
-//! Many seeds, each in a process of its own, on all cores.
+//! Runs many seeds on all cores, each in its own process.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 use crate::worker::Worker;
 
-/// Every so many seeds one is run twice, and the sums so far are printed.
+/// Once per this many seeds, one is run twice to check determinism, and the totals are printed.
 const ROUND: usize = 1_000;
 
-/// What a run counts, in the order of its summary.
+/// The names of a run's counts, in the order of its summary.
 pub(crate) const COUNTED: [&str; 6] = ["ms", "faults", "entries", "answered", "refused", "unknown"];
 
 #[derive(Default)]
@@ -40,13 +40,13 @@ impl Tally {
     }
 }
 
-/// Seconds of real time. The clocks of this program are simulated.
+/// Returns real time in seconds. This binary's own clocks are simulated.
 fn uptime() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     text.split(' ').next().and_then(|seconds| seconds.parse().ok()).unwrap_or(f64::NAN)
 }
 
-/// Runs them all, whatever fails.
+/// Runs all seeds, even if some fail.
 pub(crate) fn run(seeds: &[u64]) -> ExitCode {
     let (tally, began) = (Mutex::new(Tally::default()), uptime());
     for_each_parallel(seeds, |worker, index, seed| {
@@ -73,7 +73,7 @@ pub(crate) fn run(seeds: &[u64]) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Does `work` for each item, which it is given with its place, on as many threads as there are cores. Each has a worker.
+/// Calls `work` with a worker, the index and the item, for each item, on one thread per core.
 pub(crate) fn for_each_parallel<T: Copy + Sync>(items: &[T], work: impl Fn(&mut Worker, usize, T) + Sync) {
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {

@@ -1,6 +1,6 @@
-//! What goes wrong in a run, and when: drawn from the seed before the run begins.
+//! The fault plan of a run, generated from the seed before the run begins.
 //!
-//! To add a fault: a variant here with its weight in `fault`, and a function in `faults.rs`.
+//! To add a fault, add a variant here, its weight in `fault`, and its effect in `faults.rs`.
 
 use std::time::Duration;
 
@@ -12,91 +12,92 @@ use crate::world::{Seeds, between};
 /// How a node dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Death {
-    /// Its process is killed: its disk keeps all that was written, its connections are closed.
+    /// The process is killed. The disk keeps all writes, and the connections are closed.
     Kill,
-    /// Its power fails: what was not synced may be lost, and nobody is told.
+    /// The power fails. Writes that were not fsynced may be lost, and peers are not notified.
     PowerCut,
-    /// Its power fails in the middle of the n-th write to its disk from now.
+    /// The power fails in the middle of the n-th disk write from now.
     TornWrite(u64),
-    /// Its power fails when it has sent so many more messages.
+    /// The power fails after this many more messages are sent.
     MidSentence(u64),
 }
 
-/// Which node it hits: one that was drawn, or the one that leads when it happens.
+/// The node that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The node of that number.
+    /// The node with this number.
     Node(u32),
-    /// The leader.
+    /// The leader at the time of the fault.
     Leader,
 }
 
-/// A thing that goes wrong, or is put right again.
+/// A fault. Its `Debug` output is part of the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A node dies, and is started again after a time.
+    /// A node dies and restarts.
     Crash { victim: Victim, death: Death, down: Duration },
-    /// A node is stopped as planned, and started again.
+    /// A node shuts down gracefully and restarts.
     Stop { victim: Victim, down: Duration },
     /// All nodes die at once.
     Blackout { death: Death, down: Duration },
-    /// A host stands still as a whole, and goes on.
+    /// A whole host is paused.
     Pause { victim: Victim, length: Duration },
-    /// Nothing passes between a node and the other nodes, and half of the time its clients.
+    /// A node is partitioned from its peers, and half of the time from the clients too.
     Isolate { victim: Victim, length: Duration },
-    /// Nothing passes between the nodes whose bits are set and the others.
+    /// The nodes whose bits are set are partitioned from the others.
     Split { side: u64, length: Duration },
-    /// Nothing passes between two nodes.
+    /// The link between two nodes is down.
     Sever { one: u32, other: u32, length: Duration },
-    /// What one node sends to another is lost, but not what it is sent.
+    /// The link between two nodes is down in one direction.
     Deafen { from: u32, to: Victim, length: Duration },
-    /// What a node is sent, and what it sends, arrives when this is over.
+    /// All traffic to and from a node is held until the fault ends.
     Hold { victim: Victim, length: Duration },
-    /// Messages take up to so long, each by itself: connections overtake each other.
+    /// Each message gets its own random latency, so connections overtake each other.
     Slow { latency_max: Duration, length: Duration },
-    /// What a node and others send each other takes up to so long, while clients are near to all of them.
+    /// A node's peer links get random latency, while clients stay close to all nodes.
     Far { victim: Victim, latency_max: Duration, length: Duration },
-    /// All connections break that a node has made to others, after what was sent has arrived.
+    /// All connections that a node opened break, after their sent data has arrived.
     Break { victim: Victim },
-    /// Some connections of a node stand still, each for up to so long, and the others do not.
+    /// Some of a node's connections stall, each for up to `length`.
     Lag { victim: Victim, length: Duration },
-    /// Now and then a message is lost, and its connection stands still until it is sent again.
+    /// Random packet loss. A connection stalls until its lost packet is retransmitted.
     Lossy { thousandths: u64, length: Duration },
-    /// An operation of a disk fails. Its node ends, and is started again.
+    /// A disk operation fails. The node exits and restarts.
     BadDisk { victim: Victim, operation: Operation, skip: u64 },
-    /// Each write to a disk takes up to so long.
+    /// Each write to a disk takes up to `pause_max`.
     SlowDisk { victim: Victim, pause_max: Duration, length: Duration },
-    /// The same for the disks of all nodes, as on a storage that they share.
+    /// The same for all disks, as on shared storage.
     SlowDisks { pause_max: Duration, length: Duration },
-    /// A disk has room for little more.
+    /// A disk has only `room` bytes free.
     FullDisk { victim: Victim, room: u64, length: Duration },
-    /// The one wall clock that may be wrong leaps by so many milliseconds.
+    /// The one wall clock that may be wrong jumps.
     Clock { leap_ms: i64 },
-    /// The leadership is handed over.
+    /// Leadership is transferred.
     Transfer,
     /// A node takes a snapshot, or all do.
     Snapshot { all: bool },
-    /// A voter becomes a learner, and a voter again.
+    /// A voter is demoted and promoted again.
     Demote { victim: Victim, length: Duration },
     /// A node loses its disk, and comes back with an empty one.
     LostDisk { victim: Victim, down: Duration },
-    /// An image of its disk is taken, and put back later. The node may have started again meanwhile.
+    /// A disk image is taken, and restored later. The node may restart in between.
     OldImage { victim: Victim, dies: bool, age: Duration },
-    /// A node dies, and some bits of its disk have flipped when it is started again.
+    /// A node dies, and restarts with flipped bits on its disk.
     Decay { victim: Victim, down: Duration },
     /// A node is removed from the cluster, and comes back with an empty disk.
     Remove { victim: Victim },
 
     // Only liveness runs draw the following.
-    /// A node is cut off just after it has sent requests. The replies arrive after so long, before any other message.
+    /// A node is partitioned just after it has sent requests. The replies arrive after `length`, before any other
+    /// message.
     LateReplies { victim: Victim, length: Duration },
     /// Large packets are lost between a node and the other nodes.
     LargePacketLoss { victim: Victim, inbound: bool, outbound: bool, length: Duration },
-    /// Every round trip between nodes takes about so long: those of one node, or all.
+    /// Every round trip takes about `round_trip`, on the peer links of one node or of all.
     Latency { victim: Option<Victim>, round_trip: Duration, length: Duration },
     /// Name lookups are slow or fail, on one host or on all.
     Lookups { victim: Option<Victim>, how: Lookups, length: Duration },
-    /// Every fsync on every host takes about so long.
+    /// Every fsync on every host takes about `latency`.
     SlowFsync { latency: Duration, length: Duration },
     /// No write to a disk completes, and none fails.
     HungDisk { victim: Victim, length: Duration },
@@ -105,22 +106,22 @@ pub(crate) enum Fault {
 /// A fault, and when it begins.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Planned {
-    /// After the one before.
+    /// The delay after the previous fault.
     pub(crate) after: Duration,
-    /// Whether it begins earlier if there is a new leader: one that has yet to commit anything.
+    /// Whether it begins early on a leader change, before the new leader has committed anything.
     pub(crate) meets_election: bool,
     pub(crate) fault: Fault,
 }
 
-/// The faults of a run in their order. Most runs are short, as most mistakes need few faults to show.
+/// Generates the faults of a run, in order. Most runs are short, since most bugs need few faults.
 pub(crate) fn draw(seeds: &Seeds, nodes: u32, is_formed: bool) -> Vec<Planned> {
     let count = if seeds.below(16) == 0 { 8 + seeds.below(16) } else { 1 + seeds.below(5) };
     let mut faults: Vec<Fault> = (0..count).map(|_| fault(seeds, nodes)).collect();
-    // Every run loses a leader. One node at most may forget what it knew.
+    // Every run loses a leader. At most one node may lose data.
     faults.insert(seeds.below(count + 1) as usize, leader_change(seeds));
     if is_formed && seeds.below(4) == 0 {
         faults.insert(seeds.below(count + 2) as usize, data_loss(seeds, nodes));
-        // It is a minority of three voters or more.
+        // The node that loses data must be a minority, so keep at least three voters.
         let mut spare = 3..nodes;
         faults.retain(|fault| !matches!(fault, Fault::Demote { .. }) || spare.next().is_some());
     }
@@ -140,7 +141,7 @@ pub(crate) fn draw(seeds: &Seeds, nodes: u32, is_formed: bool) -> Vec<Planned> {
     plan
 }
 
-/// Whether nodes have work with it, in the middle of which the next one can strike.
+/// Returns whether a fault starts a multi-step operation, which the next fault can interrupt.
 fn takes_steps(fault: Fault) -> bool {
     matches!(
         fault,
@@ -152,23 +153,23 @@ fn takes_steps(fault: Fault) -> bool {
     )
 }
 
-/// What makes a fault worse if it comes just before.
+/// Returns a fault that makes `fault` worse if it comes just before.
 fn prelude(seeds: &Seeds, nodes: u32, fault: Fault) -> Option<Fault> {
     let any = 1 + seeds.below(u64::from(nodes)) as u32;
     match fault {
-        // An old leader hears late that there is a new one, or the new one what the old one has committed.
+        // The old leader learns late of the new one, or the new one learns late what the old one committed.
         Fault::Transfer if seeds.below(2) == 0 => {
             Some(Fault::Lag { victim: victim(seeds, nodes), length: between(seeds, 100, 800) })
         }
-        // It goes on, and hears from the others before it hears from their new leader.
+        // After resuming, the node hears from the followers before it hears from their new leader.
         Fault::Pause { victim, length } if seeds.below(2) == 0 => {
             Some(Fault::Deafen { from: any, to: victim, length: length + between(seeds, 60, 200) })
         }
-        // Answers to many entries are still to come.
+        // Many entries are still unacknowledged.
         Fault::Hold { .. } if seeds.below(2) == 0 => {
             Some(Fault::SlowDisks { pause_max: between(seeds, 20, 200), length: between(seeds, 60, 200) })
         }
-        // One forgets, and another has heard nothing for a while.
+        // One node loses data while another is behind.
         Fault::OldImage { age, .. } if seeds.below(3) > 0 => {
             Some(Fault::Isolate { victim: Victim::Node(any), length: age + between(seeds, 0, 500) })
         }
@@ -176,7 +177,7 @@ fn prelude(seeds: &Seeds, nodes: u32, fault: Fault) -> Option<Fault> {
     }
 }
 
-/// One after which another node leads.
+/// Returns a fault that causes a leader change.
 fn leader_change(seeds: &Seeds) -> Fault {
     let (victim, length) = (Victim::Leader, between(seeds, 550, 1_400));
     match seeds.below(7) {
@@ -221,7 +222,7 @@ fn fault(seeds: &Seeds, nodes: u32) -> Fault {
     tickets.nth(seeds.below(tickets.clone().count() as u64) as usize).expect("it is one of them")
 }
 
-/// One after which a node has lost what it knew.
+/// Returns a fault that makes a node lose data.
 fn data_loss(seeds: &Seeds, nodes: u32) -> Fault {
     let victim = victim(seeds, nodes);
     match seeds.below(7) {
@@ -232,12 +233,12 @@ fn data_loss(seeds: &Seeds, nodes: u32) -> Fault {
     }
 }
 
-/// Now and then so long that a node is given up.
+/// Returns a fault's duration, occasionally long enough for a node timeout.
 fn length(seeds: &Seeds) -> Duration {
     if seeds.below(24) == 0 { between(seeds, 2_000, 7_000) } else { short(seeds, 20, 2_500) }
 }
 
-/// A time between two bounds in milliseconds, the shorter the likelier.
+/// Returns a time between two bounds in milliseconds, biased towards short ones.
 fn short(seeds: &Seeds, from: u64, to: u64) -> Duration {
     between(seeds, from, from + seeds.below(to - from))
 }

@@ -1,4 +1,4 @@
-//! The port for clients of a simulated node: connections as the server has them, on the simulated network.
+//! The client port of a simulated node: the server's connection code on the simulated network.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,13 +12,13 @@ use crate::history::SharedRecord;
 use crate::invariants::deliveries::RecordingWriter;
 use crate::sim::sockets::{Listener, Stream};
 
-/// Of each node, on its own host.
+/// The same on every host.
 pub(crate) const CLIENT_PORT: u16 = 6379;
 
-/// How often settings are taken over.
+/// How often settings are refreshed.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Serves clients until `drain`; then requests that are under way are finished.
+/// Serves clients until `drain` is cancelled. Requests in flight then complete.
 pub(crate) async fn listen(node: Node, record: SharedRecord, drain: CancellationToken) {
     let backend = Arc::new(node);
     let listener = Listener::bind(CLIENT_PORT);

@@ -1,12 +1,11 @@
-//! One run: nodes, their clients, what goes wrong, and what must hold in the end.
+//! One simulation run: nodes, clients, faults and the final checks.
 //!
 //! ```text
-//! forming ─► faults, for a while ─► everything is put right ─► all serve within a time ─► clients end ─► checks
+//! formation ─► faults ─► all faults end ─► all nodes serve in time ─► clients stop ─► final reads and checks
 //! ```
 //!
-//! In a liveness run ([`crate::liveness`]) a majority also has to serve before anything is put right.
-//!
-//! Invariant: a run is a function of its seed, in a process whose randomness was replaced (see `main`).
+//! In a liveness run ([`crate::liveness`]), a majority must also serve before the faults end. A run is a function of
+//! its seed, provided that the process's randomness was replaced (see `main`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,31 +29,30 @@ use crate::sim::network::{self, Network};
 use crate::sim::{self, Sim};
 use crate::world::{Seeds, between};
 
-/// Clients are lively for so long before a fault, and after a fault, a repair or an election.
+/// Clients are busy for this long before a fault, and after a fault, a repair or an election.
 const BUSY_DURATION: Duration = Duration::from_millis(30);
-/// How long the cluster may take to form.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
-/// After everything was put right, every node serves within this.
+/// Time for every node to serve again after all faults have ended.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long clients may take to end, and to read what is left.
+/// Time for the clients to stop, and for the final reads.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
-/// What a client without an answer was given is back after this.
+/// Time for the elements of clients that got no reply to be put back.
 const PENDING_DELIVERY_MAX: Duration = Duration::from_secs(11);
 
-/// A key may end early by a part in so many of its time: clocks of hosts run up to 6 % too fast, and the agreed time is corrected
+/// A key may expire early by one part in this many of its TTL: host clocks run up to 6 % fast, and cluster time slews
 /// by a sixteenth.
 pub(crate) const DRIFT: u64 = 8;
 
-/// Clients that ask, beside those that listen and probe.
+/// Workload clients, not counting subscribers and probes.
 const CLIENTS: usize = 10;
-/// The simulation's smallest time. Each tick costs as much as a message.
+/// The simulation's time step. Each tick costs as much CPU time as a message.
 const TICK: Duration = Duration::from_millis(2);
-/// A node is looked at after each tick in which it has applied something, and after every so many.
+/// A node is sampled after each tick in which it applied something, and once per this many ticks.
 const SAMPLE_STRIDE: u64 = 8;
-/// How often a node may try to connect to others, per simulated second.
+/// Connection attempts that a node may make per simulated second.
 const ATTEMPTS_MAX: u64 = 400;
 
-/// What a run leaves behind.
+/// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) trace: u64,
@@ -72,7 +70,7 @@ pub(crate) fn run(seed: u64, keep_trace: bool) -> Outcome {
     let entries = run.invariants.applied_anywhere();
     let record = Arc::clone(&run.record);
     let nodes = run.nodes;
-    // Nodes that end outside the simulation find no network to say so. Their process ends in a moment.
+    // Dropping the nodes outside the simulation would use a network that is not running. The process exits soon anyway.
     std::mem::forget(run);
     let record = record.lock();
     Outcome {
@@ -91,10 +89,10 @@ pub(crate) struct Run {
     pub(crate) nodes: u32,
     pub(crate) hosts: BTreeMap<u32, Host>,
     pub(crate) invariants: Invariants,
-    /// What is to be put right, and when.
+    /// Scheduled repairs, with their times.
     pub(crate) repairs: Vec<(Duration, Repair)>,
     pub(crate) disk_pause: Duration,
-    /// The last node that has lost what it knew, and the last entry that there was then.
+    /// The last node that lost data, and the last applied entry at that time.
     pub(crate) data_loss: Option<(u32, u64)>,
     /// The one node whose wall clock may be wrong.
     pub(crate) skewed_node: u32,
@@ -104,7 +102,7 @@ pub(crate) struct Run {
     /// Makes this a liveness run.
     scenario: Option<Scenario>,
     busy_until: Duration,
-    /// How nodes that are behind are made to read, if at all.
+    /// The mode of the probing reads on nodes that are behind, if any.
     probe_reads: Option<ReadMode>,
     steps: u64,
 }
@@ -162,7 +160,7 @@ impl Run {
             final_reads_done: Default::default(),
         });
         let mode = if load.has_leases { ReadMode::Lease } else { ReadMode::Index };
-        // Some runs have no calm: only there it shows that a key lives too long.
+        // Some runs are busy throughout. Only those can show that a key lives too long.
         let is_dense = seeds.below(32) == 0 && load.pause_max != clients::PAUSE_BUSY;
         let busy_until = if is_dense { Duration::MAX } else { Duration::ZERO };
         let probe_reads = (seeds.below(2) == 0).then_some(mode);
@@ -208,7 +206,7 @@ impl Run {
         self.until("all nodes serve again, and answer", RECOVERY_TIMEOUT, |run| {
             run.all_serve() && run.load.answering.load(Ordering::Relaxed) == run.nodes
         })?;
-        // The rest is to take little time.
+        // Retransmit now, so that the rest of the run is short.
         network::with(Network::resend);
         self.probe_reads = None;
         self.hosts.values().for_each(|host| host.readiness.stop());
@@ -232,7 +230,7 @@ impl Run {
         )
     }
 
-    /// A client of each kind of load and some more, or all of two kinds, which then see more of each other.
+    /// Adds a client of each workload and some more, or clients of only two workloads, which then interact more.
     fn add_clients(&mut self) {
         let mut kinds: Vec<Workload> = Workload::ALL.iter().map(|(_, load)| *load).collect();
         let drawn = || kinds[self.seeds.below(kinds.len() as u64) as usize];
@@ -247,7 +245,7 @@ impl Run {
         self.sim.add(clients::HOST, 0, move || clients::run(load.clone(), kinds.clone()));
     }
 
-    /// Begins a fault when its time has come.
+    /// Advances to a fault's time, and injects it.
     pub(crate) fn inject(&mut self, Planned { after, meets_election, fault }: Planned) -> Result<(), String> {
         let (at, leader) = (sim::now() + after, self.invariants.leader());
         while sim::now() < at && !(meets_election && self.invariants.leader() != leader) {
@@ -264,7 +262,7 @@ impl Run {
 
     fn restore_membership(&mut self) -> Result<(), String> {
         let (done, voters) = (Arc::new(AtomicU32::new(0)), self.nodes);
-        // At two nodes, as one may be about to hear that it was removed.
+        // Use two nodes, since one may be about to learn that it was removed.
         for (number, node) in self.nodes().take(2) {
             let done = Arc::clone(&done);
             self.sim.spawn(number, async move {
@@ -275,7 +273,7 @@ impl Run {
         self.until("all nodes vote", RECOVERY_TIMEOUT, |_| done.load(Ordering::Relaxed) > 0)
     }
 
-    /// Has clients be lively for a moment.
+    /// Makes the clients busy for a moment.
     pub(crate) fn wake_clients(&mut self) {
         self.busy_until = self.busy_until.max(sim::now() + BUSY_DURATION);
         if !self.load.is_busy.swap(true, Ordering::Relaxed) {
@@ -300,7 +298,7 @@ impl Run {
         Ok(())
     }
 
-    /// A line for each node that runs, for the report of a failure.
+    /// Returns a line for each running node, for a failure report.
     pub(crate) fn describe_nodes(&self) -> String {
         let describe = |(number, node): (u32, Node)| {
             let NodeReport { term, leader, first_log, last_log, applied, trouble, .. } = node.report();
@@ -323,7 +321,7 @@ impl Run {
         self.nodes().filter(serving).count() == self.nodes as usize
     }
 
-    /// Whether no request is under way, nobody waits, and nothing is handed over.
+    /// Returns whether there is no request in flight, no blocked client and no pending delivery.
     fn all_settled(&self) -> bool {
         let is_settled = |(_, node): &(u32, Node)| {
             node.applied() == self.invariants.applied_anywhere()
@@ -358,18 +356,18 @@ impl Run {
         self.invariants.reads.check()
     }
 
-    /// Has each node read that lacks what another has applied.
+    /// Starts a probing read on each node that lacks an entry that another has applied.
     fn read_behind(&self, mode: ReadMode) {
         let applied = self.invariants.applied_anywhere();
         for (number, node) in self.nodes() {
-            // Only a node that reads has a lease.
+            // A node holds a lease only while it reads.
             if node.applied() < applied || mode == ReadMode::Lease {
                 self.sim.spawn(number, self.invariants.reads.read(number, node, mode, applied));
             }
         }
     }
 
-    /// A tick passes.
+    /// Advances the simulation by one tick.
     pub(crate) fn step(&mut self) -> Result<(), String> {
         let now = sim::now();
         while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now) {
@@ -396,7 +394,7 @@ impl Run {
         if now.as_millis().is_multiple_of(1_000) { self.check_attempts() } else { Ok(()) }
     }
 
-    /// No node fails without a reason.
+    /// Checks that no node has failed without a reason.
     fn check_failures(&self) -> Result<(), String> {
         for (number, host) in &self.hosts {
             match host.final_phase() {
@@ -412,7 +410,7 @@ impl Run {
         Ok(())
     }
 
-    /// A peer that is not there must not be asked without a pause.
+    /// Checks that nodes back off when a peer is unreachable.
     fn check_attempts(&mut self) -> Result<(), String> {
         for (number, host) in &mut self.hosts {
             let attempts = host.net.attempts.load(Ordering::Relaxed);

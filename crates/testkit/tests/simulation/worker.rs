@@ -1,6 +1,6 @@
-//! A process that runs one seed after the other, each in a copy of itself.
+//! A worker process that runs one seed after another, each in a fork of itself.
 //!
-//! A program that is started anew for each seed would spend a third of its time on tables that openraft fills once.
+//! A fresh process per seed would spend a third of its time on tables that openraft initialises once.
 
 use std::io::{BufRead, BufReader, PipeReader, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -9,9 +9,9 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use fork::Fork;
 use quorate_mutations::{Mutation, VARIABLE};
 
-/// Makes this program one.
+/// The argument that makes this binary a worker.
 pub(crate) const ARGUMENT: &str = "worker";
-/// Begins the line after what a run has printed. Its status follows.
+/// Starts the line after a run's output. The exit status follows.
 const END: &str = "the run has ended with ";
 
 pub(crate) struct Worker {
@@ -19,7 +19,7 @@ pub(crate) struct Worker {
     output: BufReader<PipeReader>,
 }
 
-/// What came of a seed.
+/// The result of a seed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SeedResult {
     pub(crate) status: ExitStatus,
@@ -31,7 +31,7 @@ impl Worker {
         let (output, writer) = std::io::pipe().expect("a pipe can be made");
         let mut command = Command::new(std::env::current_exe().expect("a process knows its program"));
         command.arg(ARGUMENT).envs(mutation.map(|mutation| (VARIABLE, mutation.name())));
-        // Huge pages save a run a fifth of its time: most of its memory is new.
+        // Huge pages save a fifth of a run's time, since most of its memory is freshly mapped.
         command.env("_RJEM_MALLOC_CONF", "thp:always");
         command.stdin(Stdio::piped()).stdout(writer.try_clone().expect("and shared")).stderr(writer);
         Worker { process: command.spawn().expect("it can be started again"), output: BufReader::new(output) }

@@ -1,7 +1,6 @@
-//! The outside world of a simulated node: a network, a clock, a disk, and seeds.
+//! The environment of a simulated node: network, clock, disk and randomness.
 //!
-//! Invariants: nothing here reads a real clock, a real network or a real disk; everything that is drawn
-//! follows from the run's seed.
+//! Nothing here uses a real clock, network or disk, and all randomness derives from the run's seed.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -24,10 +23,10 @@ use crate::sim::{self, sockets};
 
 /// The port that every node listens on, each on its own host.
 const PEER_PORT: u16 = 7000;
-/// What the simulation's clocks show at its beginning, but for their errors. Milliseconds since 1970.
+/// The true time at the start of a simulation, in Unix milliseconds.
 pub(crate) const EPOCH: i64 = 1_700_000_000_000;
 
-/// The name of a node's host.
+/// Returns the name of a node's host.
 pub(crate) fn host(number: u32) -> String {
     format!("node-{number}")
 }
@@ -39,7 +38,7 @@ pub(crate) struct Quotas {
     pub(crate) disk_bytes: Option<u64>,
 }
 
-/// Options that make much happen in little time: small segments, early snapshots, a short log.
+/// Returns options that make much happen in little time: small segments, early snapshots, a short log.
 pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
     let address = |number| format!("{}:{PEER_PORT}", host(number));
     let peers = (1..=nodes).map(|number| (number, address(number))).collect();
@@ -53,12 +52,12 @@ pub(crate) fn options(number: u32, nodes: u32, quotas: Quotas) -> NodeOptions {
         options.log_kept_bytes_max = 4 << 10;
     }
     options.process_memory_max = quotas.memory_bytes.unwrap_or(0);
-    // Several batches of a node are on their way at once.
+    // Keep several batches of a node in flight at once.
     options.limits.batch_bytes_eager = 1 << 10;
     options
 }
 
-/// The components of one life of a node.
+/// Returns the components for one start of a node.
 pub(crate) fn components(
     disk: &SimDisk,
     clock: SkewedClock,
@@ -94,13 +93,13 @@ impl Seeds {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&self, bound: u64) -> u64 {
         self.draw() % bound.max(1)
     }
 }
 
-/// A wall clock that may be wrong, may leap, and runs at a rate of its own.
+/// A wall clock that may be wrong, jump and drift.
 #[derive(Debug, Clone)]
 pub(crate) struct SkewedClock {
     pub(crate) error_ms: Arc<AtomicI64>,
@@ -157,7 +156,7 @@ fn connection(sockets::Stream { reader, writer, peer }: sockets::Stream) -> Conn
     Connection { reader: Box::new(reader), writer: Box::new(writer), peer }
 }
 
-/// A time between two bounds, in milliseconds.
+/// Returns a random time between two bounds in milliseconds.
 pub(crate) fn between(seeds: &Seeds, from: u64, to: u64) -> Duration {
     Duration::from_millis(from + seeds.below(to - from))
 }

@@ -1,4 +1,4 @@
-//! Everything that waits or is kept has a bound, whatever goes wrong.
+//! Bounded resources: queues, the log and memory stay within their limits, whatever fails.
 
 use std::sync::LazyLock;
 
@@ -8,7 +8,7 @@ use quorate::admin::NodeReport;
 use super::Sample;
 use crate::world::{self, Quotas};
 
-/// What a log may have beside what it has to keep: a snapshot is begun once a second at most, and a slow disk takes its time.
+/// Slack in the log's size: a snapshot starts at most once a second, and takes a while on a slow disk.
 const LOG_BYTES_SLACK: u64 = 512 << 10;
 
 static OPTIONS: LazyLock<NodeOptions> = LazyLock::new(|| world::options(1, 1, Quotas::default()));

@@ -1,8 +1,8 @@
-//! The agreed time goes on at the rate of real time while one node leads: so no key lives too long. Where it may begin, and that
-//! it is never ahead, is in `time`.
+//! Cluster time advances at the rate of real time while one node leads, so no key lives too long. `time` checks that it
+//! is monotonic and never ahead.
 //!
-//! When a stamp was made is not seen. But it was after the last look at which the leader's log lacked its entry, and before
-//! the first at which a node had applied it.
+//! The moment at which an entry was timestamped is not observable. It lies after the last sample in which the leader's
+//! log lacked the entry, and before the first in which a node had applied it.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use quorate_storage::{LeaderId, LogId};
 use super::Sample;
 use crate::run::DRIFT;
 
-/// What ticks of the simulation and whole milliseconds take from a span.
+/// The rounding error from simulation ticks and whole milliseconds.
 const COARSE_MS: u128 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct ClockRate {
     /// The last entry that any node has applied.
     last: Option<Applied>,
-    /// By leader, when its log was last seen to end with that entry.
+    /// For each leader, when its log was last seen to end with that entry.
     still: BTreeMap<LeaderId, u128>,
 }
 
@@ -29,12 +29,12 @@ struct Applied {
     clock: i64,
     /// When it was first seen.
     at: u128,
-    /// Whether its time is known to be of its own leader.
+    /// Whether its timestamp is known to come from its own leader.
     is_own: bool,
 }
 
 impl ClockRate {
-    /// Notes where the log of a node ends, whether or not anything has changed there.
+    /// Records where a leader's log ends. Called for every sample, changed or not.
     pub(super) fn note(&mut self, id: Option<u64>, report: &NodeReport, now: u128) {
         if let Some(node) = id.filter(|id| report.leader == Some(*id))
             && self.last.is_some_and(|last| last.entry.index == report.last_log)

@@ -1,20 +1,20 @@
-//! Leader completeness: the log of the greatest leader has every entry that any node has applied.
+//! Leader completeness: the newest leader's log has every entry that any node has applied.
 
 use super::Sample;
 
-/// Figures of consensus may be so old, in milliseconds.
+/// The maximum staleness of the consensus metrics, in milliseconds.
 const STALENESS_MAX: u128 = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Completeness {
     highest: Option<(u64, u64)>,
-    /// The last entry that was applied anywhere by some time, and when that was noted.
+    /// A time, and the last entry that was applied anywhere around then.
     settled: (u128, u64),
     recent: (u128, u64),
 }
 
 impl Completeness {
-    /// The last entry that any node has applied.
+    /// Returns the last entry that any node has applied.
     pub(super) fn applied(&self) -> u64 {
         self.recent.1
     }

@@ -1,5 +1,5 @@
-//! A client that waits for an element may be gone when there is one. Then the element goes back to its queue, and is not
-//! lost. Clients alone cannot see that, so what nodes write to them is kept as well.
+//! Pending deliveries: if a blocked client is gone when its element arrives, the element returns to its queue. Clients
+//! alone cannot observe that, so everything that nodes write to them is recorded too.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -13,15 +13,15 @@ use tokio::io::AsyncWrite;
 
 use crate::history::SharedRecord;
 
-/// From this feature level on it goes back. Older programs hold it back.
+/// The feature level from which elements are put back.
 const FROM_LEVEL: u32 = 2;
 
-/// Whether the cluster has reached that level, as a node has it in its log. Before the first batch that says nothing.
+/// Returns whether the node has applied that level. Before the first batch, the level is not yet meaningful.
 pub(crate) fn redelivers(node: &Node) -> bool {
     node.with_state(|state| (FROM_LEVEL..u32::MAX).contains(&state.feature_level))
 }
 
-/// A connection to a client, of which everything is kept that a node writes.
+/// A writer that records everything that a node sends to a client.
 pub(crate) struct RecordingWriter<W> {
     inner: W,
     record: SharedRecord,
@@ -53,14 +53,14 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for RecordingWriter<W> {
 struct Queue<'a> {
     pushed: Vec<&'a str>,
     popped: HashSet<&'a str>,
-    /// Pops without an answer whose element is gone for good: those that do not wait, and early ones.
+    /// Unanswered pops that may have consumed an element: non-blocking ones, and those before `from`.
     takers: usize,
     /// Whether the last pop found nothing.
     is_empty: bool,
 }
 
-/// Judges a history that ends with all queues being emptied. `told` is what nodes wrote to clients; `from`, since when
-/// elements go back, in microseconds.
+/// Checks a history that ends with all queues drained. `written` is everything that nodes wrote to clients, and `from`
+/// is the time from which elements are put back, in microseconds.
 pub(crate) fn check(history: &History, written: &[u8], from: u64) -> Result<(), String> {
     let mut queues: BTreeMap<&str, Queue<'_>> = BTreeMap::new();
     for operation in &history.operations {

@@ -1,5 +1,5 @@
-//! One leader at a time has a quorum. Leaders are ordered by term and node (decision 0019): a node that has promised
-//! itself to one never goes back to a lesser one.
+//! At most one leader has a quorum. Leaders are ordered by term and node (decision 0019), and a node that has followed
+//! one never goes back to a lesser one.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ type Leader = (u64, u64);
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     highest: Option<Leader>,
-    /// By node, the greatest leader that it has followed in this life, and its term.
+    /// For each node: the greatest leader that it has followed since its start, and its term.
     followed: BTreeMap<u32, (Option<Leader>, u64)>,
 }
 
@@ -20,7 +20,7 @@ impl Leaders {
         self.followed.remove(&number);
     }
 
-    /// The greatest leader that a node was seen to follow or to be.
+    /// Returns the greatest leader that any node has reported.
     pub(super) fn highest(&self) -> Option<Leader> {
         self.highest
     }

@@ -9,12 +9,12 @@ use super::Sample;
 
 #[derive(Debug, Default)]
 pub(super) struct Matching {
-    /// Who proposed it, by index of entries that were seen applied.
+    /// The proposer of each entry that was seen applied, by index.
     proposers: BTreeMap<u64, LeaderId>,
 }
 
 impl Matching {
-    /// Who proposed the last entry that was seen applied.
+    /// Returns the proposer of the last entry that was seen applied.
     pub(super) fn last_proposer(&self) -> LeaderId {
         self.proposers.values().next_back().copied().unwrap_or_default()
     }

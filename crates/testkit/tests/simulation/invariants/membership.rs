@@ -1,15 +1,14 @@
-//! Once the faults are over, a change of membership that they cut short is no obstacle: each node can be made a voter again,
-//! and one that has lost its disk takes the place of its former self unasked.
+//! After the faults end, an interrupted membership change must not block anything: every node can be promoted again,
+//! and a node that lost its disk replaces its old membership automatically.
 
 use std::time::Duration;
 
 use quorate::Node;
 use quorate::admin::Call;
 
-/// Between two looks at the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Does what an administrator would, until the cluster consists of so many voters.
+/// Promotes learners, as an administrator would, until the cluster consists of exactly `voters` voters.
 pub(crate) async fn restore(node: &Node, voters: u32) {
     loop {
         let status = node.status().await;

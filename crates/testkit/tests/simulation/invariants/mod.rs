@@ -1,8 +1,7 @@
-//! What must hold at every look at a node, whatever goes wrong: a file for each promise, as `docs/consistency.md` has it.
+//! The invariants that are checked on every sample of a node, one file per guarantee in `docs/consistency.md`.
 //!
-//! To add one: a file with a type that remembers what it needs and a `check` that is given a [`Look`], and a line here.
-//!
-//! `replies` and `handed` are about what clients were told. They judge all of it when a run is over.
+//! To add one, write a type with its state and a `check` that takes a [`Sample`], and call it here. `replies` and
+//! `deliveries` check what clients received, once, at the end of a run.
 
 mod bounds;
 mod clock_rate;
@@ -28,7 +27,7 @@ use quorate_storage::LogId;
 use crate::history::Trace;
 use crate::world::Quotas;
 
-/// One look at a node, between two steps of the simulation.
+/// A node's state between two steps of the simulation.
 pub(crate) struct Sample {
     pub(crate) number: u32,
     /// The node's id, once it has one.
@@ -36,16 +35,16 @@ pub(crate) struct Sample {
     /// Simulated milliseconds since the beginning.
     pub(crate) now: u128,
     pub(crate) report: NodeReport,
-    /// The last applied entry, as consensus last told.
+    /// The last applied entry, as last reported by consensus.
     pub(crate) entry: Option<LogId>,
-    /// A digest of the state, at some entries: it costs more than all the rest.
+    /// A digest of the state. It costs more than all the rest, so only some entries have one.
     pub(crate) digest: Option<u64>,
-    /// The agreed time in the state, in milliseconds since 1970.
+    /// The state's cluster time, in Unix milliseconds.
     pub(crate) clock: i64,
     pub(crate) gauges: Gauges,
 }
 
-/// What was seen of all nodes so far.
+/// The state of all invariant checks.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     leaders: leaders::Leaders,
@@ -56,45 +55,42 @@ pub(crate) struct Invariants {
     pub(crate) time: time::Time,
     clock_rate: clock_rate::ClockRate,
     pub(crate) reads: reads::Reads,
-    /// The highest that any node has been in.
+    /// The highest term of any node.
     term: u64,
-    /// By node, in its present life: term, leader, last applied entry.
+    /// For each node, since its start: term, leader and last applied entry.
     nodes: BTreeMap<u32, (u64, Option<u64>, u64)>,
 }
 
 impl Invariants {
-    /// A node begins a new life: what it has applied is in its log only.
+    /// Resets a node's state after a restart.
     pub(crate) fn restarted(&mut self, number: u32) {
         self.nodes.remove(&number);
         self.leaders.restarted(number);
         self.time.restarted(number);
     }
 
-    /// The last index that a node was seen to have applied.
+    /// Returns the last index that a node was seen to have applied.
     pub(crate) fn applied(&self, number: u32) -> u64 {
         self.nodes.get(&number).map_or(0, |(_, _, applied)| *applied)
     }
 
-    /// The last index that any node was seen to have applied.
+    /// Returns the last index that any node was seen to have applied.
     pub(crate) fn applied_anywhere(&self) -> u64 {
         self.completeness.applied()
     }
 
-    /// The node that leads in the highest term that is known.
+    /// Returns the leader of the highest known term.
     pub(crate) fn leader(&self) -> Option<u64> {
         self.leaders.highest().map(|(_, node)| node)
     }
 
-    /// Whether there has been no election since the last entry that was applied.
+    /// Returns whether there has been no election since the last applied entry.
     pub(crate) fn is_leader_settled(&self) -> bool {
         let last = self.matching.last_proposer();
         self.term == last.term && self.leader() == Some(last.node)
     }
 
-    /// Looks at a node after a step; notes in the trace what has changed.
-    ///
-    /// # Errors
-    /// An invariant does not hold.
+    /// Samples a node after a step, traces any change, and returns the first violated invariant.
     pub(crate) fn check(
         &mut self,
         number: u32,

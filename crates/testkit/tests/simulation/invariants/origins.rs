@@ -1,25 +1,25 @@
-//! Once per origin: the batches of a node run in the order of their numbers, each at one entry of the log, however often it
-//! stands there. None runs after one of a later start of its node.
+//! Exactly-once batches: a node's batches run in sequence, each at one log index, however often the log contains it. No
+//! batch runs after one from a later incarnation of its node.
 
 use std::collections::BTreeMap;
 
-/// A batch that has run on some node.
+/// A batch that was applied on some node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AppliedBatch {
     pub(crate) index: u64,
-    /// The id of the node that has made it, and the number of that node's start.
+    /// The id and incarnation of the node that sent it.
     pub(crate) origin: (u64, u64),
     pub(crate) number: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
-    /// The log index, by node, and by its start and the batch's number.
+    /// The log index of each batch: by node, then by incarnation and batch number.
     nodes: BTreeMap<u64, BTreeMap<(u64, u64), u64>>,
 }
 
 impl Origins {
-    /// Is given every batch that runs anywhere, in the order in which they do.
+    /// Checks a batch. Must be called for every batch that any node applies, in that order.
     pub(crate) fn check(
         &mut self,
         AppliedBatch { index, origin: (node, start), number }: AppliedBatch,

@@ -1,7 +1,7 @@
-//! A read sees every entry that any node had applied when it began: a client of that node may have been answered.
+//! A read sees every entry that any node had applied when it began, since that node's client may have been answered.
 //!
-//! Clients see a stale read only if they ask the right node for the right key at the right moment. This asks each node
-//! just when it is behind.
+//! Clients see a stale read only if they query the right key on the right node at the right moment. This check reads on
+//! each node exactly when it is behind.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(crate) struct Reads {
 }
 
 impl Reads {
-    /// A read to run on the host of a node, now that entry `applied` has been applied somewhere.
+    /// Returns a read to run on a node's host, now that some node has applied entry `applied`.
     pub(crate) fn read(
         &self,
         number: u32,

@@ -1,7 +1,6 @@
-//! Nothing that was acknowledged is lost, and no refusal has lied.
+//! Durability and truthful errors: no acknowledged write is lost, and no rejected write takes effect.
 //!
-//! Only later replies can show either, so every reply is kept, and the checkers of `quorate-history` judge them all when a run
-//! is over and everything has been read once more.
+//! Only later replies can show a violation, so `quorate-history` checks the whole history after the final reads.
 
 use quorate_history::{History, Tolerances, check_history};
 

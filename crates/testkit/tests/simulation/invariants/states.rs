@@ -1,20 +1,20 @@
-//! Same log, same state: nodes that have applied the same entries hold the same, to the last byte.
+//! State machine safety: nodes that have applied the same entries have identical states.
 
 use std::collections::BTreeMap;
 
 use super::Sample;
 
-/// Entries from one comparison to the next.
+/// Entries between two comparisons.
 const COMPARISON_STRIDE: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct States {
-    /// The digest by log index, and who had it.
+    /// The digest at each log index, and the node that reported it.
     digests: BTreeMap<u64, (u64, u32)>,
 }
 
 impl States {
-    /// Whether states are compared at this entry. What differs once goes on to, and the last entry is always compared.
+    /// Returns whether states are compared at this entry. A divergence persists, and the last entry is always compared.
     pub(super) fn wants(&self, index: u64) -> bool {
         index.is_multiple_of(COMPARISON_STRIDE)
     }

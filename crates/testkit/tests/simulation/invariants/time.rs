@@ -1,5 +1,5 @@
-//! The agreed time never runs backwards, from entry to entry on whatever node, and is never ahead of the right time while
-//! no more than one clock is wrong: so no key ends early.
+//! Cluster time never decreases from one entry to the next, on any node. While at most one clock is wrong, it is never
+//! ahead of true time, so no key expires early.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,16 @@ use crate::run::DRIFT;
 use crate::sim;
 use crate::world::EPOCH;
 
-/// What clocks that are right may be wrong, with what is between two samples of them, in milliseconds.
+/// The tolerance for the error of correct clocks and for the time between their samples, in milliseconds.
 const AHEAD_MAX: i64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Time {
-    /// By log index.
+    /// Cluster time by log index.
     clocks: BTreeMap<u64, i64>,
-    /// The latest one that any node had applied, by simulated milliseconds.
+    /// The highest cluster time that any node had applied, by simulated milliseconds.
     latest: BTreeMap<u128, i64>,
-    /// When nodes have started again, and which.
+    /// The times of restarts, with the node.
     starts: Vec<(u128, u32)>,
 }
 
@@ -28,8 +28,8 @@ impl Time {
         self.starts.push((sim::now().as_millis(), number));
     }
 
-    /// Whether a key has ended early in the one way that is allowed: it was set while the agreed time was behind, most of
-    /// the nodes have started anew since, and it has lost no more than the time was behind.
+    /// Returns whether a key expired early in the one allowed way: it was set while cluster time was behind, a majority
+    /// of nodes has restarted since, and it lost no more than cluster time was behind.
     pub(crate) fn explains(&self, anomaly: &Anomaly, history: &History, nodes: u32) -> bool {
         let (AnomalyKind::Early | AnomalyKind::HeldByTwo, [set, gone]) =
             (anomaly.kind, &anomaly.operations[..])

@@ -20,7 +20,7 @@ const FILL_INTERVAL: Duration = Duration::from_millis(50);
 /// Commands that allocate memory, in one run.
 const GROWTH_COMMANDS: usize = 12;
 
-/// What the clients wait for.
+/// The state of each client.
 #[derive(Default)]
 pub(super) struct Progress(Mutex<Vec<State>>);
 
@@ -32,7 +32,7 @@ enum State {
 }
 
 impl Progress {
-    /// A new client of that node.
+    /// Creates a client of `node`.
     pub(super) fn client(self: &Arc<Self>, node: u32) -> Client {
         let mut states = self.0.lock();
         states.push(State::Idle);

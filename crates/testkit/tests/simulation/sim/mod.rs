@@ -1,9 +1,8 @@
-//! Computers in one thread: each has a runtime with a clock of its own, and all go on tick by tick.
+//! Simulated computers on one thread. Each has a runtime with its own clock, and all advance tick by tick.
 //!
-//! A computer can stand still while its clock goes on, and die with or without a word to others. What passes between
-//! them is [`network`]'s, and what their programs hold of it is in [`sockets`].
-//!
-//! Invariant: nothing arrives within the tick in which it was sent, so the order of computers in a tick decides nothing.
+//! A computer can be paused while its clock runs, and can die with or without closing its connections. [`network`]
+//! carries their traffic, and [`sockets`] is its API. Nothing arrives within the tick in which it was sent, so the
+//! order of computers within a tick does not matter.
 
 pub(crate) mod network;
 pub(crate) mod sockets;
@@ -23,12 +22,12 @@ thread_local! {
     static RUNNING: Cell<u32> = const { Cell::new(0) };
 }
 
-/// The computer that the caller runs on.
+/// Returns the computer that the caller runs on.
 pub(crate) fn here() -> u32 {
     RUNNING.get()
 }
 
-/// The true time at the beginning of this tick.
+/// Returns the true time at the start of this tick.
 pub(crate) fn now() -> Duration {
     NOW.get()
 }
@@ -41,20 +40,20 @@ pub(crate) struct Sim {
 
 struct Computer {
     program: Box<dyn Fn() -> BoxFuture<'static, ()>>,
-    /// How much too fast its monotonic clock runs.
+    /// How much too fast its monotonic clock runs, in thousandths.
     gain_per_thousand: u32,
     process: Option<Process>,
 }
 
 struct Process {
     runtime: Runtime,
-    /// When it began, in truth and by its own clock.
+    /// Its start, in true time and by its own clock.
     began: (Duration, Instant),
     paused_until: Option<Duration>,
 }
 
 impl Sim {
-    /// The simulation of this thread, from time zero on.
+    /// Starts this thread's simulation at time zero.
     pub(crate) fn new(tick: Duration, network: Network) -> Sim {
         NOW.set(Duration::ZERO);
         network.install();
@@ -82,14 +81,14 @@ impl Sim {
         computer.process = Some(Process { runtime, began, paused_until: None });
     }
 
-    /// Ends its program where it is. Its connections are closed, of which others hear if it has power.
+    /// Kills a computer's process. Its connections close, which peers notice if it has power.
     pub(crate) fn kill(&mut self, number: u32) {
-        // First, so that nothing is sent by what is dropped.
+        // Close them first, so that destructors send nothing.
         network::with(|network| network.close_all(number));
         self.computer(number).process = None;
     }
 
-    /// Nothing runs on it for so long. Its sockets take what arrives, and its clocks go on.
+    /// Pauses a computer. Its sockets still receive, and its clocks keep running.
     pub(crate) fn pause(&mut self, number: u32, length: Duration) {
         if let Some(life) = &mut self.computer(number).process {
             life.paused_until = life.paused_until.max(Some(now() + length));
@@ -103,19 +102,18 @@ impl Sim {
         }
     }
 
-    /// Whether it stands still.
     pub(crate) fn is_paused(&self, number: u32) -> bool {
         self.computers[&number].process.as_ref().is_some_and(|life| life.paused_until.is_some())
     }
 
-    /// Gives its program another task, if it runs.
+    /// Spawns a task on a computer, if its process is running.
     pub(crate) fn spawn(&self, number: u32, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(life) = &self.computers[&number].process {
             life.runtime.spawn(task);
         }
     }
 
-    /// A tick passes.
+    /// Advances all computers by one tick.
     pub(crate) fn step(&mut self) {
         let (from, until) = (now(), now() + self.tick);
         network::with(Network::deliver);

@@ -1,7 +1,7 @@
-//! TCP between simulated computers, as far as programs can tell.
+//! Simulated TCP, as far as applications can observe it.
 //!
-//! A connection is two pipes. Each keeps its order, and takes no more than a window. What is lost is sent again, after
-//! pauses that double: so a message may arrive seconds after a cut has healed, long after later ones on other connections.
+//! A connection is two ordered pipes, each limited by a window. Lost segments are retransmitted with exponential
+//! backoff, so a message may arrive seconds after a partition heals, long after later ones on other connections.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,60 +18,60 @@ use crate::world::Seeds;
 
 /// Computers are numbered below this.
 const COMPUTERS_MAX: usize = 8;
-/// The first pause before what was lost is sent again, and the longest.
+/// Bounds of the retransmission backoff.
 const RESEND_MIN: Duration = Duration::from_millis(200);
 const RESEND_MAX: Duration = Duration::from_millis(3_200);
-/// A larger write is lost on a way that drops large packets.
+/// A larger write is lost on a link that drops large packets.
 const SMALL_PACKET_BYTES_MAX: usize = 1_360;
-/// A connection on which nothing is sent finds out after this that its other end has lost its power.
+/// An idle connection notices after this long that its other end has lost power.
 const KEEPALIVE: Duration = Duration::from_secs(7);
 
 thread_local! {
     static NETWORK: RefCell<Option<Network>> = const { RefCell::new(None) };
 }
 
-/// The network of this thread's simulation.
+/// Runs `work` on the network of this thread's simulation.
 pub(crate) fn with<T>(work: impl FnOnce(&mut Network) -> T) -> T {
     NETWORK.with_borrow_mut(|network| work(network.as_mut().expect("a simulation runs")))
 }
 
 pub(crate) struct Network {
     seeds: Arc<Seeds>,
-    /// Bytes that are sent and not read, at which a writer has to wait.
+    /// A writer blocks when this many bytes are sent but unread.
     window_bytes: usize,
     links: [[Link; COMPUTERS_MAX]; COMPUTERS_MAX],
     power: [Power; COMPUTERS_MAX],
-    /// An end of a connection writes to the pipe of its number, and reads from [`opposite`]. Who connects has the even one.
+    /// Connection end `n` writes to pipe `n` and reads from its [`opposite`]. The connecting side has the even number.
     pipes: Vec<Pipe>,
-    /// Those with something on its way.
+    /// The pipes with segments in flight.
     busy: Vec<usize>,
     ports: BTreeMap<(u32, u16), Port>,
 }
 
-/// From one computer to another.
+/// One direction between two computers. Each fault lasts until its given time.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Link {
     latency_max: Duration,
-    /// Until then everything is lost.
+    /// Everything is lost.
     pub(crate) cut_until: Duration,
-    /// Until then nothing arrives, and then all of it at once.
+    /// Nothing arrives until then, and then everything at once.
     pub(crate) held_until: Duration,
-    /// The same for the connections that the sender has made: only its replies arrive.
+    /// The same, but only for connections that the sender opened, so its replies still arrive.
     pub(crate) requests_held_until: Duration,
-    /// Until then a message takes up to so long.
+    /// Messages take up to this latency.
     pub(crate) slow: (Duration, Duration),
-    /// Until then so many of a thousand messages are lost.
+    /// This many messages in a thousand are lost.
     pub(crate) lossy: (Duration, u64),
-    /// Until then every message takes about so long, and no longer.
+    /// Every message takes about this latency, and no more.
     pub(crate) latency: (Duration, Duration),
-    /// Until then large packets are lost, as with a wrong MTU. A connection stalls at its first large write.
+    /// Large packets are lost, as with a wrong MTU. A connection stalls at its first large write.
     pub(crate) drops_large_until: Duration,
-    /// Until then some connections stand still.
+    /// Some connections are stalled.
     lags_until: Duration,
 }
 
 impl Link {
-    /// From when on nothing is wrong with it.
+    /// Returns the time at which all its faults have ended.
     pub(crate) fn healthy_from(&self) -> Duration {
         let loses_until = self.cut_until.max(self.lossy.0).max(self.drops_large_until);
         let holds_until = self.held_until.max(self.requests_held_until);
@@ -83,13 +83,13 @@ impl Link {
 enum Power {
     #[default]
     On,
-    /// It fails when so many more messages are sent, and takes something with it.
+    /// The power fails after this many more messages, and then the callback runs.
     Failing(u64, Box<dyn FnOnce()>),
     Off,
 }
 
 enum Segment {
-    /// Asks for a connection to a port.
+    /// A connection request to a port.
     Open(u16),
     Opened,
     Data(Bytes),
@@ -110,18 +110,18 @@ enum Flow {
 struct Pipe {
     from: u32,
     to: u32,
-    /// Each with the time at which it arrives, if it is not lost.
+    /// Segments in flight, each with its arrival time unless it is lost.
     sent: VecDeque<(Duration, Segment)>,
-    /// The last pause before the first of them was sent again.
+    /// The current retransmission backoff of the first segment.
     resend: Duration,
     stalled_until: Duration,
     arrived: VecDeque<Bytes>,
     unread_bytes: usize,
-    /// As the reading end knows it.
+    /// The state as the reading end sees it.
     flow: Flow,
-    /// The writing end has said that nothing follows.
+    /// The writing end has shut down its direction.
     is_shut: bool,
-    /// The writing end is no more.
+    /// The writing end is closed.
     is_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -129,7 +129,7 @@ struct Pipe {
 
 #[derive(Default)]
 struct Port {
-    /// Ends of connections that wait to be taken.
+    /// Connection ends that wait to be accepted.
     backlog: VecDeque<usize>,
     acceptor: Option<Waker>,
 }
@@ -144,7 +144,7 @@ fn wake(waker: &mut Option<Waker>) {
     }
 }
 
-/// What a run does to it.
+/// The interface for the run.
 impl Network {
     pub(crate) fn new(seed: u64, latency_max: Duration, window_bytes: usize) -> Network {
         Network {
@@ -170,12 +170,12 @@ impl Network {
         self.power[computer as usize] = if is_on { Power::On } else { Power::Off };
     }
 
-    /// A computer gets so many more messages out. Then its power fails, and `then` is called.
+    /// Cuts a computer's power after it has sent `messages` more, and then calls `then`.
     pub(crate) fn cut_power_after(&mut self, computer: u32, messages: u64, then: impl FnOnce() + 'static) {
         self.power[computer as usize] = Power::Failing(messages, Box::new(then));
     }
 
-    /// Connections stand still on this way, each for up to so long: those that the sender has made, or any half of them.
+    /// Stalls connections on a link for up to `length` each: those that the sender opened, or a random half.
     pub(crate) fn lag(&mut self, from: u32, to: u32, length: Duration, only_made: bool) {
         let way = self.link(from, to);
         way.lags_until = way.lags_until.max(now() + length);
@@ -187,7 +187,7 @@ impl Network {
         }
     }
 
-    /// Breaks the connections that a computer has made. What it has sent arrives, and it hears no answer: so it sends that again.
+    /// Breaks the connections that a computer opened. Its sent data arrives but gets no reply, so it sends it again.
     pub(crate) fn break_connections(&mut self, computer: u32) {
         for end in (0..self.pipes.len()).step_by(2) {
             if self.pipes[end].from == computer {
@@ -196,26 +196,26 @@ impl Network {
         }
     }
 
-    /// Ends the faults of all ways.
+    /// Ends the faults of all links.
     pub(crate) fn heal(&mut self) {
         for way in self.links.as_flattened_mut() {
             *way = Link { latency_max: way.latency_max, ..Link::default() };
         }
     }
 
-    /// What was lost is sent again now.
+    /// Retransmits lost segments now.
     pub(crate) fn resend(&mut self) {
         for pipe in self.pipes.iter_mut().filter(|pipe| !pipe.resend.is_zero()) {
             pipe.sent.iter_mut().take(1).for_each(|(due, _)| *due = now());
         }
     }
 
-    /// Whether anything that a computer has sent has yet to arrive.
+    /// Returns whether any segment from this computer is in flight.
     pub(crate) fn has_in_flight(&self, from: u32) -> bool {
         self.busy.iter().any(|pipe| self.pipes[*pipe].from == from)
     }
 
-    /// The program of a computer has ended.
+    /// Closes all sockets of a computer whose process has ended.
     pub(super) fn close_all(&mut self, computer: u32) {
         self.ports.retain(|(owner, _), _| *owner != computer);
         for end in 0..self.pipes.len() {
@@ -225,7 +225,7 @@ impl Network {
         }
     }
 
-    /// Everything arrives whose time has come.
+    /// Delivers all segments that are due.
     pub(super) fn deliver(&mut self) {
         let mut index = 0;
         while let Some(pipe) = self.busy.get(index).copied() {
@@ -286,7 +286,7 @@ impl Network {
         }
     }
 
-    /// Tells the other end that this one is not there.
+    /// Resets the connection, because this end does not exist.
     fn refuse(&mut self, end: usize) {
         let (soon, pipe) = (self.arrival(end), &mut self.pipes[end]);
         (pipe.is_shut, pipe.is_closed) = (true, true);
@@ -296,7 +296,7 @@ impl Network {
         }
     }
 
-    /// When a message arrives that is sent now. Most are quick.
+    /// Returns the arrival time of a message that is sent now. Low latencies are more likely.
     fn arrival(&self, end: usize) -> Duration {
         let way = &self.links[self.pipes[end].from as usize][self.pipes[end].to as usize];
         let most = if now() < way.slow.0 { way.slow.1 } else { way.latency_max };
@@ -323,7 +323,7 @@ impl Network {
     }
 }
 
-/// What sockets ask of it.
+/// The interface for sockets.
 impl Network {
     pub(super) fn listen(&mut self, computer: u32, port: u16) {
         self.ports.entry((computer, port)).or_default();
@@ -335,7 +335,7 @@ impl Network {
         }
     }
 
-    /// The end of a connection, and the computer that has made it.
+    /// Accepts a connection. Returns its end, and the computer that opened it.
     pub(super) fn poll_accept(&mut self, computer: u32, port: u16, waker: &Waker) -> Poll<(usize, u32)> {
         let port = self.ports.get_mut(&(computer, port)).expect("it listens");
         port.acceptor = Some(waker.clone());
@@ -432,7 +432,7 @@ impl Network {
         wake(&mut read.reader);
         let pipe = &mut self.pipes[end];
         if matches!(self.power[pipe.from as usize], Power::Off) {
-            // Nobody is left to send again what was lost.
+            // A host without power retransmits nothing.
             if !pipe.resend.is_zero() {
                 pipe.sent.clear();
             }

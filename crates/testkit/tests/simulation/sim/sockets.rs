@@ -1,4 +1,4 @@
-//! What programs hold of the simulated network.
+//! Sockets on the simulated network.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -21,7 +21,7 @@ pub(crate) struct Stream {
 
 pub(crate) struct Reader(Arc<End>);
 
-/// When it is dropped, the other end hears that nothing follows.
+/// Dropping it shuts down the write direction.
 pub(crate) struct Writer(Arc<End>);
 
 /// Closed when both halves are gone.
@@ -36,7 +36,7 @@ pub(crate) fn address(computer: u32, port: u16) -> SocketAddr {
     ([192, 0, 2, 1 + computer as u8], port).into()
 }
 
-/// The computer that has this address.
+/// Returns the computer that has this address.
 pub(crate) fn computer_at(address: SocketAddr) -> Option<u32> {
     let SocketAddr::V4(address) = address else { return None };
     let [192, 0, 2, last] = address.ip().octets() else { return None };
