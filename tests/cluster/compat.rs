@@ -12,7 +12,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use quorate_testkit::promises::{keep, keep_all};
+use quorate_testkit::compat::{keep, keep_all};
 use quorate_testkit::{Authority, Client, Cluster, STARTUP_TIMEOUT, Valid, until};
 use quorate_tls::ClientOptions;
 

@@ -14,7 +14,7 @@ use crate::plan::{Death, Fault, Victim};
 use crate::resolver::Lookups;
 use crate::run::Run;
 use crate::sim;
-use crate::sim::network::{self, Network, Way};
+use crate::sim::network::{self, Link, Network};
 use crate::world::between;
 
 /// The supervisor's delay before it restarts a process.
@@ -254,11 +254,11 @@ impl Run {
         &mut self,
         length: Duration,
         is_hit: impl Fn([u32; 2]) -> bool,
-        degrade: impl Fn(&mut Way, Duration),
+        degrade: impl Fn(&mut Link, Duration),
     ) {
         let ways = (0..=self.nodes).flat_map(|from| (0..=self.nodes).map(move |to| [from, to]));
         for [from, to] in ways.filter(|ends| ends[0] != ends[1] && is_hit(*ends)) {
-            network::with(|network| degrade(network.way(from, to), sim::now() + length));
+            network::with(|network| degrade(network.link(from, to), sim::now() + length));
         }
         self.schedule(length, Repair::Over);
     }
@@ -403,9 +403,9 @@ impl Run {
             return None;
         }
         let is_far = |other: u32| {
-            let sound_from = |(from, to)| network::with(|network| network.way(from, to).sound_from());
+            let healthy_from = |(from, to)| network::with(|network| network.link(from, to).healthy_from());
             let is_spoilt =
-                [(number, other), (other, number)].into_iter().any(|way| sound_from(way) > sim::now());
+                [(number, other), (other, number)].into_iter().any(|way| healthy_from(way) > sim::now());
             is_spoilt || self.sim.is_paused(other)
         };
         self.hosts.iter().find_map(|(other, host)| {

@@ -11,7 +11,7 @@ use quorate_storage::disk::sim::SimDisk;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::disk_latency::Pace;
+use crate::disk_latency::DiskLatency;
 use crate::history::SharedRecord;
 use crate::invariants::origins::AppliedBatch;
 use crate::invariants::readiness::Readiness;
@@ -43,7 +43,7 @@ pub(crate) struct Host {
     pub(crate) corrupt_at_start: bool,
     /// The disk may be corrupt, so the operator replaces it if the node does not start.
     pub(crate) may_be_corrupt: Arc<AtomicBool>,
-    pub(crate) pace: &'static Pace,
+    pub(crate) pace: &'static DiskLatency,
     pub(crate) net: SimNet,
     /// The number of connection attempts before the current second.
     pub(crate) attempts_before: u64,
@@ -87,7 +87,7 @@ impl Host {
             older: None,
             corrupt_at_start: false,
             may_be_corrupt: Arc::default(),
-            pace: Pace::new(seeds, config.disk_pause),
+            pace: DiskLatency::new(seeds, config.disk_pause),
             net: SimNet::default(),
             attempts_before: 0,
             quotas: config.quotas,

@@ -215,7 +215,7 @@ impl Run {
         self.restore_membership()?;
         self.until("all clients end", FINISH_TIMEOUT, |run| run.load.running.load(Ordering::Relaxed) == 0)?;
         self.until("all has arrived that clients sent", FINISH_TIMEOUT, |_| {
-            !network::with(|network| network.carries(clients::HOST))
+            !network::with(|network| network.has_in_flight(clients::HOST))
         })?;
         self.until("all is back that nobody got", PENDING_DELIVERY_MAX, Run::all_settled)?;
         self.load.start_final_reads.store(true, Ordering::Relaxed);

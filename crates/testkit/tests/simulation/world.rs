@@ -17,7 +17,7 @@ use quorate_raft::transport::{Connection, Listener};
 use quorate_storage::Executor;
 use quorate_storage::disk::sim::SimDisk;
 
-use crate::pace::DiskLatency;
+use crate::disk_latency::DiskLatency;
 use crate::resolver::Resolver;
 use crate::sim::{self, sockets};
 
