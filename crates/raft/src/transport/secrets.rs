@@ -4,6 +4,7 @@
 //! connections.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use parking_lot::RwLock;
 /// The cluster's shared secrets. Without one, anyone who knows the cluster id can use the peer port. Clones share the
 /// list.
 #[derive(Clone, Default)]
-pub struct Secrets(Arc<RwLock<Vec<Bytes>>>);
+pub struct Secrets(Arc<AssertUnwindSafe<RwLock<Vec<Bytes>>>>);
 
 impl Secrets {
     /// Replaces all secrets.
