@@ -1,437 +1,314 @@
-"""Writes Rust that uses every public item of a library, from what rustdoc says of it in JSON.
+"""Describes the library's API, from rustdoc's JSON output in DIRECTORY.
 
-Each line is one item, spelled out with its types. It compiles as long as programs that use the item do: whether a changed
-signature still takes what the old one took is the compiler's to judge. Called by `renew`.
+    library.py program DIRECTORY    Rust that uses every documented item, one item per line
+    library.py next DIRECTORY       the same, without the types of other crates that the library does not re-export
+    library.py surface DIRECTORY    the names of all public items, documented or hidden
+
+The program is as strict as an application can be: it has full struct literals and patterns, exhaustive matches, trait
+implementations, and bounds for all implemented traits. The compiler then decides whether a later version is compatible.
 """
 
-import json
 import re
 import sys
+from collections.abc import Iterator
+from pathlib import Path
 
-# What the format was when this was written. Another one may have other names: compare the list with the one before.
-FORMAT = 57
+from rustdoc import LIBRARY, Crate, Json, Key, Renderer, Workspace, is_hidden, tagged
 
-HEAD = """\
-//! What programs that embed Quorate use: every public item of the library, one a line, with its types.
-//!
-//! Written by `tests/compat/renew`, and compiled with the tests of the library. If a line does not compile, programs that
-//! use its item would stop working: put the item back. New items join the list when it is renewed.
-
-#![expect(dead_code, reason = "that it compiles is the test")]
-#![expect(clippy::multiple_bound_locations, clippy::needless_lifetimes, reason = "signatures as rustdoc tells them")]
-#![expect(clippy::implied_bounds_in_impls, reason = "each trait is named")]
-"""
-
-# Names that need no import.
-PRELUDE = {
-    "Option",
-    "Result",
-    "String",
-    "Vec",
-    "Box",
-    "Clone",
-    "Copy",
-    "Send",
-    "Sync",
-    "Sized",
-    "Drop",
-    "Fn",
-    "FnMut",
-    "FnOnce",
-    "AsRef",
-    "AsMut",
-    "Into",
-    "From",
-    "Default",
-    "Iterator",
-    "Extend",
-    "IntoIterator",
-    "DoubleEndedIterator",
-    "ExactSizeIterator",
-    "PartialEq",
-    "PartialOrd",
-    "Eq",
-    "Ord",
-    "Future",
-    "ToString",
-    "ToOwned",
+# Unstable, or useless as a bound.
+IGNORED_TRAITS = {"Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
+# Types of other crates that applications only create and pass on, with the methods that they need for that.
+OPAQUE = {
+    "quorate_commands::Command": (),
+    "quorate_commands::Error": (),
+    "quorate_commands::Settings": ("get", "set_node"),
+    "quorate_commands::State": (),
+    "quorate_commands::User": (),
+    "quorate_commands::Users": (),
+    "quorate_tls::Error": (),
+    "quorate_tls::Peers": ("load",),
 }
-
-# Traits that nobody asks of a type.
-UNTOLD = {"Drop", "Freeze", "RefUnwindSafe", "UnwindSafe", "UnsafeUnpin", "Unpin", "StructuralPartialEq"}
-
-# Modules of other crates that are left out where their items are named.
-PRIVATE = {"bytes", "cancellation_token", "de", "instant", "ser"}
+# The third-party crates that the program may name.
+DEPENDENCIES = {"alloc", "bytes", "core", "futures_core", "serde_core", "std", "tokio", "tokio_util"}
 
 
-def home(path):
-    """Where an item of another crate is reached: rustdoc tells where it is written, which may be a private module."""
-    crate, *modules, name = path
-    crate = "futures_util" if crate == "futures_core" else crate
-    if crate in ("alloc", "core", "std"):
-        modules = modules[:2] if modules[:2] == ["sync", "atomic"] else modules[:1]
-        return "::".join(["std", *modules, name])
-    if crate.startswith("quorate_"):
-        modules = [module for module in modules if module == "settings"]
-    modules = [module for module in modules if module not in PRIVATE]
-    return "::".join([crate.removesuffix("_core"), *modules, name])
+def function(kind: str, path: str, params: list[str], rest: str) -> str:
+    """Returns a function that is named after the item that it checks."""
+    name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|\W+", "_", re.sub(f"^{LIBRARY}(::|_)", "", path)).lower()
+    params = sorted(params, key=lambda param: not param.startswith("'"))
+    return f"fn {kind}_{name}{'<' + ', '.join(params) + '>' if params else ''}{rest}"
 
 
-class Library:
-    def __init__(self, document):
-        self.index = document["index"]
-        self.paths = document["paths"]
-        self.name = self.index[str(document["root"])]["name"]
-        self.public = {}
-        self.homes = {}
-        self.lines = []
-        self.elided = ""
-        self.sent = ""
-        self.owner = ""
-        self.find(document["root"], self.name)
+def fields(crate: Crate, kind: Json | str) -> tuple[list[Json], bool]:
+    """Returns the public fields of a struct or variant, and whether it has no others."""
+    shape, inner = tagged(kind)
+    numbers = inner if shape == "tuple" else inner["fields"] if inner else []
+    is_complete = None not in numbers if shape == "tuple" else not (inner and inner["has_stripped_fields"])
+    return [crate.item(number) for number in numbers if number is not None], is_complete
 
-    def item(self, number):
-        return self.index.get(str(number))
 
-    def find(self, number, path):
-        """Notes under which path each item of a module is reached, the shortest of several."""
-        for child in self.item(number)["inner"]["module"]["items"]:
-            item = self.item(child)
-            kind, inner = next(iter(item["inner"].items()))
-            if kind == "use":
-                target = self.item(inner["id"]) if inner["id"] is not None else None
-                if inner["is_glob"]:
-                    sys.exit(f"{path}: a glob is not understood here")
-                if target is None or "module" not in target["inner"]:
-                    self.note(inner["id"], f"{path}::{inner['name']}")
-                else:
-                    self.find(inner["id"], f"{path}::{inner['name']}")
-            elif kind == "module":
-                self.find(child, f"{path}::{item['name']}")
-            else:
-                self.note(child, f"{path}::{item['name']}")
+def impls(crate: Crate, inner: Json) -> Iterator[tuple[Json, Json]]:
+    for item in map(crate.item, inner.get("impls", [])):
+        yield item, item["inner"]["impl"]
 
-    def note(self, number, path):
-        known = self.public.get(number)
-        if known is None or path.count("::") < known.count("::"):
-            self.public[number] = path
 
-    def say(self, path, what):
-        name = re.sub(r"\W+", "_", path.removeprefix(f"{self.name}::"))
-        name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
-        self.lines.append(what.replace("NAME", name, 1))
+def members(crate: Crate, inner: Json) -> Iterator[tuple[Json, Json, bool]]:
+    """Yields the public inherent methods and constants of a type, with their `impl` and whether they are hidden."""
+    for item, block in impls(crate, inner):
+        if block["trait"] is None:
+            for member in map(crate.item, block["items"]):
+                if member["visibility"] == "public":
+                    yield member, block, is_hidden(item) or is_hidden(member)
 
-    # Types and bounds as text.
 
-    def type(self, value):
-        kind, inner = next(iter(value.items())) if isinstance(value, dict) else (value, None)
-        if kind in ("primitive", "generic"):
-            if inner == "never":
-                return "!"
-            return self.owner if inner == "Self" and self.owner else inner
-        if kind == "resolved_path":
-            return self.path(inner)
-        if kind == "borrowed_ref":
-            lifetime = inner["lifetime"] or self.elided
-            mutable = "mut " if inner["is_mutable"] else ""
-            of = self.type(inner["type"])
-            of = f"({of})" if of.startswith("dyn ") and " + " in of else of
-            return f"&{lifetime + ' ' if lifetime else ''}{mutable}{of}"
-        if kind == "tuple":
-            parts = ", ".join(self.type(part) for part in inner)
-            return f"({parts},)" if len(inner) == 1 else f"({parts})"
-        if kind == "slice":
-            return f"[{self.type(inner)}]"
-        if kind == "array":
-            return f"[{self.type(inner['type'])}; {inner['len']}]"
-        if kind == "impl_trait":
-            return "impl " + self.bounds(inner) + self.sent
-        if kind == "dyn_trait":
-            bounds = [self.path(one["trait"]) for one in inner["traits"]]
-            text = " + ".join(bounds + ([inner["lifetime"]] if inner["lifetime"] else []))
-            return f"dyn {text}"
-        if kind == "function_pointer":
-            inputs = ", ".join(self.type(part) for _, part in inner["sig"]["inputs"])
-            output = inner["sig"]["output"]
-            return f"fn({inputs})" + (f" -> {self.type(output)}" if output else "")
-        if kind == "qualified_path":
-            of = self.type(inner["self_type"])
-            return (
-                f"<{of} as {self.path(inner['trait'])}>::{inner['name']}"
-                if inner["trait"]
-                else f"{of}::{inner['name']}"
-            )
-        sys.exit(f"a type that is not understood here: {kind}")
+class Program:
+    def __init__(self, workspace: Workspace, follows_other_crates: bool) -> None:
+        self.workspace = workspace
+        self.lines: list[str] = []
+        exports = [export for export in workspace.library.exports if not export.is_hidden]
+        self.exported = {export.key for export in exports}
+        self.reached = set(self.exported)
+        # Methods of other crates' types, with the items that they mention.
+        self.optional: list[tuple[str, set[Key]]] = []
+        self.types: list[tuple[Crate, str, Json]] = []
+        done: set[Key] = set()
+        while todo := (self.reached if follows_other_crates else self.exported) - done:
+            for key in sorted(todo):
+                if key[0] in workspace.crates:
+                    self.item(key)
+            done |= todo
+        self.lines += [line for line, mentioned in self.optional if self.are_reached(mentioned)]
+        for crate, path, inner in self.types:
+            self.trait_impls(crate, path, inner)
+        for export in exports:
+            if export.path != (path := workspace.path(export.key)):
+                self.lines.append(function("alias", export.path, [], f"(this: {export.path}) -> {path} {{ this }}"))
 
-    def path(self, path):
-        return self.named(path["id"], path["path"]) + self.arguments(path["args"])
+    def add(self, renderer: Renderer, line: str) -> None:
+        self.lines.append(line)
+        self.reached |= renderer.mentioned
 
-    def named(self, number, written):
-        """An item by the name under which everybody reaches it."""
-        if number in self.public:
-            return self.public[number]
-        known = self.paths.get(str(number))
-        if known is None:
-            return written
-        if known["crate_id"] == 0:
-            sys.exit(f"{written} is in a public signature and cannot be named")
-        name, path = known["path"][-1], home(known["path"])
-        if name in PRELUDE:
-            return path if path in ("std::io::Result", "std::fmt::Result") else name
-        self.homes.setdefault(name, set()).add(path)
-        # Of two with one name, neither is named by it alone.
-        if len(self.homes[name]) > 1:
-            return path
-        return name
+    def are_reached(self, keys: set[Key]) -> bool:
+        return all(key in self.reached or key[0] in DEPENDENCIES for key in keys)
 
-    def arguments(self, args):
-        if args is None:
-            return ""
-        if "parenthesized" in args:
-            inputs = ", ".join(self.type(part) for part in args["parenthesized"]["inputs"])
-            output = args["parenthesized"]["output"]
-            return f"({inputs})" + (f" -> {self.type(output)}" if output else "")
-        parts = []
-        for arg in args["angle_bracketed"]["args"]:
-            kind, inner = next(iter(arg.items())) if isinstance(arg, dict) else (arg, None)
-            lifetime = self.elided if inner == "'_" and self.elided else inner
-            parts.append(lifetime if kind == "lifetime" else inner["expr"] if kind == "const" else self.type(inner))
-        for constraint in args["angle_bracketed"]["constraints"]:
-            binding = constraint["binding"]
-            if "equality" in binding:
-                parts.append(f"{constraint['name']} = {self.type(binding['equality']['type'])}")
-            else:
-                parts.append(f"{constraint['name']}: {self.bounds(binding['constraint'])}")
-        return f"<{', '.join(parts)}>" if parts else ""
-
-    def bounds(self, bounds):
-        parts = []
-        for bound in bounds:
-            if "outlives" in bound:
-                parts.append(bound["outlives"])
-            elif "use" not in bound:
-                one = bound["trait_bound"]
-                higher = ", ".join(param["name"] for param in one["generic_params"])
-                maybe = "?" if one["modifier"] == "maybe" else ""
-                parts.append((f"for<{higher}> " if higher else "") + maybe + self.path(one["trait"]))
-        return " + ".join(parts)
-
-    def generics(self, *several):
-        """Parameters and conditions of an item, and of what it stands in."""
-        params, conditions = [], []
-        for generics in several:
-            for param in generics["params"]:
-                kind, inner = next(iter(param["kind"].items()))
-                if kind == "lifetime":
-                    params.append(": ".join([param["name"], *inner["outlives"]]))
-                elif not inner.get("is_synthetic"):
-                    bounds = self.bounds(inner["bounds"])
-                    params.append(f"{param['name']}: {bounds}" if bounds else param["name"])
-            for predicate in generics["where_predicates"]:
-                if one := predicate.get("bound_predicate"):
-                    conditions.append(f"{self.type(one['type'])}: {self.bounds(one['bounds'])}")
-        params.sort(key=lambda param: not param.startswith("'"))
-        return params, f" where {', '.join(conditions)}" if conditions else ""
-
-    # Items, a line each.
-
-    def function(self, path, item, owner=None):
-        function = item["inner"]["function"]
-        signature = function["sig"]
-        params, where = self.generics(*([owner["generics"]] if owner else []), function["generics"])
-        inputs, names = [], []
-        borrows = False
-        is_async = function["header"]["is_async"]
-        # The future can be sent to another thread if what it is made of can.
-        self.sent = " + Send + Sync" if is_async else ""
-        for name, kind in signature["inputs"]:
-            if name == "self":
-                name = "this"
-                if isinstance(kind, dict) and "borrowed_ref" in kind and not kind["borrowed_ref"]["lifetime"]:
-                    borrows = True
-            name = re.sub(r"\W", "_", name) if name != "_" else "value"
-            text = self.type(kind)
-            inputs.append((name, text))
-            names.append(name)
-        self.sent = ""
-        output = ""
-        if signature["output"]:
-            # What is not named in the output is borrowed from `self`.
-            self.elided = "'own" if borrows else ""
-            output = self.type(signature["output"])
-            self.elided = ""
-            if "'own" in output:
-                params.insert(0, "'own")
-                inputs[0] = ("this", "&'own " + inputs[0][1].removeprefix("&"))
-        if is_async:
-            output = f"impl Future<Output = {output or '()'}> + Send"
-            bound = [
-                param if param[0] == "'" else f"{param}{' +' if ':' in param else ':'} Send + Sync" for param in params
-            ]
-            params = bound
-        arguments = ", ".join(f"{name}: {text}" for name, text in inputs)
-        generics = f"<{', '.join(params)}>" if params else ""
-        arrow = f" -> {output}" if output else ""
-        _, _, last = path.rpartition("::")
-        called = f"{self.turbofish(self.owner)}::{last}" if owner else path
-        self.say(path, f"fn call_NAME{generics}({arguments}){arrow}{where} {{ {called}({', '.join(names)}) }}")
+    def item(self, key: Key) -> None:
+        (crate, item), path = self.workspace.definition(key), self.workspace.path(key)
+        kind, inner = tagged(item["inner"])
+        renderer = Renderer(self.workspace, crate)
+        if kind in ("struct", "enum"):
+            self.types.append((crate, path, inner))
+            if path not in OPAQUE:
+                (self.struct if kind == "struct" else self.enum)(renderer, path, item)
+            self.inherent_impls(crate, path, inner, key)
+        elif kind == "trait":
+            self.trait(crate, path, inner)
+        elif kind == "function":
+            self.add(renderer, self.call(renderer, path, path, inner))
+        elif kind in ("constant", "static"):
+            self.add(renderer, self.constant(renderer, path, inner["type"]))
+        elif kind == "type_alias":
+            params, _ = renderer.generics(inner["generics"])
+            rest = f"(this: {self.instance(path, inner)}) -> {renderer.type(inner['type'])} {{ this }}"
+            self.add(renderer, function("alias", path, params, rest))
+        else:
+            sys.exit(f"{path}: unsupported kind of item: {kind}")
 
     @staticmethod
-    def turbofish(text):
-        return f"<{text}>" if "<" in text else text
+    def instance(path: str, inner: Json) -> str:
+        names = ", ".join(param["name"] for param in inner["generics"]["params"])
+        return f"{path}<{names}>" if names else path
 
-    def field(self, path, owner, generics, field):
-        item = self.item(field)
-        if item is None or item["visibility"] != "public":
+    def trait_impls(self, crate: Crate, path: str, inner: Json) -> None:
+        """Requires every implemented trait, auto traits included. Impls with the same generics share a line."""
+        groups: dict[tuple[str, tuple[str, ...], str], set[str]] = {}
+        for _, block in impls(crate, inner):
+            if not block["trait"] or block["blanket_impl"] or block["is_negative"]:
+                continue
+            if crate.key(block["trait"]["id"])[-1] in IGNORED_TRAITS:
+                continue
+            renderer = Renderer(self.workspace, crate)
+            renderer.self_type = renderer.type(block["for"])
+            types = [(item["name"], item["inner"].get("assoc_type")) for item in map(crate.item, block["items"])]
+            try:
+                bindings = [f"{name} = {renderer.type(kind['type'])}" for name, kind in types if kind]
+                bound = renderer.path(block["trait"], *bindings)
+            except LookupError:
+                # The impl involves a private item.
+                continue
+            # rustdoc omits the type's own bounds from the impls of auto traits.
+            declared = (inner if block["is_synthetic"] else block)["generics"]["params"]
+            params, where = renderer.generics({**block["generics"], "params": declared})
+            # A lifetime that only the trait uses, as in `Deserialize<'de>`.
+            free = [param for param in params if param.startswith("'") and param not in renderer.self_type]
+            bound = f"for<{', '.join(free)}> {bound}" if free else bound
+            if self.are_reached(renderer.mentioned):
+                group = (renderer.self_type, tuple(param for param in params if param not in free), where)
+                groups.setdefault(group, set()).add(bound)
+        for number, ((owner, params, where), bounds) in enumerate(sorted(groups.items())):
+            rest = f"(this: {owner}) -> impl {' + '.join(sorted(bounds))}{where} {{ this }}"
+            self.lines.append(function("traits", f"{path}_{number}" if number else path, list(params), rest))
+
+    def pattern(self, renderer: Renderer, path: str, item: Json, kind: Json | str) -> tuple[str, str]:
+        """Returns a pattern for a struct or variant, and code that checks its fields' types and builds it again."""
+        public, is_complete = fields(renderer.crate, kind)
+        shown = [field for field in public if not is_hidden(field)]
+        is_complete = is_complete and shown == public and "non_exhaustive" not in item["attrs"]
+        names = [f"v{field['name']}" if field["name"].isdigit() else field["name"] for field in shown]
+        checks = []
+        for field, name in zip(shown, names, strict=True):
+            own = Renderer(self.workspace, renderer.crate, renderer.self_type)
+            text = own.type(field["inner"]["struct_field"])
+            if all(key[0] in DEPENDENCIES or key[0] in self.workspace.crates for key in own.mentioned):
+                checks.append(f"let {name}: {text} = {name};")
+                renderer.mentioned |= own.mentioned
+        shape, _ = tagged(kind)
+        if is_complete and shape == "tuple":
+            pattern = f"{path}({', '.join(names)})"
+        elif is_complete and tagged(kind)[1] is None:
+            pattern = path
+        else:
+            parts = [f"{field['name']}: v{field['name']}" for field in shown] if shape == "tuple" else names
+            pattern = f"{path} {{ {', '.join(parts if is_complete else [*parts, '..'])} }}"
+        return pattern, " ".join([*checks, f"let _ = {pattern};"] if is_complete else checks)
+
+    def struct(self, renderer: Renderer, path: str, item: Json) -> None:
+        inner = item["inner"]["struct"]
+        renderer.self_type = self.instance(path, inner)
+        pattern, body = self.pattern(renderer, path, item, inner["kind"])
+        if body:
+            params, where = renderer.generics(inner["generics"])
+            rest = f"(this: {renderer.self_type}){where} {{ let {pattern} = this; {body} }}"
+            self.add(renderer, function("fields", path, params, rest))
+
+    def enum(self, renderer: Renderer, path: str, item: Json) -> None:
+        inner = item["inner"]["enum"]
+        renderer.self_type = self.instance(path, inner)
+        variants = [variant for variant in map(renderer.crate.item, inner["variants"]) if not is_hidden(variant)]
+        arms = []
+        for variant in variants:
+            kind = variant["inner"]["variant"]["kind"]
+            pattern, body = self.pattern(renderer, f"{path}::{variant['name']}", variant, kind)
+            arms.append(f"{pattern} => {{ {body} }}" if kind != "plain" else f"{pattern} => {{}}")
+        if len(variants) < len(inner["variants"]) or "non_exhaustive" in item["attrs"]:
+            arms.append("_ => {}")
+        params, where = renderer.generics(inner["generics"])
+        rest = f"(this: {renderer.self_type}){where} {{ match this {{ {' '.join(arms)} }} }}"
+        self.add(renderer, function("variants", path, params, rest))
+
+    def inherent_impls(self, crate: Crate, path: str, inner: Json, key: Key) -> None:
+        for member, block, hidden in members(crate, inner):
+            if hidden or (path in OPAQUE and member["name"] not in OPAQUE[path]):
+                continue
+            renderer = Renderer(self.workspace, crate)
+            renderer.self_type = renderer.type(block["for"])
+            name, (kind, detail) = f"{path}::{member['name']}", tagged(member["inner"])
+            if kind == "function":
+                line = self.call(renderer, name, f"<{renderer.self_type}>::{member['name']}", detail, block["generics"])
+            else:
+                line = self.constant(renderer, name, detail["type"])
+            # Of other crates' types, only constructors and error kinds pull further types into the program.
+            if key[0] == LIBRARY or path in OPAQUE or member["name"] in ("kind", "new"):
+                self.add(renderer, line)
+            else:
+                self.optional.append((line, renderer.mentioned))
+
+    @staticmethod
+    def constant(renderer: Renderer, path: str, kind: Json) -> str:
+        renderer.lifetime = "'static"
+        # An array may grow.
+        if "array" in kind:
+            return function("read", path, [], f"() -> &'static [{renderer.type(kind['array']['type'])}] {{ &{path} }}")
+        return function("read", path, [], f"() -> {renderer.type(kind)} {{ {path} }}")
+
+    @staticmethod
+    def call(renderer: Renderer, path: str, callee: str, inner: Json, *outer: Json, extra_param: str = "") -> str:
+        params, where = renderer.generics(*outer, inner["generics"])
+        params += [extra_param] if extra_param else []
+        signature, is_async = inner["sig"], inner["header"]["is_async"]
+        # A future must be `Send` if its arguments are.
+        if is_async:
+            renderer.extra_bounds = " + Send + Sync"
+            params = [p if p[0] == "'" else f"{p}{' +' if ':' in p else ':'} Send + Sync" for p in params]
+        inputs = [renderer.type(kind) for _, kind in signature["inputs"]]
+        renderer.extra_bounds = ""
+        # An elided lifetime in the output is that of `self`.
+        if inputs and signature["inputs"][0][0] == "self" and re.match("&(?!')", inputs[0]):
+            renderer.lifetime = "'this"
+        output = renderer.type(signature["output"]) if signature["output"] else "()"
+        if "'this" in output:
+            params, inputs[0] = ["'this", *params], f"&'this {inputs[0][1:]}"
+        output = f"impl Future<Output = {output}> + Send" if is_async else output
+        arguments = ", ".join(f"v{number}: {kind}" for number, kind in enumerate(inputs))
+        body = f"{callee}({', '.join(f'v{number}' for number in range(len(inputs)))})"
+        line = function(
+            "call", path, params, f"({arguments}){'' if output == '()' else ' -> ' + output}{where} {{ {body} }}"
+        )
+        return f"const {line}" if inner["header"]["is_const"] else line
+
+    def trait(self, crate: Crate, path: str, inner: Json) -> None:
+        """Calls every method, and implements the trait with its required methods, and again with all of them."""
+        methods = [item for item in map(crate.item, inner["items"]) if not is_hidden(item)]
+        for item in methods:
+            renderer, name = Renderer(self.workspace, crate, "This"), item["name"]
+            callee, method = f"<This as {path}>::{name}", item["inner"]["function"]
+            self.add(renderer, self.call(renderer, f"{path}::{name}", callee, method, extra_param=f"This: {path}"))
+        renderer = Renderer(self.workspace, crate)
+        supertraits = renderer.bounds(inner["bounds"])
+        if supertraits:
+            self.add(renderer, function("traits", path, [], f"(this: impl {path}) -> impl {supertraits} {{ this }}"))
+        if inner["is_dyn_compatible"]:
+            self.add(renderer, function("dyn", path, [], f"(_: &dyn {path}) {{}}"))
+        # Applications cannot implement a trait that has a blanket impl.
+        if any("generic" in crate.item(number)["inner"]["impl"]["for"] for number in inner["implementations"]):
             return
-        params, where = self.generics(generics)
-        kind = self.type(item["inner"]["struct_field"])
-        # Beside a lifetime of the type's own, that of the reference needs a name.
-        lends = any(param.startswith("'") for param in params)
-        params, mut = (["'this", *params], "&'this mut") if lends else (params, "&mut")
-        params = f"<{', '.join(params)}>" if params else ""
-        self.say(
-            f"{path}::{item['name']}",
-            f"fn field_NAME{params}(this: {mut} {owner}) -> {mut} {kind}{where} {{ &mut this.{item['name']} }}",
+        required = [item for item in methods if not item["inner"]["function"]["has_body"]]
+        own = f"{'#[derive(Debug)] ' if 'Debug' in supertraits else ''}struct Own;"
+        for kind, items in [("implement", required), ("override", methods)][: 1 if required == methods else 2]:
+            body = " ".join(self.stub(renderer, item) for item in items)
+            self.add(renderer, function(kind, path, [], f"() {{ {own} impl {path} for Own {{ {body} }} }}"))
+
+    @staticmethod
+    def stub(renderer: Renderer, item: Json) -> str:
+        inner = item["inner"]["function"]
+        params, where = renderer.generics(inner["generics"])
+        inputs = ", ".join(
+            f"{'self' if name == 'self' else '_'}: {renderer.type(kind)}" for name, kind in inner["sig"]["inputs"]
+        )
+        arrow = renderer.arrow(inner["sig"]["output"])
+        body = "std::future::pending()" if arrow.startswith(" -> impl Future") else "unreachable!()"
+        return (
+            f"fn {item['name']}{'<' + ', '.join(params) + '>' if params else ''}({inputs}){arrow}{where} {{ {body} }}"
         )
 
-    def variant(self, path, owner, generics, item):
-        params, where = self.generics(generics)
-        params = f"<{', '.join(params)}>" if params else ""
-        kind = item["inner"]["variant"]["kind"]
-        name = f"{path}::{item['name']}"
-        inputs, built = "", name
-        if "tuple" in kind:
-            fields = [self.type(self.item(field)["inner"]["struct_field"]) for field in kind["tuple"]]
-            inputs = ", ".join(f"v{place}: {field}" for place, field in enumerate(fields))
-            built = f"{name}({', '.join(f'v{place}' for place in range(len(fields)))})"
-        elif "struct" in kind:
-            fields = [self.item(field) for field in kind["struct"]["fields"]]
-            inputs = ", ".join(f"{field['name']}: {self.type(field['inner']['struct_field'])}" for field in fields)
-            built = f"{name} {{ {', '.join(field['name'] for field in fields)} }}"
-        self.say(name, f"fn build_NAME{params}({inputs}) -> {owner}{where} {{ {built} }}")
 
-    def data(self, path, kind, inner):
-        """A struct or an enum, its traits, its fields or variants, its methods."""
-        names = [param["name"] for param in inner["generics"]["params"]]
-        owner = path + (f"<{', '.join(names)}>" if names else "")
-        self.traits(path, owner, inner)
-        if kind == "struct" and isinstance(inner["kind"], dict):
-            fields = inner["kind"].get("tuple") or inner["kind"].get("plain", {}).get("fields", [])
-            for field in fields:
-                self.field(path, owner, inner["generics"], field)
-        for variant in inner.get("variants", []):
-            self.variant(path, owner, inner["generics"], self.item(variant))
-        for number in inner["impls"]:
-            block = self.item(number)["inner"]["impl"]
-            if block["trait"] is None:
-                self.owner = self.type(block["for"])
-                for member in block["items"]:
-                    item = self.item(member)
-                    if item["visibility"] != "public":
-                        continue
-                    if "function" in item["inner"]:
-                        self.function(f"{path}::{item['name']}", item, block)
-                    else:
-                        self.constant(f"{path}::{item['name']}", item["inner"]["assoc_const"]["type"])
-                self.owner = ""
-
-    def traits(self, path, owner, inner):
-        found = []
-        generics = inner["generics"]
-        for number in inner["impls"]:
-            item = self.item(number)
-            block = item["inner"]["impl"] if item else None
-            if block is None or block["trait"] is None or block["blanket_impl"] or block["is_negative"]:
-                continue
-            name = block["trait"]["path"].rpartition("::")[2]
-            # Whether a generic type may be sent depends on its parameters.
-            if name in UNTOLD or (inner["generics"]["params"] and name in ("Send", "Sync")):
-                continue
-            # `Debug` may ask more of the parameters than the type does.
-            if len(block["generics"]["params"]) == len(generics["params"]) > 0:
-                generics = block["generics"]
-            self.owner = owner
-            higher = [param["name"] for param in block["generics"]["params"] if "lifetime" in param["kind"]]
-            written = self.path(block["trait"])
-            self.owner = ""
-            found.append(f"for<{', '.join(higher)}> {written}" if any(name in written for name in higher) else written)
-        bounds = " + ".join(sorted(set(found)))
-        if inner["generics"]["params"]:
-            params, where = self.generics(generics)
-            self.say(
-                path, f"fn type_NAME<{', '.join(params)}>(this: {owner}) -> impl {bounds or 'Sized'}{where} {{ this }}"
-            )
-        else:
-            self.say(path, f"fn type_NAME() where {owner}: {bounds or 'Sized'} {{}}")
-
-    def constant(self, path, kind):
-        # More may come into an array.
-        if "array" in kind:
-            text, value = f"&[{self.type(kind['array']['type'])}]", f"&{path}"
-        else:
-            text, value = self.type(kind), path
-        text = re.sub(r"&(?!')", "&'static ", text)
-        self.say(path, f"fn read_NAME() -> {text} {{ {value} }}")
-
-    def trait(self, path, inner):
-        """A program that implements it has every method, and needs no other."""
-        members = []
-        for number in inner["items"]:
-            item = self.item(number)
-            function = item["inner"]["function"]
-            self.owner = "Self"
-            params, where = self.generics(function["generics"])
-            inputs = []
-            for place, (name, kind) in enumerate(function["sig"]["inputs"]):
-                text = self.type(kind)
-                inputs.append(text.replace("Self", "self") if name == "self" else f"_v{place}: {text}")
-            output = function["sig"]["output"]
-            text = self.type(output) if output else ""
-            self.owner = ""
-            body = "std::future::pending()" if text.startswith("impl ") and "Future<" in text else "unreachable!()"
-            generics = f"<{', '.join(params)}>" if params else ""
-            arrow = f" -> {text}" if text else ""
-            members.append(f"fn {item['name']}{generics}({', '.join(inputs)}){arrow}{where} {{ {body} }}")
-        needed = [bound["trait_bound"]["trait"]["path"] for bound in inner["bounds"] if "trait_bound" in bound]
-        own = "#[derive(Debug)] struct Own" if any(name.endswith("Debug") for name in needed) else "struct Own"
-        self.say(path, f"fn implement_NAME() {{ {own}; impl {path} for Own {{ {' '.join(members)} }} }}")
-
-    def write(self):
-        """The whole text. The first of two rounds finds the names that are taken twice."""
-        self.items()
-        self.lines = []
-        self.items()
-        uses = sorted(path for paths in self.homes.values() for path in paths if len(paths) == 1)
-        return "\n".join([HEAD, *(f"use {path};" for path in uses), "", *self.lines, ""])
-
-    def items(self):
-        for number, path in sorted(self.public.items(), key=lambda pair: pair[1]):
-            item = self.item(number)
-            if item is None:
-                self.say(path, f"fn type_NAME(this: {path}) -> impl Sized {{ this }}")
-                continue
-            kind, inner = next(iter(item["inner"].items()))
-            if kind in ("struct", "enum"):
-                self.data(path, kind, inner)
-            elif kind == "function":
-                self.function(path, item)
-            elif kind == "trait":
-                self.trait(path, inner)
-            elif kind in ("constant", "static"):
-                self.constant(path, inner["type"])
-            elif kind == "type_alias":
-                self.say(path, f"fn type_NAME(this: {path}) -> {self.type(inner['type'])} {{ this }}")
-            else:
-                sys.exit(f"{path}: a {kind} is not understood here")
+def surface(workspace: Workspace) -> Iterator[str]:
+    """Yields each public path with its fields, variants and methods. Further paths of an item refer to the first."""
+    for export in workspace.library.exports:
+        state, name = "hidden" if export.is_hidden else "documented", export.path.removeprefix(f"{LIBRARY}::")
+        if export.path != (path := workspace.path(export.key)):
+            yield f"{state} {name} = {path.removeprefix(f'{LIBRARY}::')}"
+            continue
+        crate, item = workspace.definition(export.key)
+        kind, inner = tagged(item["inner"])
+        parts = fields(crate, inner["kind"])[0] if kind == "struct" else []
+        parts += map(crate.item, inner.get("variants", inner.get("items", [])))
+        found = [(part["name"], is_hidden(part)) for part in parts]
+        found += [(member["name"] + "()", hidden) for member, _, hidden in members(crate, inner)]
+        shown = sorted(part for part, hidden in found if export.is_hidden or not hidden)
+        yield f"{state} {name}" + (f": {' '.join(shown)}" if shown else "")
+        if rest := sorted(part for part, hidden in found if hidden and not export.is_hidden):
+            yield f"hidden {name}: {' '.join(rest)}"
 
 
-def main():
-    with open(sys.argv[1], encoding="utf-8") as file:
-        document = json.load(file)
-    if document["format_version"] != FORMAT:
-        print(f"rustdoc's format is {document['format_version']}, not {FORMAT}", file=sys.stderr)
-    sys.stdout.write(Library(document).write())
+def main() -> None:
+    if len(sys.argv) != 3 or sys.argv[1] not in ("program", "next", "surface"):
+        sys.exit(__doc__)
+    workspace = Workspace(Path(sys.argv[2]))
+    if sys.argv[1] == "surface":
+        print(*sorted(surface(workspace)), sep="\n")
+    else:
+        lines = Program(workspace, follows_other_crates=sys.argv[1] == "program").lines
+        print(*sorted(set(lines), key=lambda line: line.split("_", 1)[::-1]), sep="\n")
 
 
 if __name__ == "__main__":

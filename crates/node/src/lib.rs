@@ -26,6 +26,9 @@
 //!     Ok(())
 //! }
 //! ```
+//!
+//! [`admin`] changes the membership, and [`backup`] saves and restores the data. Only the items in this documentation
+//! are meant for applications.
 
 mod clients;
 mod cluster;
@@ -38,22 +41,32 @@ mod membership;
 mod node;
 mod replication;
 mod requests;
+#[doc(hidden)]
 pub mod session;
 mod state;
 
-pub use self::host::clock;
-pub use self::membership::{admin, level};
-pub use self::node::backup;
-pub use self::node::binding::{BindAddress, Unbound, listen_at};
-pub use self::node::client::{Client, ClientError, Watch};
-pub use self::node::formats::FORMATS;
-pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cluster};
-pub use self::node::{Error, LogStats, Node, Phase};
-pub use self::replication::health::{Bottleneck, NotReady};
-pub use self::requests::batcher::{Gauges, Limits};
-pub use self::requests::group;
-pub use self::state::first_password::FirstPassword;
-#[doc(hidden)]
-pub use self::{CriticalTasks as Essential, ExitReason as How, LogStats as LogFigures};
-pub use quorate_raft::{CriticalTasks, Ended, ExitReason, Secrets};
+pub use quorate_raft::{NodeId, Secrets};
+pub use quorate_resp::Value;
+pub use quorate_settings::ReadMode;
 pub use quorate_storage::LogEngineKind;
+
+pub use self::membership::admin;
+pub use self::node::backup;
+pub use self::node::client::{Client, ClientError, Watch};
+pub use self::node::options::{Components, Membership, NodeOptions, belongs_to_cluster};
+pub use self::node::{Error, Node, Phase};
+pub use self::replication::health::{Bottleneck, NotReady};
+pub use self::requests::batcher::Limits;
+pub use self::state::first_password::FirstPassword;
+
+// Internals that our other crates need, and their released names. `tests/compat/surface.txt` lists every public item.
+#[doc(hidden)]
+pub use {
+    self::host::clock,
+    self::membership::level,
+    self::node::binding::{BindAddress, Unbound, listen_at},
+    self::node::formats::FORMATS,
+    self::node::{LogStats, LogStats as LogFigures},
+    self::requests::{batcher::Gauges, group},
+    quorate_raft::{CriticalTasks, CriticalTasks as Essential, Ended, ExitReason, ExitReason as How},
+};

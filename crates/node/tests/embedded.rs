@@ -3,7 +3,7 @@
 /// Every public item of each release, spelled out: it compiles as long as programs that use them do.
 #[rustfmt::skip]
 #[path = "../../../tests/compat/library.rs"]
-mod released;
+mod compat;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

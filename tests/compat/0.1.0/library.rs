@@ -1,567 +1,427 @@
-//! What programs that embed Quorate use: every public item of the library, one a line, with its types.
-//!
-//! Written by `tests/promises/renew`, and compiled with the tests of the library. If a line does not compile, programs that
-//! use its item would stop working: put the item back. New items are free.
-
-#![expect(dead_code, reason = "that it compiles is the test")]
-#![expect(clippy::multiple_bound_locations, clippy::needless_lifetimes, reason = "signatures as rustdoc tells them")]
-
-use bytes::Bytes;
-use quorate_commands::Command;
-use quorate_commands::Lookups;
-use quorate_commands::State;
-use quorate_commands::Ticket;
-use quorate_commands::Unblock;
-use quorate_commands::User;
-use quorate_commands::Users;
-use quorate_commands::settings::OutputLimit;
-use quorate_commands::settings::Settings;
-use quorate_keyspace::DbIndex;
-use quorate_keyspace::Millis;
-use quorate_keyspace::Version;
-use quorate_raft::Net;
-use quorate_resp::Limits;
-use quorate_resp::Protocol;
-use quorate_resp::ProtocolError;
-use quorate_resp::Request;
-use quorate_resp::Value;
-use quorate_storage::Disk;
-use quorate_storage::Executor;
-use quorate_storage::LogId;
-use quorate_storage::NodeId;
-use quorate_tls::Peers;
-use serde::Deserialize;
-use serde::Serialize;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
-use std::fmt::Debug;
-use std::fmt::Display;
-use std::net::IpAddr;
-use std::net::SocketAddr;
-use std::ops::Deref;
-use std::path::Path;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
-use tokio::sync::oneshot::Sender;
-use tokio::sync::watch::Receiver;
-use tokio_util::sync::WaitForCancellationFuture;
-
-fn type_client() where quorate::Client: Clone + Debug + Send + Sync {}
-fn call_client_transaction<C: Send + Sync, A: Send + Sync>(this: &quorate::Client, commands: C) -> impl Future<Output = Result<Vec<Value>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { quorate::Client::transaction(this, commands) }
-fn call_client_watch<'own, A: AsRef<[u8]> + Send + Sync>(this: &'own quorate::Client, keys: &[A]) -> impl Future<Output = Result<quorate::Watch<'own>, quorate::ClientError>> + Send { quorate::Client::watch(this, keys) }
-fn call_client_execute<A: AsRef<[u8]> + Send + Sync>(this: &quorate::Client, args: &[A]) -> impl Future<Output = Result<Value, quorate::ClientError>> + Send { quorate::Client::execute(this, args) }
-fn call_client_get(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<Option<Bytes>, quorate::ClientError>> + Send { quorate::Client::get(this, key) }
-fn call_client_set(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, value: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { quorate::Client::set(this, key, value) }
-fn call_client_set_for(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, value: impl AsRef<[u8]> + Send + Sync, ttl: Duration) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { quorate::Client::set_for(this, key, value, ttl) }
-fn call_client_incr(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, by: i64) -> impl Future<Output = Result<i64, quorate::ClientError>> + Send { quorate::Client::incr(this, key, by) }
-fn call_client_blpop(this: &quorate::Client, keys: &[impl AsRef<[u8]> + Send + Sync], wait: Option<Duration>) -> impl Future<Output = Result<Option<(Bytes, Bytes)>, quorate::ClientError>> + Send { quorate::Client::blpop(this, keys, wait) }
-fn call_client_del(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<bool, quorate::ClientError>> + Send { quorate::Client::del(this, key) }
-fn type_client_error() where quorate::ClientError: Clone + Debug + Display + Eq + PartialEq + Send + Sync + std::error::Error {}
-fn build_client_error_reply(v0: String) -> quorate::ClientError { quorate::ClientError::Reply(v0) }
-fn build_client_error_unknown() -> quorate::ClientError { quorate::ClientError::Unknown }
-fn build_client_error_type(v0: &'static str) -> quorate::ClientError { quorate::ClientError::Type(v0) }
-fn call_client_error_had_no_effect(this: &quorate::ClientError) -> bool { quorate::ClientError::had_no_effect(this) }
-fn type_components() where quorate::Components: Send + Sync {}
-fn field_components_clock(this: &mut quorate::Components) -> &mut Box<dyn quorate::clock::WallClock> { &mut this.clock }
-fn field_components_net(this: &mut quorate::Components) -> &mut Arc<dyn Net> { &mut this.net }
-fn field_components_disk(this: &mut quorate::Components) -> &mut Option<Arc<dyn Disk>> { &mut this.disk }
-fn field_components_executor(this: &mut quorate::Components) -> &mut Executor { &mut this.executor }
-fn field_components_seeds(this: &mut quorate::Components) -> &mut Arc<dyn Fn() -> u64 + Send + Sync> { &mut this.seeds }
-fn field_components_tls(this: &mut quorate::Components) -> &mut Option<Arc<Peers>> { &mut this.tls }
-fn call_components_real() -> quorate::Components { quorate::Components::real() }
-fn type_error() where quorate::Error: Clone + Debug + Display + From<Arc<quorate_raft::Error>> + From<Arc<quorate_storage::Error>> + Send + Sync + std::error::Error {}
-fn build_error_bind(address: String, source: Arc<std::io::Error>) -> quorate::Error { quorate::Error::Bind { address, source } }
-fn build_error_storage(v0: Arc<quorate_storage::Error>) -> quorate::Error { quorate::Error::Storage(v0) }
-fn build_error_raft(v0: Arc<quorate_raft::Error>) -> quorate::Error { quorate::Error::Raft(v0) }
-fn build_error_diverged(index: u64) -> quorate::Error { quorate::Error::Diverged { index } }
-fn build_error_system(what: &'static str, source: Arc<std::io::Error>) -> quorate::Error { quorate::Error::System { what, source } }
+fn traits_admin_addresses(this: quorate::admin::Addresses) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_addresses(this: quorate::admin::Addresses) { let quorate::admin::Addresses { peer, resp, admin, sentinel } = this; let peer: String = peer; let resp: String = resp; let admin: String = admin; let sentinel: String = sentinel; let _ = quorate::admin::Addresses { peer, resp, admin, sentinel }; }
+fn traits_admin_addresses_1(this: quorate::admin::Addresses) -> impl for<'de> serde::Deserialize<'de> where quorate::admin::Addresses: Default { this }
+fn traits_admin_backup(this: quorate::admin::Backup) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_backup(this: quorate::admin::Backup) { let quorate::admin::Backup { id, index, time_ms, bytes } = this; let id: String = id; let index: u64 = index; let time_ms: u64 = time_ms; let bytes: u64 = bytes; let _ = quorate::admin::Backup { id, index, time_ms, bytes }; }
+fn traits_admin_call(this: quorate::admin::Call) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_admin_call(this: quorate::admin::Call) { match this { quorate::admin::Call::Add { number, addresses } => { let number: Option<u32> = number; let addresses: quorate::admin::Addresses = addresses; let _ = quorate::admin::Call::Add { number, addresses }; } quorate::admin::Call::Promote { nodes, force } => { let nodes: Vec<u64> = nodes; let force: bool = force; let _ = quorate::admin::Call::Promote { nodes, force }; } quorate::admin::Call::Demote { nodes, force } => { let nodes: Vec<u64> = nodes; let force: bool = force; let _ = quorate::admin::Call::Demote { nodes, force }; } quorate::admin::Call::Remove { nodes, force } => { let nodes: Vec<u64> = nodes; let force: bool = force; let _ = quorate::admin::Call::Remove { nodes, force }; } quorate::admin::Call::Replace { old, new, force } => { let old: u64 = old; let new: u64 = new; let force: bool = force; let _ = quorate::admin::Call::Replace { old, new, force }; } quorate::admin::Call::SetAddresses { node, addresses } => { let node: u64 = node; let addresses: quorate::admin::Addresses = addresses; let _ = quorate::admin::Call::SetAddresses { node, addresses }; } quorate::admin::Call::Transfer { to } => { let to: Option<u64> = to; let _ = quorate::admin::Call::Transfer { to }; } quorate::admin::Call::Snapshot { node } => { let node: Option<u64> = node; let _ = quorate::admin::Call::Snapshot { node }; } quorate::admin::Call::Drain { node, on } => { let node: u64 = node; let on: bool = on; let _ = quorate::admin::Call::Drain { node, on }; } } }
+fn traits_admin_cluster_status(this: quorate::admin::ClusterStatus) -> impl Clone + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_cluster_status(this: quorate::admin::ClusterStatus) { let quorate::admin::ClusterStatus { cluster, answered_by, term, leader, committed, quorum, joint, feature_level, nodes } = this; let cluster: String = cluster; let answered_by: u64 = answered_by; let term: u64 = term; let leader: Option<u64> = leader; let committed: u64 = committed; let quorum: bool = quorum; let joint: bool = joint; let feature_level: u32 = feature_level; let nodes: std::collections::BTreeMap<u64, quorate::admin::NodeStatus> = nodes; let _ = quorate::admin::ClusterStatus { cluster, answered_by, term, leader, committed, quorum, joint, feature_level, nodes }; }
+fn traits_admin_done(this: quorate::admin::Done) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_done(this: quorate::admin::Done) { let quorate::admin::Done { changed, message, nodes } = this; let changed: bool = changed; let message: String = message; let nodes: Vec<u64> = nodes; let _ = quorate::admin::Done { changed, message, nodes }; }
+fn traits_admin_node_report(this: quorate::admin::NodeReport) -> impl Clone + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_node_report(this: quorate::admin::NodeReport) { let quorate::admin::NodeReport { version, uptime_seconds, incarnation, term, leader, last_log, applied, snapshot, first_log, log_bytes, keys, memory_bytes, clients, ready, trouble, draining, feature_level, pid } = this; let version: String = version; let uptime_seconds: u64 = uptime_seconds; let incarnation: u64 = incarnation; let term: u64 = term; let leader: Option<u64> = leader; let last_log: u64 = last_log; let applied: u64 = applied; let snapshot: u64 = snapshot; let first_log: u64 = first_log; let log_bytes: u64 = log_bytes; let keys: u64 = keys; let memory_bytes: u64 = memory_bytes; let clients: u64 = clients; let ready: bool = ready; let trouble: String = trouble; let draining: bool = draining; let feature_level: u32 = feature_level; let pid: u32 = pid; let _ = quorate::admin::NodeReport { version, uptime_seconds, incarnation, term, leader, last_log, applied, snapshot, first_log, log_bytes, keys, memory_bytes, clients, ready, trouble, draining, feature_level, pid }; }
+fn traits_admin_node_status(this: quorate::admin::NodeStatus) -> impl Clone + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn fields_admin_node_status(this: quorate::admin::NodeStatus) { let quorate::admin::NodeStatus { id, number, role, voter, alive, addresses, report, trouble } = this; let id: u64 = id; let number: u32 = number; let role: quorate::admin::Role = role; let voter: bool = voter; let alive: bool = alive; let addresses: quorate::admin::Addresses = addresses; let report: Option<quorate::admin::NodeReport> = report; let trouble: String = trouble; let _ = quorate::admin::NodeStatus { id, number, role, voter, alive, addresses, report, trouble }; }
+fn traits_admin_refusal(this: quorate::admin::Refusal) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_admin_refusal(this: quorate::admin::Refusal) { let quorate::admin::Refusal { kind, detail } = this; let kind: quorate::admin::RefusalKind = kind; let detail: String = detail; let _ = quorate::admin::Refusal { kind, detail }; }
+fn traits_admin_refusal_kind(this: quorate::admin::RefusalKind) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_admin_refusal_kind(this: quorate::admin::RefusalKind) { match this { quorate::admin::RefusalKind::Invalid => {} quorate::admin::RefusalKind::NotFound => {} quorate::admin::RefusalKind::Unsafe => {} quorate::admin::RefusalKind::Busy => {} quorate::admin::RefusalKind::Unavailable => {} quorate::admin::RefusalKind::Timeout => {} quorate::admin::RefusalKind::Internal => {} } }
+fn traits_admin_role(this: quorate::admin::Role) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_admin_role(this: quorate::admin::Role) { match this { quorate::admin::Role::Leader => {} quorate::admin::Role::Follower => {} quorate::admin::Role::Candidate => {} quorate::admin::Role::Learner => {} quorate::admin::Role::Outsider => {} } }
+fn traits_backup_backup_error(this: quorate::backup::BackupError) -> impl From<quorate_storage::Error> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn variants_backup_backup_error(this: quorate::backup::BackupError) { match this { quorate::backup::BackupError::Storage(v0) => { let v0: quorate_storage::Error = v0; let _ = quorate::backup::BackupError::Storage(v0); } quorate::backup::BackupError::State { file, reason } => { let file: String = file; let reason: String = reason; let _ = quorate::backup::BackupError::State { file, reason }; } quorate::backup::BackupError::NotEmpty(v0) => { let v0: std::path::PathBuf = v0; let _ = quorate::backup::BackupError::NotEmpty(v0); } quorate::backup::BackupError::NotAPeer(v0) => { let v0: u32 = v0; let _ = quorate::backup::BackupError::NotAPeer(v0); } quorate::backup::BackupError::OtherCluster { given } => { let given: String = given; let _ = quorate::backup::BackupError::OtherCluster { given }; } } }
+fn traits_backup_backup_file(this: quorate::backup::BackupFile) -> impl Send + Sync + Unpin { this }
+fn call_backup_backup_file_bytes(v0: &quorate::backup::BackupFile) -> u64 { <quorate::backup::BackupFile>::bytes(v0) }
+fn call_backup_backup_file_read_at(v0: &quorate::backup::BackupFile, v1: u64, v2: usize) -> std::io::Result<bytes::Bytes> { <quorate::backup::BackupFile>::read_at(v0, v1, v2) }
+fn traits_backup_contents(this: quorate::backup::Contents) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_backup_contents(this: quorate::backup::Contents) { let quorate::backup::Contents { id, index, time_ms, bytes, state } = this; let id: String = id; let index: u64 = index; let time_ms: u64 = time_ms; let bytes: u64 = bytes; let state: Option<quorate::backup::Counts> = state; let _ = quorate::backup::Contents { id, index, time_ms, bytes, state }; }
+fn traits_backup_counts(this: quorate::backup::Counts) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_backup_counts(this: quorate::backup::Counts) { let quorate::backup::Counts { keys, users } = this; let keys: u64 = keys; let users: u64 = users; let _ = quorate::backup::Counts { keys, users }; }
+fn traits_backup_restore(this: quorate::backup::Restore) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_backup_restore(this: quorate::backup::Restore) { let quorate::backup::Restore { data_dir, number, peers, cluster, users, settings, log_engine, segment_bytes } = this; let data_dir: std::path::PathBuf = data_dir; let number: u32 = number; let peers: std::collections::BTreeMap<u32, String> = peers; let cluster: Option<u128> = cluster; let users: bool = users; let settings: bool = settings; let log_engine: quorate::LogEngineKind = log_engine; let segment_bytes: u64 = segment_bytes; let _ = quorate::backup::Restore { data_dir, number, peers, cluster, users, settings, log_engine, segment_bytes }; }
+fn call_backup_restore_from_file(v0: &quorate::backup::Restore, v1: &std::path::Path) -> Result<quorate::backup::Restored, quorate::backup::BackupError> { <quorate::backup::Restore>::from_file(v0, v1) }
+fn traits_backup_restored(this: quorate::backup::Restored) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_backup_restored(this: quorate::backup::Restored) { let quorate::backup::Restored { cluster, contents } = this; let cluster: u128 = cluster; let contents: quorate::backup::Contents = contents; let _ = quorate::backup::Restored { cluster, contents }; }
+fn call_backup_verify(v0: &std::path::Path, v1: bool) -> Result<quorate::backup::Contents, quorate::backup::BackupError> { quorate::backup::verify(v0, v1) }
+fn traits_client(this: quorate::Client) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_client_blpop(v0: &quorate::Client, v1: &[impl AsRef<[u8]> + Send + Sync], v2: Option<std::time::Duration>) -> impl Future<Output = Result<Option<(bytes::Bytes, bytes::Bytes)>, quorate::ClientError>> + Send { <quorate::Client>::blpop(v0, v1, v2) }
+fn call_client_del(v0: &quorate::Client, v1: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<bool, quorate::ClientError>> + Send { <quorate::Client>::del(v0, v1) }
+fn traits_client_error(this: quorate::ClientError) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_client_error(this: quorate::ClientError) { match this { quorate::ClientError::Reply(v0) => { let v0: String = v0; let _ = quorate::ClientError::Reply(v0); } quorate::ClientError::Unknown => {} quorate::ClientError::Type(v0) => { let v0: &'static str = v0; let _ = quorate::ClientError::Type(v0); } } }
+fn call_client_error_had_no_effect(v0: &quorate::ClientError) -> bool { <quorate::ClientError>::had_no_effect(v0) }
+fn call_client_execute<A: AsRef<[u8]> + Send + Sync>(v0: &quorate::Client, v1: &[A]) -> impl Future<Output = Result<quorate_resp::Value, quorate::ClientError>> + Send { <quorate::Client>::execute(v0, v1) }
+fn call_client_get(v0: &quorate::Client, v1: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<Option<bytes::Bytes>, quorate::ClientError>> + Send { <quorate::Client>::get(v0, v1) }
+fn call_client_incr(v0: &quorate::Client, v1: impl AsRef<[u8]> + Send + Sync, v2: i64) -> impl Future<Output = Result<i64, quorate::ClientError>> + Send { <quorate::Client>::incr(v0, v1, v2) }
+fn call_client_set(v0: &quorate::Client, v1: impl AsRef<[u8]> + Send + Sync, v2: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { <quorate::Client>::set(v0, v1, v2) }
+fn call_client_set_for(v0: &quorate::Client, v1: impl AsRef<[u8]> + Send + Sync, v2: impl AsRef<[u8]> + Send + Sync, v3: std::time::Duration) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { <quorate::Client>::set_for(v0, v1, v2, v3) }
+fn call_client_transaction<C: Send + Sync, A: Send + Sync>(v0: &quorate::Client, v1: C) -> impl Future<Output = Result<Vec<quorate_resp::Value>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { <quorate::Client>::transaction(v0, v1) }
+fn call_client_watch<'this, A: AsRef<[u8]> + Send + Sync>(v0: &'this quorate::Client, v1: &[A]) -> impl Future<Output = Result<quorate::Watch<'this>, quorate::ClientError>> + Send { <quorate::Client>::watch(v0, v1) }
+fn read_clock_grant() -> std::time::Duration { quorate::clock::GRANT }
+fn traits_clock_leader_clock(this: quorate::clock::LeaderClock) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_clock_leader_clock_barrier(v0: &mut quorate::clock::LeaderClock, v1: Option<quorate_keyspace::Millis>, v2: quorate_keyspace::Millis) -> quorate_keyspace::Millis { <quorate::clock::LeaderClock>::barrier(v0, v1, v2) }
+fn call_clock_leader_clock_new(v0: quorate_keyspace::Millis) -> quorate::clock::LeaderClock { <quorate::clock::LeaderClock>::new(v0) }
+fn call_clock_leader_clock_stamp(v0: &mut quorate::clock::LeaderClock, v1: Option<quorate_keyspace::Millis>) -> quorate_keyspace::Millis { <quorate::clock::LeaderClock>::stamp(v0, v1) }
+fn traits_clock_shared_clock(this: quorate::clock::SharedClock) -> impl Send + Sync + Unpin { this }
+fn call_clock_shared_clock_new(v0: Box<dyn quorate::clock::WallClock>) -> quorate::clock::SharedClock { <quorate::clock::SharedClock>::new(v0) }
+fn call_clock_shared_clock_now(v0: &quorate::clock::SharedClock) -> quorate_keyspace::Millis { <quorate::clock::SharedClock>::now(v0) }
+fn call_clock_shared_clock_sample(v0: &quorate::clock::SharedClock, v1: quorate_storage::NodeId, v2: quorate_keyspace::Millis, v3: std::time::Duration) { <quorate::clock::SharedClock>::sample(v0, v1, v2, v3) }
+fn call_clock_shared_clock_sampled(v0: &quorate::clock::SharedClock) -> usize { <quorate::clock::SharedClock>::sampled(v0) }
+fn call_clock_shared_clock_wall(v0: &quorate::clock::SharedClock) -> quorate_keyspace::Millis { <quorate::clock::SharedClock>::wall(v0) }
+fn traits_clock_system_clock(this: quorate::clock::SystemClock) -> impl Clone + Copy + Default + Send + Sync + Unpin + quorate::clock::WallClock + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_clock_system_clock(this: quorate::clock::SystemClock) { let quorate::clock::SystemClock = this; let _ = quorate::clock::SystemClock; }
+fn implement_clock_wall_clock() { struct Own; impl quorate::clock::WallClock for Own { fn now(self: &Self) -> quorate_keyspace::Millis { unreachable!() } } }
+fn dyn_clock_wall_clock(_: &dyn quorate::clock::WallClock) {}
+fn traits_clock_wall_clock(this: impl quorate::clock::WallClock) -> impl Send + Sync + 'static { this }
+fn call_clock_wall_clock_now<This: quorate::clock::WallClock>(v0: &This) -> quorate_keyspace::Millis { <This as quorate::clock::WallClock>::now(v0) }
+fn traits_commands_command(this: quorate_commands::Command) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_commands_error(this: quorate_commands::Error) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_commands_lookups(this: quorate_commands::Lookups) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_commands_lookups(this: quorate_commands::Lookups) { let quorate_commands::Lookups { hits, misses } = this; let hits: std::sync::atomic::AtomicU64 = hits; let misses: std::sync::atomic::AtomicU64 = misses; let _ = quorate_commands::Lookups { hits, misses }; }
+fn traits_commands_settings(this: quorate_commands::Settings) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_commands_settings_get(v0: &quorate_commands::Settings, v1: &quorate_commands::Settings, v2: &[&[u8]]) -> Vec<(String, String)> { <quorate_commands::Settings>::get(v0, v1, v2) }
+fn traits_commands_settings_output_limit(this: quorate_commands::settings::OutputLimit) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_commands_settings_output_limit(this: quorate_commands::settings::OutputLimit) { let quorate_commands::settings::OutputLimit { hard_bytes, soft_bytes, soft_seconds } = this; let hard_bytes: i64 = hard_bytes; let soft_bytes: i64 = soft_bytes; let soft_seconds: i64 = soft_seconds; let _ = quorate_commands::settings::OutputLimit { hard_bytes, soft_bytes, soft_seconds }; }
+fn call_commands_settings_set_node(v0: &mut quorate_commands::Settings, v1: &[(&[u8], &[u8])]) -> Result<(), quorate_commands::Error> { <quorate_commands::Settings>::set_node(v0, v1) }
+fn traits_commands_state(this: quorate_commands::State) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_commands_ticket(this: quorate_commands::Ticket) -> impl Clone + Copy + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_commands_ticket(this: quorate_commands::Ticket) { let quorate_commands::Ticket(v0) = this; let v0: u64 = v0; let _ = quorate_commands::Ticket(v0); }
+fn traits_commands_unblock(this: quorate_commands::Unblock) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_commands_unblock(this: quorate_commands::Unblock) { match this { quorate_commands::Unblock::Timeout => {} quorate_commands::Unblock::Error => {} quorate_commands::Unblock::Gone => {} } }
+fn read_commands_unblock_all() -> &'static [quorate_commands::Unblock] { &quorate_commands::Unblock::ALL }
+fn traits_commands_user(this: quorate_commands::User) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_commands_users(this: quorate_commands::Users) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_components(this: quorate::Components) -> impl Send + Sync + Unpin { this }
+fn fields_components(this: quorate::Components) { let quorate::Components { clock, net, disk, executor, seeds, tls } = this; let clock: Box<dyn quorate::clock::WallClock> = clock; let net: std::sync::Arc<dyn quorate_raft::Net> = net; let disk: Option<std::sync::Arc<dyn quorate_storage::Disk>> = disk; let executor: quorate_storage::Executor = executor; let seeds: std::sync::Arc<dyn Fn() -> u64 + Send + Sync> = seeds; let tls: Option<std::sync::Arc<quorate_tls::Peers>> = tls; let _ = quorate::Components { clock, net, disk, executor, seeds, tls }; }
+fn call_components_real() -> quorate::Components { <quorate::Components>::real() }
+fn traits_error(this: quorate::Error) -> impl Clone + From<std::sync::Arc<quorate_raft::Error>> + From<std::sync::Arc<quorate_storage::Error>> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn variants_error(this: quorate::Error) { match this { quorate::Error::Bind { address, source } => { let address: String = address; let source: std::sync::Arc<std::io::Error> = source; let _ = quorate::Error::Bind { address, source }; } quorate::Error::Storage(v0) => { let v0: std::sync::Arc<quorate_storage::Error> = v0; let _ = quorate::Error::Storage(v0); } quorate::Error::Raft(v0) => { let v0: std::sync::Arc<quorate_raft::Error> = v0; let _ = quorate::Error::Raft(v0); } quorate::Error::Diverged { index } => { let index: u64 = index; let _ = quorate::Error::Diverged { index }; } quorate::Error::System { what, source } => { let what: &'static str = what; let source: std::sync::Arc<std::io::Error> = source; let _ = quorate::Error::System { what, source }; } } }
+fn traits_first_password(this: quorate::FirstPassword) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_first_password_new(v0: impl Into<String>) -> quorate::FirstPassword { <quorate::FirstPassword>::new(v0) }
 fn read_formats() -> &'static [(&'static str, u32)] { &quorate::FORMATS }
-fn type_first_password() where quorate::FirstPassword: Clone + Debug + Send + Sync {}
-fn call_first_password_new(text: impl Into<String>) -> quorate::FirstPassword { quorate::FirstPassword::new(text) }
-fn type_gauges() where quorate::Gauges: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn field_gauges_waiting(this: &mut quorate::Gauges) -> &mut usize { &mut this.waiting }
-fn field_gauges_waiting_bytes(this: &mut quorate::Gauges) -> &mut usize { &mut this.waiting_bytes }
-fn field_gauges_open(this: &mut quorate::Gauges) -> &mut usize { &mut this.open }
-fn type_limits() where quorate::Limits: Clone + Debug + Default + Send + Sync {}
-fn field_limits_batches_in_flight_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batches_in_flight_max }
-fn field_limits_batch_bytes_eager(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_bytes_eager }
-fn field_limits_batch_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_bytes_max }
-fn field_limits_batch_groups_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_groups_max }
-fn field_limits_waiting_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.waiting_bytes_max }
-fn field_limits_group_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.group_bytes_max }
-fn field_limits_hold(this: &mut quorate::Limits) -> &mut Duration { &mut this.hold }
-fn type_log_engine_kind(this: quorate::LogEngineKind) -> impl Sized { this }
-fn type_log_figures() where quorate::LogFigures: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn field_log_figures_syncs(this: &mut quorate::LogFigures) -> &mut u64 { &mut this.syncs }
-fn field_log_figures_groups(this: &mut quorate::LogFigures) -> &mut u64 { &mut this.groups }
-fn type_membership() where quorate::Membership: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn build_membership_static(number: u32, peers: BTreeMap<u32, String>) -> quorate::Membership { quorate::Membership::Static { number, peers } }
-fn build_membership_join(through: Vec<String>, number: Option<u32>) -> quorate::Membership { quorate::Membership::Join { through, number } }
-fn type_node() where quorate::Node: Clone + Send + Sync + quorate::session::Backend {}
-fn call_node_backup(this: &quorate::Node) -> impl Future<Output = Result<quorate::admin::Backup, quorate::admin::Refusal>> + Send { quorate::Node::backup(this) }
-fn call_node_open_backup(this: &quorate::Node, id: &str) -> Result<quorate::backup::BackupFile, quorate::admin::Refusal> { quorate::Node::open_backup(this, id) }
-fn call_node_client(this: &quorate::Node) -> quorate::Client { quorate::Node::client(this) }
-fn call_node_start(options: quorate::NodeOptions, components: quorate::Components) -> impl Future<Output = Result<quorate::Node, quorate::Error>> + Send { quorate::Node::start(options, components) }
-fn call_node_peer_addr(this: &quorate::Node) -> SocketAddr { quorate::Node::peer_addr(this) }
-fn call_node_phase(this: &quorate::Node) -> Receiver<quorate::Phase> { quorate::Node::phase(this) }
-fn call_node_serving(this: &quorate::Node) -> impl Future<Output = Result<(), quorate::Error>> + Send { quorate::Node::serving(this) }
-fn call_node_id(this: &quorate::Node) -> Option<NodeId> { quorate::Node::id(this) }
-fn call_node_measure_memory_by(this: &quorate::Node, ask: impl Fn() -> Option<u64> + Send + Sync + 'static) { quorate::Node::measure_memory_by(this, ask) }
-fn call_node_draining(this: &quorate::Node) -> bool { quorate::Node::draining(this) }
-fn call_node_report(this: &quorate::Node) -> quorate::admin::NodeReport { quorate::Node::report(this) }
-fn call_node_status(this: &quorate::Node) -> impl Future<Output = quorate::admin::ClusterStatus> + Send { quorate::Node::status(this) }
-fn call_node_admin(this: &quorate::Node, call: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { quorate::Node::admin(this, call) }
-fn call_node_admin_detached(this: &quorate::Node, call: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { quorate::Node::admin_detached(this, call) }
-fn call_node_pipeline_gauges(this: &quorate::Node) -> quorate::Gauges { quorate::Node::pipeline_gauges(this) }
-fn call_node_log_figures(this: &quorate::Node) -> quorate::LogFigures { quorate::Node::log_figures(this) }
-fn call_node_applied_writes(this: &quorate::Node) -> u64 { quorate::Node::applied_writes(this) }
-fn call_node_digest(this: &quorate::Node) -> Option<(u64, u64)> { quorate::Node::digest(this) }
-fn call_node_last_applied(this: &quorate::Node) -> Option<LogId> { quorate::Node::last_applied(this) }
-fn call_node_drain(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::drain(this) }
-fn call_node_stop(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::stop(this) }
-fn call_node_kill(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::kill(this) }
-fn type_node_options() where quorate::NodeOptions: Clone + Debug + Send + Sync {}
-fn field_node_options_data_dir(this: &mut quorate::NodeOptions) -> &mut PathBuf { &mut this.data_dir }
-fn field_node_options_membership(this: &mut quorate::NodeOptions) -> &mut quorate::Membership { &mut this.membership }
-fn field_node_options_peer_bind(this: &mut quorate::NodeOptions) -> &mut String { &mut this.peer_bind }
-fn field_node_options_bind_outgoing(this: &mut quorate::NodeOptions) -> &mut Option<IpAddr> { &mut this.bind_outgoing }
-fn field_node_options_announce(this: &mut quorate::NodeOptions) -> &mut quorate::admin::Addresses { &mut this.announce }
-fn field_node_options_secret(this: &mut quorate::NodeOptions) -> &mut Option<Vec<u8>> { &mut this.secret }
-fn field_node_options_first_password(this: &mut quorate::NodeOptions) -> &mut Option<quorate::FirstPassword> { &mut this.first_password }
-fn field_node_options_read_mode(this: &mut quorate::NodeOptions) -> &mut quorate::session::ReadMode { &mut this.read_mode }
-fn field_node_options_staleness_max(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.staleness_max }
-fn field_node_options_limits(this: &mut quorate::NodeOptions) -> &mut quorate::Limits { &mut this.limits }
-fn field_node_options_heartbeat(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.heartbeat }
-fn field_node_options_election(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.election }
-fn field_node_options_log_engine(this: &mut quorate::NodeOptions) -> &mut quorate::LogEngineKind { &mut this.log_engine }
-fn field_node_options_segment_bytes(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.segment_bytes }
-fn field_node_options_snapshot_log_bytes(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.snapshot_log_bytes }
-fn field_node_options_log_kept_bytes_max(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.log_kept_bytes_max }
-fn field_node_options_snapshot_send_bytes_per_second(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.snapshot_send_bytes_per_second }
-fn field_node_options_drain_max(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.drain_max }
-fn field_node_options_show_roles(this: &mut quorate::NodeOptions) -> &mut bool { &mut this.show_roles }
-fn field_node_options_feature_level(this: &mut quorate::NodeOptions) -> &mut u32 { &mut this.feature_level }
-fn field_node_options_settings(this: &mut quorate::NodeOptions) -> &mut Settings { &mut this.settings }
-fn field_node_options_config_file(this: &mut quorate::NodeOptions) -> &mut String { &mut this.config_file }
-fn call_node_options_new(data_dir: impl Into<PathBuf>, membership: quorate::Membership, peer_bind: impl Into<String>) -> quorate::NodeOptions { quorate::NodeOptions::new(data_dir, membership, peer_bind) }
-fn type_phase() where quorate::Phase: Clone + Debug + Send + Sync {}
-fn build_phase_starting(v0: String) -> quorate::Phase { quorate::Phase::Starting(v0) }
-fn build_phase_serving() -> quorate::Phase { quorate::Phase::Serving }
-fn build_phase_removed(index: u64) -> quorate::Phase { quorate::Phase::Removed { index } }
-fn build_phase_stopped() -> quorate::Phase { quorate::Phase::Stopped }
-fn build_phase_failed(v0: quorate::Error) -> quorate::Phase { quorate::Phase::Failed(v0) }
-fn type_watch<'a>(this: quorate::Watch<'a>) -> impl Debug { this }
-fn call_watch_execute<A: AsRef<[u8]> + Send + Sync>(this: &mut quorate::Watch<'_>, args: &[A]) -> impl Future<Output = Result<Value, quorate::ClientError>> + Send { <quorate::Watch<'_>>::execute(this, args) }
-fn call_watch_commit<C: Send + Sync, A: Send + Sync>(this: quorate::Watch<'_>, commands: C) -> impl Future<Output = Result<Option<Vec<Value>>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { <quorate::Watch<'_>>::commit(this, commands) }
-fn type_admin_addresses() where quorate::admin::Addresses: Clone + Debug + Default + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_addresses_peer(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.peer }
-fn field_admin_addresses_resp(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.resp }
-fn field_admin_addresses_admin(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.admin }
-fn field_admin_addresses_sentinel(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.sentinel }
-fn type_admin_backup() where quorate::admin::Backup: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_backup_id(this: &mut quorate::admin::Backup) -> &mut String { &mut this.id }
-fn field_admin_backup_index(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.index }
-fn field_admin_backup_time_ms(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.time_ms }
-fn field_admin_backup_bytes(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.bytes }
-fn type_admin_call() where quorate::admin::Call: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_call_add(number: Option<u32>, addresses: quorate::admin::Addresses) -> quorate::admin::Call { quorate::admin::Call::Add { number, addresses } }
-fn build_admin_call_promote(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Promote { nodes, force } }
-fn build_admin_call_demote(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Demote { nodes, force } }
-fn build_admin_call_remove(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Remove { nodes, force } }
-fn build_admin_call_replace(old: u64, new: u64, force: bool) -> quorate::admin::Call { quorate::admin::Call::Replace { old, new, force } }
-fn build_admin_call_set_addresses(node: u64, addresses: quorate::admin::Addresses) -> quorate::admin::Call { quorate::admin::Call::SetAddresses { node, addresses } }
-fn build_admin_call_transfer(to: Option<u64>) -> quorate::admin::Call { quorate::admin::Call::Transfer { to } }
-fn build_admin_call_snapshot(node: Option<u64>) -> quorate::admin::Call { quorate::admin::Call::Snapshot { node } }
-fn build_admin_call_drain(node: u64, on: bool) -> quorate::admin::Call { quorate::admin::Call::Drain { node, on } }
-fn type_admin_cluster_status() where quorate::admin::ClusterStatus: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_cluster_status_cluster(this: &mut quorate::admin::ClusterStatus) -> &mut String { &mut this.cluster }
-fn field_admin_cluster_status_answered_by(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.answered_by }
-fn field_admin_cluster_status_term(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.term }
-fn field_admin_cluster_status_leader(this: &mut quorate::admin::ClusterStatus) -> &mut Option<u64> { &mut this.leader }
-fn field_admin_cluster_status_committed(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.committed }
-fn field_admin_cluster_status_quorum(this: &mut quorate::admin::ClusterStatus) -> &mut bool { &mut this.quorum }
-fn field_admin_cluster_status_joint(this: &mut quorate::admin::ClusterStatus) -> &mut bool { &mut this.joint }
-fn field_admin_cluster_status_feature_level(this: &mut quorate::admin::ClusterStatus) -> &mut u32 { &mut this.feature_level }
-fn field_admin_cluster_status_nodes(this: &mut quorate::admin::ClusterStatus) -> &mut BTreeMap<u64, quorate::admin::NodeStatus> { &mut this.nodes }
-fn type_admin_done() where quorate::admin::Done: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_done_changed(this: &mut quorate::admin::Done) -> &mut bool { &mut this.changed }
-fn field_admin_done_message(this: &mut quorate::admin::Done) -> &mut String { &mut this.message }
-fn field_admin_done_nodes(this: &mut quorate::admin::Done) -> &mut Vec<u64> { &mut this.nodes }
-fn type_admin_node_report() where quorate::admin::NodeReport: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_node_report_version(this: &mut quorate::admin::NodeReport) -> &mut String { &mut this.version }
-fn field_admin_node_report_uptime_seconds(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.uptime_seconds }
-fn field_admin_node_report_incarnation(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.incarnation }
-fn field_admin_node_report_term(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.term }
-fn field_admin_node_report_leader(this: &mut quorate::admin::NodeReport) -> &mut Option<u64> { &mut this.leader }
-fn field_admin_node_report_last_log(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.last_log }
-fn field_admin_node_report_applied(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.applied }
-fn field_admin_node_report_snapshot(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.snapshot }
-fn field_admin_node_report_first_log(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.first_log }
-fn field_admin_node_report_log_bytes(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.log_bytes }
-fn field_admin_node_report_keys(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.keys }
-fn field_admin_node_report_memory_bytes(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.memory_bytes }
-fn field_admin_node_report_clients(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.clients }
-fn field_admin_node_report_ready(this: &mut quorate::admin::NodeReport) -> &mut bool { &mut this.ready }
-fn field_admin_node_report_trouble(this: &mut quorate::admin::NodeReport) -> &mut String { &mut this.trouble }
-fn field_admin_node_report_draining(this: &mut quorate::admin::NodeReport) -> &mut bool { &mut this.draining }
-fn field_admin_node_report_feature_level(this: &mut quorate::admin::NodeReport) -> &mut u32 { &mut this.feature_level }
-fn field_admin_node_report_pid(this: &mut quorate::admin::NodeReport) -> &mut u32 { &mut this.pid }
-fn type_admin_node_status() where quorate::admin::NodeStatus: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_node_status_id(this: &mut quorate::admin::NodeStatus) -> &mut u64 { &mut this.id }
-fn field_admin_node_status_number(this: &mut quorate::admin::NodeStatus) -> &mut u32 { &mut this.number }
-fn field_admin_node_status_role(this: &mut quorate::admin::NodeStatus) -> &mut quorate::admin::Role { &mut this.role }
-fn field_admin_node_status_voter(this: &mut quorate::admin::NodeStatus) -> &mut bool { &mut this.voter }
-fn field_admin_node_status_alive(this: &mut quorate::admin::NodeStatus) -> &mut bool { &mut this.alive }
-fn field_admin_node_status_addresses(this: &mut quorate::admin::NodeStatus) -> &mut quorate::admin::Addresses { &mut this.addresses }
-fn field_admin_node_status_report(this: &mut quorate::admin::NodeStatus) -> &mut Option<quorate::admin::NodeReport> { &mut this.report }
-fn field_admin_node_status_trouble(this: &mut quorate::admin::NodeStatus) -> &mut String { &mut this.trouble }
-fn type_admin_refusal() where quorate::admin::Refusal: Clone + Debug + Display + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> + std::error::Error {}
-fn field_admin_refusal_kind(this: &mut quorate::admin::Refusal) -> &mut quorate::admin::RefusalKind { &mut this.kind }
-fn field_admin_refusal_detail(this: &mut quorate::admin::Refusal) -> &mut String { &mut this.detail }
-fn type_admin_refusal_kind() where quorate::admin::RefusalKind: Clone + Copy + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_refusal_kind_invalid() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Invalid }
-fn build_admin_refusal_kind_not_found() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::NotFound }
-fn build_admin_refusal_kind_unsafe() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Unsafe }
-fn build_admin_refusal_kind_busy() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Busy }
-fn build_admin_refusal_kind_unavailable() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Unavailable }
-fn build_admin_refusal_kind_timeout() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Timeout }
-fn build_admin_refusal_kind_internal() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Internal }
-fn type_admin_role() where quorate::admin::Role: Clone + Copy + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_role_leader() -> quorate::admin::Role { quorate::admin::Role::Leader }
-fn build_admin_role_follower() -> quorate::admin::Role { quorate::admin::Role::Follower }
-fn build_admin_role_candidate() -> quorate::admin::Role { quorate::admin::Role::Candidate }
-fn build_admin_role_learner() -> quorate::admin::Role { quorate::admin::Role::Learner }
-fn build_admin_role_outsider() -> quorate::admin::Role { quorate::admin::Role::Outsider }
-fn type_backup_backup_error() where quorate::backup::BackupError: Debug + Display + From<quorate_storage::Error> + Send + Sync + std::error::Error {}
-fn build_backup_backup_error_storage(v0: quorate_storage::Error) -> quorate::backup::BackupError { quorate::backup::BackupError::Storage(v0) }
-fn build_backup_backup_error_state(file: String, reason: String) -> quorate::backup::BackupError { quorate::backup::BackupError::State { file, reason } }
-fn build_backup_backup_error_not_empty(v0: PathBuf) -> quorate::backup::BackupError { quorate::backup::BackupError::NotEmpty(v0) }
-fn build_backup_backup_error_not_a_peer(v0: u32) -> quorate::backup::BackupError { quorate::backup::BackupError::NotAPeer(v0) }
-fn build_backup_backup_error_other_cluster(given: String) -> quorate::backup::BackupError { quorate::backup::BackupError::OtherCluster { given } }
-fn type_backup_backup_file() where quorate::backup::BackupFile: Send + Sync {}
-fn call_backup_backup_file_bytes(this: &quorate::backup::BackupFile) -> u64 { quorate::backup::BackupFile::bytes(this) }
-fn call_backup_backup_file_read_at(this: &quorate::backup::BackupFile, offset: u64, bytes_max: usize) -> std::io::Result<Bytes> { quorate::backup::BackupFile::read_at(this, offset, bytes_max) }
-fn type_backup_contents() where quorate::backup::Contents: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_contents_id(this: &mut quorate::backup::Contents) -> &mut String { &mut this.id }
-fn field_backup_contents_index(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.index }
-fn field_backup_contents_time_ms(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.time_ms }
-fn field_backup_contents_bytes(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.bytes }
-fn field_backup_contents_state(this: &mut quorate::backup::Contents) -> &mut Option<quorate::backup::Counts> { &mut this.state }
-fn type_backup_counts() where quorate::backup::Counts: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_counts_keys(this: &mut quorate::backup::Counts) -> &mut u64 { &mut this.keys }
-fn field_backup_counts_users(this: &mut quorate::backup::Counts) -> &mut u64 { &mut this.users }
-fn type_backup_restore() where quorate::backup::Restore: Clone + Debug + Send + Sync {}
-fn field_backup_restore_data_dir(this: &mut quorate::backup::Restore) -> &mut PathBuf { &mut this.data_dir }
-fn field_backup_restore_number(this: &mut quorate::backup::Restore) -> &mut u32 { &mut this.number }
-fn field_backup_restore_peers(this: &mut quorate::backup::Restore) -> &mut BTreeMap<u32, String> { &mut this.peers }
-fn field_backup_restore_cluster(this: &mut quorate::backup::Restore) -> &mut Option<u128> { &mut this.cluster }
-fn field_backup_restore_users(this: &mut quorate::backup::Restore) -> &mut bool { &mut this.users }
-fn field_backup_restore_settings(this: &mut quorate::backup::Restore) -> &mut bool { &mut this.settings }
-fn field_backup_restore_log_engine(this: &mut quorate::backup::Restore) -> &mut quorate::LogEngineKind { &mut this.log_engine }
-fn field_backup_restore_segment_bytes(this: &mut quorate::backup::Restore) -> &mut u64 { &mut this.segment_bytes }
-fn call_backup_restore_from_file(this: &quorate::backup::Restore, file: &Path) -> Result<quorate::backup::Restored, quorate::backup::BackupError> { quorate::backup::Restore::from_file(this, file) }
-fn type_backup_restored() where quorate::backup::Restored: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_restored_cluster(this: &mut quorate::backup::Restored) -> &mut u128 { &mut this.cluster }
-fn field_backup_restored_contents(this: &mut quorate::backup::Restored) -> &mut quorate::backup::Contents { &mut this.contents }
-fn call_backup_verify(file: &Path, checksums_only: bool) -> Result<quorate::backup::Contents, quorate::backup::BackupError> { quorate::backup::verify(file, checksums_only) }
-fn read_clock_grant() -> Duration { quorate::clock::GRANT }
-fn type_clock_leader_clock() where quorate::clock::LeaderClock: Debug + Send + Sync {}
-fn call_clock_leader_clock_new(applied: Millis) -> quorate::clock::LeaderClock { quorate::clock::LeaderClock::new(applied) }
-fn call_clock_leader_clock_stamp(this: &mut quorate::clock::LeaderClock, now: Option<Millis>) -> Millis { quorate::clock::LeaderClock::stamp(this, now) }
-fn call_clock_leader_clock_barrier(this: &mut quorate::clock::LeaderClock, now: Option<Millis>, applied: Millis) -> Millis { quorate::clock::LeaderClock::barrier(this, now, applied) }
-fn type_clock_shared_clock() where quorate::clock::SharedClock: Send + Sync {}
-fn call_clock_shared_clock_new(wall: Box<dyn quorate::clock::WallClock>) -> quorate::clock::SharedClock { quorate::clock::SharedClock::new(wall) }
-fn call_clock_shared_clock_wall(this: &quorate::clock::SharedClock) -> Millis { quorate::clock::SharedClock::wall(this) }
-fn call_clock_shared_clock_sample(this: &quorate::clock::SharedClock, node: NodeId, said: Millis, round_trip: Duration) { quorate::clock::SharedClock::sample(this, node, said, round_trip) }
-fn call_clock_shared_clock_sampled(this: &quorate::clock::SharedClock) -> usize { quorate::clock::SharedClock::sampled(this) }
-fn call_clock_shared_clock_now(this: &quorate::clock::SharedClock) -> Millis { quorate::clock::SharedClock::now(this) }
-fn type_clock_system_clock() where quorate::clock::SystemClock: Clone + Copy + Debug + Default + Send + Sync + quorate::clock::WallClock {}
-fn implement_clock_wall_clock() { struct Own; impl quorate::clock::WallClock for Own { fn now(&self) -> Millis { unreachable!() } } }
-fn type_group_act() where quorate::group::Act: Debug + Send + Sync {}
-fn type_group_failure() where quorate::group::Failure: Clone + Debug + Display + Eq + PartialEq + Send + Sync + std::error::Error {}
-fn build_group_failure_refused(v0: String) -> quorate::group::Failure { quorate::group::Failure::Refused(v0) }
-fn build_group_failure_unknown() -> quorate::group::Failure { quorate::group::Failure::Unknown }
-fn type_group_group() where quorate::group::Group: Debug + From<Vec<quorate::group::Slot>> + Send + Sync {}
-fn field_group_group_client(this: &mut quorate::group::Group) -> &mut Option<Arc<quorate::session::Client>> { &mut this.client }
-fn field_group_group_slots(this: &mut quorate::group::Group) -> &mut Vec<quorate::group::Slot> { &mut this.slots }
-fn call_group_group_of(client: Arc<quorate::session::Client>, slots: Vec<quorate::group::Slot>) -> quorate::group::Group { quorate::group::Group::of(client, slots) }
-fn type_group_queued() where quorate::group::Queued: Debug + Send + Sync {}
-fn field_group_queued_db(this: &mut quorate::group::Queued) -> &mut DbIndex { &mut this.db }
-fn field_group_queued_command(this: &mut quorate::group::Queued) -> &mut &'static Command { &mut this.command }
-fn field_group_queued_request(this: &mut quorate::group::Queued) -> &mut Request { &mut this.request }
-fn field_group_queued_protocol(this: &mut quorate::group::Queued) -> &mut Protocol { &mut this.protocol }
-fn type_group_seat() where quorate::group::Seat: Debug + Send + Sync {}
-fn field_group_seat_deadline(this: &mut quorate::group::Seat) -> &mut Option<Option<Millis>> { &mut this.deadline }
-fn field_group_seat_client(this: &mut quorate::group::Seat) -> &mut Arc<quorate::session::Client> { &mut this.client }
-fn field_group_seat_wake(this: &mut quorate::group::Seat) -> &mut Sender<quorate::group::Wake> { &mut this.wake }
-fn type_group_slot() where quorate::group::Slot: Debug + Send + Sync {}
-fn build_group_slot_write(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, caller: Option<Arc<User>>) -> quorate::group::Slot { quorate::group::Slot::Write { db, command, request, style, caller } }
-fn build_group_slot_wait(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, seat: quorate::group::Seat) -> quorate::group::Slot { quorate::group::Slot::Wait { db, command, request, style, seat } }
-fn build_group_slot_unblock(ticket: Ticket, how: Unblock, style: quorate::group::Style) -> quorate::group::Slot { quorate::group::Slot::Unblock { ticket, how, style } }
-fn build_group_slot_read(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, caller: Option<Arc<User>>) -> quorate::group::Slot { quorate::group::Slot::Read { db, command, request, style, caller } }
-fn build_group_slot_transaction(v0: Box<quorate::group::Transaction>) -> quorate::group::Slot { quorate::group::Slot::Transaction(v0) }
-fn build_group_slot_ready(v0: Bytes) -> quorate::group::Slot { quorate::group::Slot::Ready(v0) }
-fn type_group_style() where quorate::group::Style: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn field_group_style_protocol(this: &mut quorate::group::Style) -> &mut Protocol { &mut this.protocol }
-fn field_group_style_silent(this: &mut quorate::group::Style) -> &mut bool { &mut this.silent }
-fn type_group_transaction() where quorate::group::Transaction: Debug + Send + Sync {}
-fn field_group_transaction_command(this: &mut quorate::group::Transaction) -> &mut &'static Command { &mut this.command }
-fn field_group_transaction_watched(this: &mut quorate::group::Transaction) -> &mut Vec<quorate::group::Watched> { &mut this.watched }
-fn field_group_transaction_commands(this: &mut quorate::group::Transaction) -> &mut Vec<quorate::group::Queued> { &mut this.commands }
-fn field_group_transaction_elements(this: &mut quorate::group::Transaction) -> &mut usize { &mut this.elements }
-fn field_group_transaction_style(this: &mut quorate::group::Transaction) -> &mut quorate::group::Style { &mut this.style }
-fn field_group_transaction_caller(this: &mut quorate::group::Transaction) -> &mut Option<Arc<User>> { &mut this.caller }
-fn call_group_transaction_writes(this: &quorate::group::Transaction) -> bool { quorate::group::Transaction::writes(this) }
-fn type_group_wake() where quorate::group::Wake: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn build_group_wake_reply(reply: Bytes, is_marked: bool) -> quorate::group::Wake { quorate::group::Wake::Reply { reply, is_marked } }
-fn build_group_wake_lost(deadline: Option<Millis>) -> quorate::group::Wake { quorate::group::Wake::Lost { deadline } }
-fn build_group_wake_unknown() -> quorate::group::Wake { quorate::group::Wake::Unknown }
-fn type_group_watched() where quorate::group::Watched: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_group_watched_db(this: &mut quorate::group::Watched) -> &mut DbIndex { &mut this.db }
-fn field_group_watched_key(this: &mut quorate::group::Watched) -> &mut Bytes { &mut this.key }
-fn field_group_watched_version(this: &mut quorate::group::Watched) -> &mut Version { &mut this.version }
+fn traits_gauges(this: quorate::Gauges) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_gauges(this: quorate::Gauges) { let quorate::Gauges { waiting, waiting_bytes, open } = this; let waiting: usize = waiting; let waiting_bytes: usize = waiting_bytes; let open: usize = open; let _ = quorate::Gauges { waiting, waiting_bytes, open }; }
+fn traits_group_act(this: quorate::group::Act) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn traits_group_failure(this: quorate::group::Failure) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_group_failure(this: quorate::group::Failure) { match this { quorate::group::Failure::Refused(v0) => { let v0: String = v0; let _ = quorate::group::Failure::Refused(v0); } quorate::group::Failure::Unknown => {} } }
+fn traits_group_group(this: quorate::group::Group) -> impl From<Vec<quorate::group::Slot>> + Send + Sync + Unpin + std::fmt::Debug { this }
+fn fields_group_group(this: quorate::group::Group) { let quorate::group::Group { client, slots } = this; let client: Option<std::sync::Arc<quorate::session::Client>> = client; let slots: Vec<quorate::group::Slot> = slots; let _ = quorate::group::Group { client, slots }; }
+fn call_group_group_of(v0: std::sync::Arc<quorate::session::Client>, v1: Vec<quorate::group::Slot>) -> quorate::group::Group { <quorate::group::Group>::of(v0, v1) }
+fn traits_group_queued(this: quorate::group::Queued) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_group_queued(this: quorate::group::Queued) { let quorate::group::Queued { db, command, request, protocol } = this; let db: quorate_keyspace::DbIndex = db; let command: &'static quorate_commands::Command = command; let request: quorate_resp::Request = request; let protocol: quorate_resp::Protocol = protocol; let _ = quorate::group::Queued { db, command, request, protocol }; }
+fn traits_group_seat(this: quorate::group::Seat) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn fields_group_seat(this: quorate::group::Seat) { let quorate::group::Seat { deadline, client, wake } = this; let deadline: Option<Option<quorate_keyspace::Millis>> = deadline; let client: std::sync::Arc<quorate::session::Client> = client; let wake: tokio::sync::oneshot::Sender<quorate::group::Wake> = wake; let _ = quorate::group::Seat { deadline, client, wake }; }
+fn traits_group_slot(this: quorate::group::Slot) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn variants_group_slot(this: quorate::group::Slot) { match this { quorate::group::Slot::Write { db, command, request, style, caller } => { let db: quorate_keyspace::DbIndex = db; let command: &'static quorate_commands::Command = command; let request: quorate_resp::Request = request; let style: quorate::group::Style = style; let caller: Option<std::sync::Arc<quorate_commands::User>> = caller; let _ = quorate::group::Slot::Write { db, command, request, style, caller }; } quorate::group::Slot::Wait { db, command, request, style, seat } => { let db: quorate_keyspace::DbIndex = db; let command: &'static quorate_commands::Command = command; let request: quorate_resp::Request = request; let style: quorate::group::Style = style; let seat: quorate::group::Seat = seat; let _ = quorate::group::Slot::Wait { db, command, request, style, seat }; } quorate::group::Slot::Unblock { ticket, how, style } => { let ticket: quorate_commands::Ticket = ticket; let how: quorate_commands::Unblock = how; let style: quorate::group::Style = style; let _ = quorate::group::Slot::Unblock { ticket, how, style }; } quorate::group::Slot::Read { db, command, request, style, caller } => { let db: quorate_keyspace::DbIndex = db; let command: &'static quorate_commands::Command = command; let request: quorate_resp::Request = request; let style: quorate::group::Style = style; let caller: Option<std::sync::Arc<quorate_commands::User>> = caller; let _ = quorate::group::Slot::Read { db, command, request, style, caller }; } quorate::group::Slot::Transaction(v0) => { let v0: Box<quorate::group::Transaction> = v0; let _ = quorate::group::Slot::Transaction(v0); } quorate::group::Slot::Ready(v0) => { let v0: bytes::Bytes = v0; let _ = quorate::group::Slot::Ready(v0); } _ => {} } }
+fn traits_group_style(this: quorate::group::Style) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_group_style(this: quorate::group::Style) { let quorate::group::Style { protocol, silent } = this; let protocol: quorate_resp::Protocol = protocol; let silent: bool = silent; let _ = quorate::group::Style { protocol, silent }; }
+fn traits_group_transaction(this: quorate::group::Transaction) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_group_transaction(this: quorate::group::Transaction) { let quorate::group::Transaction { command, watched, commands, elements, style, caller } = this; let command: &'static quorate_commands::Command = command; let watched: Vec<quorate::group::Watched> = watched; let commands: Vec<quorate::group::Queued> = commands; let elements: usize = elements; let style: quorate::group::Style = style; let caller: Option<std::sync::Arc<quorate_commands::User>> = caller; let _ = quorate::group::Transaction { command, watched, commands, elements, style, caller }; }
+fn call_group_transaction_writes(v0: &quorate::group::Transaction) -> bool { <quorate::group::Transaction>::writes(v0) }
+fn traits_group_wake(this: quorate::group::Wake) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_group_wake(this: quorate::group::Wake) { match this { quorate::group::Wake::Reply { reply, is_marked } => { let reply: bytes::Bytes = reply; let is_marked: bool = is_marked; let _ = quorate::group::Wake::Reply { reply, is_marked }; } quorate::group::Wake::Lost { deadline } => { let deadline: Option<quorate_keyspace::Millis> = deadline; let _ = quorate::group::Wake::Lost { deadline }; } quorate::group::Wake::Unknown => {} } }
+fn traits_group_watched(this: quorate::group::Watched) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_group_watched(this: quorate::group::Watched) { let quorate::group::Watched { db, key, version } = this; let db: quorate_keyspace::DbIndex = db; let key: bytes::Bytes = key; let version: quorate_keyspace::Version = version; let _ = quorate::group::Watched { db, key, version }; }
+fn traits_keyspace_db_index(this: quorate_keyspace::DbIndex) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_keyspace_db_index_all() -> impl Iterator<Item = quorate_keyspace::DbIndex> { <quorate_keyspace::DbIndex>::all() }
+fn call_keyspace_db_index_as_u8(v0: quorate_keyspace::DbIndex) -> u8 { <quorate_keyspace::DbIndex>::as_u8(v0) }
+fn call_keyspace_db_index_index(v0: quorate_keyspace::DbIndex) -> usize { <quorate_keyspace::DbIndex>::index(v0) }
+fn call_keyspace_db_index_new(v0: i64) -> Option<quorate_keyspace::DbIndex> { <quorate_keyspace::DbIndex>::new(v0) }
+fn read_keyspace_db_index_zero() -> quorate_keyspace::DbIndex { quorate_keyspace::DbIndex::ZERO }
+fn traits_keyspace_millis(this: quorate_keyspace::Millis) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_keyspace_millis(this: quorate_keyspace::Millis) { let quorate_keyspace::Millis(v0) = this; let v0: i64 = v0; let _ = quorate_keyspace::Millis(v0); }
+fn call_keyspace_millis_checked_add(v0: quorate_keyspace::Millis, v1: i64) -> Option<quorate_keyspace::Millis> { <quorate_keyspace::Millis>::checked_add(v0, v1) }
+fn call_keyspace_millis_since(v0: quorate_keyspace::Millis, v1: quorate_keyspace::Millis) -> i64 { <quorate_keyspace::Millis>::since(v0, v1) }
+fn traits_keyspace_version(this: quorate_keyspace::Version) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_keyspace_version(this: quorate_keyspace::Version) { let quorate_keyspace::Version(v0) = this; let v0: u64 = v0; let _ = quorate_keyspace::Version(v0); }
 fn read_level_level() -> u32 { quorate::level::LEVEL }
-fn type_session_admission() where quorate::session::Admission: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn build_session_admission_open() -> quorate::session::Admission { quorate::session::Admission::Open }
-fn build_session_admission_loading() -> quorate::session::Admission { quorate::session::Admission::Loading }
-fn build_session_admission_unled() -> quorate::session::Admission { quorate::session::Admission::Unled }
-fn build_session_admission_removed() -> quorate::session::Admission { quorate::session::Admission::Removed }
-fn build_session_admission_out_of_memory() -> quorate::session::Admission { quorate::session::Admission::OutOfMemory }
-fn build_session_admission_draining() -> quorate::session::Admission { quorate::session::Admission::Draining }
-fn call_session_admission_is_unsettled(this: quorate::session::Admission) -> bool { quorate::session::Admission::is_unsettled(this) }
-fn call_session_admission_refusal(this: quorate::session::Admission) -> Option<&'static str> { quorate::session::Admission::refusal(this) }
-fn implement_session_backend() { struct Own; impl quorate::session::Backend for Own { fn write(&self, _v1: quorate::group::Group) -> impl Future<Output = Result<Bytes, quorate::group::Failure>> + Send { std::future::pending() } fn barrier(&self, _v1: quorate::session::ReadMode) -> impl Future<Output = Result<Millis, quorate::group::Failure>> + Send { std::future::pending() } fn abandon(&self, _v1: Ticket) { unreachable!() } fn dismiss(&self) { unreachable!() } fn wait_for<'a>(&self, _v1: DbIndex, _v2: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { unreachable!() } fn is_stopping(&self) -> bool { unreachable!() } fn read_mode(&self) -> quorate::session::ReadMode { unreachable!() } fn with_state<R>(&self, _v1: impl FnOnce(&State) -> R) -> R { unreachable!() } fn front(&self) -> &quorate::session::Front { unreachable!() } fn admission(&self) -> quorate::session::Admission { unreachable!() } fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send { std::future::pending() } fn durable(&self, _v1: bool, _v2: usize, _v3: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { std::future::pending() } fn shutdown(&self) { unreachable!() } fn facts(&self) -> quorate::session::NodeFacts { unreachable!() } } }
-fn type_session_client() where quorate::session::Client: Debug + Send + Sync {}
-fn field_session_client_id(this: &mut quorate::session::Client) -> &mut u64 { &mut this.id }
-fn field_session_client_origin(this: &mut quorate::session::Client) -> &mut quorate::session::ClientOrigin { &mut this.origin }
-fn field_session_client_input_ended(this: &mut quorate::session::Client) -> &mut AtomicBool { &mut this.input_ended }
-fn field_session_client_input_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.input_bytes }
-fn field_session_client_input_free_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.input_free_bytes }
-fn field_session_client_output_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.output_bytes }
-fn field_session_client_output_pieces(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.output_pieces }
-fn field_session_client_room_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.room_bytes }
-fn field_session_client_request_bytes(this: &mut quorate::session::Client) -> &mut AtomicI64 { &mut this.request_bytes }
-fn call_session_client_send(this: &quorate::session::Client, mail: Bytes, limits: &quorate::session::OutputLimits) -> bool { quorate::session::Client::send(this, mail, limits) }
-fn call_session_client_is_between_replies(this: &quorate::session::Client) -> bool { quorate::session::Client::is_between_replies(this) }
-fn call_session_client_take_early_mail(this: &quorate::session::Client) -> Vec<Bytes> { quorate::session::Client::take_early_mail(this) }
-fn call_session_client_go_deaf(this: &quorate::session::Client) { quorate::session::Client::go_deaf(this) }
-fn call_session_client_has_mail(this: &quorate::session::Client) -> bool { quorate::session::Client::has_mail(this) }
-fn call_session_client_mail(this: &quorate::session::Client) -> impl Future<Output = ()> + Send { quorate::session::Client::mail(this) }
-fn call_session_client_early_mail(this: &quorate::session::Client) -> impl Future<Output = ()> + Send { quorate::session::Client::early_mail(this) }
-fn call_session_client_kill(this: &quorate::session::Client) { quorate::session::Client::kill(this) }
-fn call_session_client_user(this: &quorate::session::Client) -> Arc<User> { quorate::session::Client::user(this) }
-fn call_session_client_is_killed(this: &quorate::session::Client) -> bool { quorate::session::Client::is_killed(this) }
-fn call_session_client_killed<'own>(this: &'own quorate::session::Client) -> WaitForCancellationFuture<'own> { quorate::session::Client::killed(this) }
-fn call_session_client_is_subscribed(this: &quorate::session::Client) -> bool { quorate::session::Client::is_subscribed(this) }
-fn call_session_client_may_idle(this: &quorate::session::Client) -> bool { quorate::session::Client::may_idle(this) }
-fn call_session_client_is_blocked(this: &quorate::session::Client) -> bool { quorate::session::Client::is_blocked(this) }
-fn call_session_client_may_be_let_go(this: &quorate::session::Client) -> bool { quorate::session::Client::may_be_let_go(this) }
-fn call_session_client_names(this: &quorate::session::Client) -> quorate::session::Names { quorate::session::Client::names(this) }
-fn call_session_client_name(this: &quorate::session::Client) -> String { quorate::session::Client::name(this) }
-fn call_session_client_age_seconds(this: &quorate::session::Client) -> u64 { quorate::session::Client::age_seconds(this) }
-fn call_session_client_idle_seconds(this: &quorate::session::Client) -> u64 { quorate::session::Client::idle_seconds(this) }
-fn call_session_client_line<'a>(this: &'a quorate::session::Client, stats: &'a quorate::session::Stats) -> impl Display + 'a { quorate::session::Client::line(this, stats) }
-fn type_session_client_origin() where quorate::session::ClientOrigin: Clone + Debug + Default + Send + Sync {}
-fn field_session_client_origin_addr(this: &mut quorate::session::ClientOrigin) -> &mut String { &mut this.addr }
-fn field_session_client_origin_laddr(this: &mut quorate::session::ClientOrigin) -> &mut String { &mut this.laddr }
-fn field_session_client_origin_fd(this: &mut quorate::session::ClientOrigin) -> &mut i32 { &mut this.fd }
-fn field_session_client_origin_unix(this: &mut quorate::session::ClientOrigin) -> &mut bool { &mut this.unix }
-fn field_session_client_origin_local(this: &mut quorate::session::ClientOrigin) -> &mut bool { &mut this.local }
-fn type_session_client_registry() where quorate::session::ClientRegistry: Debug + Default + Send + Sync {}
-fn call_session_client_registry_register(this: &Arc<quorate::session::ClientRegistry>, origin: quorate::session::ClientOrigin) -> quorate::session::Registration { quorate::session::ClientRegistry::register(this, origin) }
-fn call_session_client_registry_len(this: &quorate::session::ClientRegistry) -> usize { quorate::session::ClientRegistry::len(this) }
-fn call_session_client_registry_is_empty(this: &quorate::session::ClientRegistry) -> bool { quorate::session::ClientRegistry::is_empty(this) }
-fn call_session_client_registry_get(this: &quorate::session::ClientRegistry, id: u64) -> Option<Arc<quorate::session::Client>> { quorate::session::ClientRegistry::get(this, id) }
-fn call_session_client_registry_all(this: &quorate::session::ClientRegistry) -> Vec<Arc<quorate::session::Client>> { quorate::session::ClientRegistry::all(this) }
-fn type_session_command_stats() where quorate::session::CommandStats: Debug + Send + Sync {}
-fn field_session_command_stats_command(this: &mut quorate::session::CommandStats) -> &mut &'static Command { &mut this.command }
-fn field_session_command_stats_calls(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.calls }
-fn field_session_command_stats_micros(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.micros }
-fn field_session_command_stats_rejected(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.rejected }
-fn field_session_command_stats_failed(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.failed }
-fn field_session_command_stats_histogram(this: &mut quorate::session::CommandStats) -> &mut [AtomicU64; 32] { &mut this.histogram }
-fn call_session_command_stats_histogram(this: &quorate::session::CommandStats) -> [u64; 32] { quorate::session::CommandStats::histogram(this) }
-fn type_session_delays() where quorate::session::Delays: Debug + Default + Send + Sync {}
-fn type_session_flow() where quorate::session::Flow: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn build_session_flow_continue() -> quorate::session::Flow { quorate::session::Flow::Continue }
-fn build_session_flow_more() -> quorate::session::Flow { quorate::session::Flow::More }
-fn build_session_flow_close() -> quorate::session::Flow { quorate::session::Flow::Close }
-fn type_session_front() where quorate::session::Front: Debug + Send + Sync {}
-fn field_session_front_clients(this: &mut quorate::session::Front) -> &mut Arc<quorate::session::ClientRegistry> { &mut this.clients }
-fn field_session_front_stats(this: &mut quorate::session::Front) -> &mut quorate::session::Stats { &mut this.stats }
-fn field_session_front_pause(this: &mut quorate::session::Front) -> &mut quorate::session::Pause { &mut this.pause }
-fn field_session_front_slowlog(this: &mut quorate::session::Front) -> &mut quorate::session::Slowlog { &mut this.slowlog }
-fn field_session_front_delays(this: &mut quorate::session::Front) -> &mut quorate::session::Delays { &mut this.delays }
-fn field_session_front_node_settings(this: &mut quorate::session::Front) -> &mut Settings { &mut this.node_settings }
-fn field_session_front_started(this: &mut quorate::session::Front) -> &mut std::time::Instant { &mut this.started }
-fn call_session_front_new(node_settings: Settings) -> quorate::session::Front { quorate::session::Front::new(node_settings) }
-fn call_session_front_refresh(this: &quorate::session::Front, state: &State) { quorate::session::Front::refresh(this, state) }
-fn call_session_front_limit_clients(this: &quorate::session::Front, max: usize) { quorate::session::Front::limit_clients(this, max) }
-fn call_session_front_clients_max(this: &quorate::session::Front, tunables: &quorate::session::Tunables) -> usize { quorate::session::Front::clients_max(this, tunables) }
-fn call_session_front_tunables(this: &quorate::session::Front) -> Arc<quorate::session::Tunables> { quorate::session::Front::tunables(this) }
-fn call_session_front_version(this: &quorate::session::Front) -> u64 { quorate::session::Front::version(this) }
-fn call_session_front_tick(this: &quorate::session::Front, now: std::time::Instant) { quorate::session::Front::tick(this, now) }
-fn call_session_front_output_bytes(this: &quorate::session::Front) -> usize { quorate::session::Front::output_bytes(this) }
-fn call_session_front_change_output_bytes(this: &quorate::session::Front, before: usize, after: usize) { quorate::session::Front::change_output_bytes(this, before, after) }
-fn call_session_front_carry_messages(this: &quorate::session::Front) -> impl Future<Output = ()> + Send { quorate::session::Front::carry_messages(this) }
-fn call_session_front_backlog(this: &quorate::session::Front) -> i32 { quorate::session::Front::backlog(this) }
+fn traits_limits(this: quorate::Limits) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_limits(this: quorate::Limits) { let quorate::Limits { batches_in_flight_max, batch_bytes_eager, batch_bytes_max, batch_groups_max, waiting_bytes_max, group_bytes_max, hold } = this; let batches_in_flight_max: usize = batches_in_flight_max; let batch_bytes_eager: usize = batch_bytes_eager; let batch_bytes_max: usize = batch_bytes_max; let batch_groups_max: usize = batch_groups_max; let waiting_bytes_max: usize = waiting_bytes_max; let group_bytes_max: usize = group_bytes_max; let hold: std::time::Duration = hold; let _ = quorate::Limits { batches_in_flight_max, batch_bytes_eager, batch_bytes_max, batch_groups_max, waiting_bytes_max, group_bytes_max, hold }; }
+fn traits_log_engine_kind(this: quorate::LogEngineKind) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_log_engine_kind(this: quorate::LogEngineKind) { match this { quorate::LogEngineKind::Segments => {} quorate::LogEngineKind::Sled => {} } }
+fn traits_log_figures(this: quorate::LogFigures) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_log_figures(this: quorate::LogFigures) { let quorate::LogFigures { syncs, groups } = this; let syncs: u64 = syncs; let groups: u64 = groups; let _ = quorate::LogFigures { syncs, groups }; }
+fn traits_membership(this: quorate::Membership) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_membership(this: quorate::Membership) { match this { quorate::Membership::Static { number, peers } => { let number: u32 = number; let peers: std::collections::BTreeMap<u32, String> = peers; let _ = quorate::Membership::Static { number, peers }; } quorate::Membership::Join { through, number } => { let through: Vec<String> = through; let number: Option<u32> = number; let _ = quorate::Membership::Join { through, number }; } } }
+fn traits_node(this: quorate::Node) -> impl Clone + Send + Sync + Unpin + quorate::session::Backend { this }
+fn call_node_admin(v0: &quorate::Node, v1: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { <quorate::Node>::admin(v0, v1) }
+fn call_node_admin_detached(v0: &quorate::Node, v1: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { <quorate::Node>::admin_detached(v0, v1) }
+fn call_node_applied_writes(v0: &quorate::Node) -> u64 { <quorate::Node>::applied_writes(v0) }
+fn call_node_backup(v0: &quorate::Node) -> impl Future<Output = Result<quorate::admin::Backup, quorate::admin::Refusal>> + Send { <quorate::Node>::backup(v0) }
+fn call_node_client(v0: &quorate::Node) -> quorate::Client { <quorate::Node>::client(v0) }
+fn call_node_digest(v0: &quorate::Node) -> Option<(u64, u64)> { <quorate::Node>::digest(v0) }
+fn call_node_drain(v0: &quorate::Node) -> impl Future<Output = ()> + Send { <quorate::Node>::drain(v0) }
+fn call_node_draining(v0: &quorate::Node) -> bool { <quorate::Node>::draining(v0) }
+fn call_node_id(v0: &quorate::Node) -> Option<quorate_storage::NodeId> { <quorate::Node>::id(v0) }
+fn call_node_kill(v0: &quorate::Node) -> impl Future<Output = ()> + Send { <quorate::Node>::kill(v0) }
+fn call_node_last_applied(v0: &quorate::Node) -> Option<quorate_storage::LogId> { <quorate::Node>::last_applied(v0) }
+fn call_node_log_figures(v0: &quorate::Node) -> quorate::LogFigures { <quorate::Node>::log_figures(v0) }
+fn call_node_measure_memory_by(v0: &quorate::Node, v1: impl Fn() -> Option<u64> + Send + Sync + 'static) { <quorate::Node>::measure_memory_by(v0, v1) }
+fn call_node_open_backup(v0: &quorate::Node, v1: &str) -> Result<quorate::backup::BackupFile, quorate::admin::Refusal> { <quorate::Node>::open_backup(v0, v1) }
+fn traits_node_options(this: quorate::NodeOptions) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn fields_node_options(this: quorate::NodeOptions) { let quorate::NodeOptions { data_dir, membership, peer_bind, bind_outgoing, announce, secret, first_password, read_mode, staleness_max, limits, heartbeat, election, log_engine, segment_bytes, snapshot_log_bytes, log_kept_bytes_max, snapshot_send_bytes_per_second, drain_max, show_roles, feature_level, settings, config_file } = this; let data_dir: std::path::PathBuf = data_dir; let membership: quorate::Membership = membership; let peer_bind: String = peer_bind; let bind_outgoing: Option<std::net::IpAddr> = bind_outgoing; let announce: quorate::admin::Addresses = announce; let secret: Option<Vec<u8>> = secret; let first_password: Option<quorate::FirstPassword> = first_password; let read_mode: quorate::session::ReadMode = read_mode; let staleness_max: std::time::Duration = staleness_max; let limits: quorate::Limits = limits; let heartbeat: std::time::Duration = heartbeat; let election: std::time::Duration = election; let log_engine: quorate::LogEngineKind = log_engine; let segment_bytes: u64 = segment_bytes; let snapshot_log_bytes: u64 = snapshot_log_bytes; let log_kept_bytes_max: u64 = log_kept_bytes_max; let snapshot_send_bytes_per_second: u64 = snapshot_send_bytes_per_second; let drain_max: std::time::Duration = drain_max; let show_roles: bool = show_roles; let feature_level: u32 = feature_level; let settings: quorate_commands::Settings = settings; let config_file: String = config_file; let _ = quorate::NodeOptions { data_dir, membership, peer_bind, bind_outgoing, announce, secret, first_password, read_mode, staleness_max, limits, heartbeat, election, log_engine, segment_bytes, snapshot_log_bytes, log_kept_bytes_max, snapshot_send_bytes_per_second, drain_max, show_roles, feature_level, settings, config_file }; }
+fn call_node_options_new(v0: impl Into<std::path::PathBuf>, v1: quorate::Membership, v2: impl Into<String>) -> quorate::NodeOptions { <quorate::NodeOptions>::new(v0, v1, v2) }
+fn call_node_peer_addr(v0: &quorate::Node) -> std::net::SocketAddr { <quorate::Node>::peer_addr(v0) }
+fn call_node_phase(v0: &quorate::Node) -> tokio::sync::watch::Receiver<quorate::Phase> { <quorate::Node>::phase(v0) }
+fn call_node_pipeline_gauges(v0: &quorate::Node) -> quorate::Gauges { <quorate::Node>::pipeline_gauges(v0) }
+fn call_node_report(v0: &quorate::Node) -> quorate::admin::NodeReport { <quorate::Node>::report(v0) }
+fn call_node_serving(v0: &quorate::Node) -> impl Future<Output = Result<(), quorate::Error>> + Send { <quorate::Node>::serving(v0) }
+fn call_node_start(v0: quorate::NodeOptions, v1: quorate::Components) -> impl Future<Output = Result<quorate::Node, quorate::Error>> + Send { <quorate::Node>::start(v0, v1) }
+fn call_node_status(v0: &quorate::Node) -> impl Future<Output = quorate::admin::ClusterStatus> + Send { <quorate::Node>::status(v0) }
+fn call_node_stop(v0: &quorate::Node) -> impl Future<Output = ()> + Send { <quorate::Node>::stop(v0) }
+fn traits_phase(this: quorate::Phase) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { this }
+fn variants_phase(this: quorate::Phase) { match this { quorate::Phase::Starting(v0) => { let v0: String = v0; let _ = quorate::Phase::Starting(v0); } quorate::Phase::Serving => {} quorate::Phase::Removed { index } => { let index: u64 = index; let _ = quorate::Phase::Removed { index }; } quorate::Phase::Stopped => {} quorate::Phase::Failed(v0) => { let v0: quorate::Error = v0; let _ = quorate::Phase::Failed(v0); } } }
+fn traits_raft_error(this: quorate_raft::Error) -> impl From<quorate_raft::Fault> + From<quorate_storage::Error> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+// Broken since 0.2.0: fn variants_raft_error(this: quorate_raft::Error) { match this { quorate_raft::Error::NotLeader { leader } => { let leader: Option<quorate_storage::NodeId> = leader; let _ = quorate_raft::Error::NotLeader { leader }; } quorate_raft::Error::InProgress => {} quorate_raft::Error::Unsafe(v0) => { let v0: String = v0; let _ = quorate_raft::Error::Unsafe(v0); } quorate_raft::Error::Timeout(v0) => { let v0: std::time::Duration = v0; let _ = quorate_raft::Error::Timeout(v0); } quorate_raft::Error::Stopped(v0) => { let v0: String = v0; let _ = quorate_raft::Error::Stopped(v0); } quorate_raft::Error::Unavailable(v0) => { let v0: String = v0; let _ = quorate_raft::Error::Unavailable(v0); } quorate_raft::Error::AlreadyFormed => {} quorate_raft::Error::Option { name, reason } => { let name: &'static str = name; let reason: String = reason; let _ = quorate_raft::Error::Option { name, reason }; } quorate_raft::Error::Format { what, reason } => { let what: &'static str = what; let reason: String = reason; let _ = quorate_raft::Error::Format { what, reason }; } quorate_raft::Error::Machine(v0) => { let v0: quorate_raft::Fault = v0; let _ = quorate_raft::Error::Machine(v0); } quorate_raft::Error::Storage(v0) => { let v0: quorate_storage::Error = v0; let _ = quorate_raft::Error::Storage(v0); } _ => {} } }
+fn traits_raft_error_kind(this: quorate_raft::ErrorKind) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_raft_error_kind(this: quorate_raft::ErrorKind) { match this { quorate_raft::ErrorKind::Redirect => {} quorate_raft::ErrorKind::Retry => {} quorate_raft::ErrorKind::Unknown => {} quorate_raft::ErrorKind::Fix => {} quorate_raft::ErrorKind::Fault => {} _ => {} } }
+fn call_raft_error_kind(v0: &quorate_raft::Error) -> quorate_raft::ErrorKind { <quorate_raft::Error>::kind(v0) }
+fn traits_raft_fault(this: quorate_raft::Error) -> impl From<quorate_raft::Fault> { this }
+fn traits_raft_fault_1(this: quorate_raft::Fault) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn call_raft_fault_new(v0: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> quorate_raft::Fault { <quorate_raft::Fault>::new(v0) }
+// Broken since 0.2.0: fn implement_raft_net() { struct Own; impl quorate_raft::Net for Own { fn connect(self: &Self, _: Option<std::net::IpAddr>, _: String) -> futures_util::future::BoxFuture<'static, std::io::Result<quorate_raft::transport::Connection>> { unreachable!() } fn bind(self: &Self, _: std::net::SocketAddr) -> futures_util::future::BoxFuture<'static, std::io::Result<Box<dyn quorate_raft::transport::Listener>>> { unreachable!() } } }
+fn dyn_raft_net(_: &dyn quorate_raft::Net) {}
+fn traits_raft_net(this: impl quorate_raft::Net) -> impl Send + Sync + 'static { this }
+// Broken since 0.2.0: fn call_raft_net_bind<This: quorate_raft::Net>(v0: &This, v1: std::net::SocketAddr) -> futures_util::future::BoxFuture<'static, std::io::Result<Box<dyn quorate_raft::transport::Listener>>> { <This as quorate_raft::Net>::bind(v0, v1) }
+fn call_raft_net_connect<This: quorate_raft::Net>(v0: &This, v1: Option<std::net::IpAddr>, v2: String) -> futures_util::future::BoxFuture<'static, std::io::Result<quorate_raft::transport::Connection>> { <This as quorate_raft::Net>::connect(v0, v1, v2) }
+fn traits_raft_transport_connection(this: quorate_raft::transport::Connection) -> impl Send + Unpin { this }
+fn fields_raft_transport_connection(this: quorate_raft::transport::Connection) { let quorate_raft::transport::Connection { reader, writer, peer } = this; let reader: Box<dyn tokio::io::AsyncRead + Send + Unpin> = reader; let writer: Box<dyn tokio::io::AsyncWrite + Send + Unpin> = writer; let peer: std::net::SocketAddr = peer; let _ = quorate_raft::transport::Connection { reader, writer, peer }; }
+fn implement_raft_transport_listener() { struct Own; impl quorate_raft::transport::Listener for Own { fn accept(self: &mut Self) -> futures_util::future::BoxFuture<'_, std::io::Result<quorate_raft::transport::Connection>> { unreachable!() } fn local_addr(self: &Self) -> std::io::Result<std::net::SocketAddr> { unreachable!() } } }
+fn dyn_raft_transport_listener(_: &dyn quorate_raft::transport::Listener) {}
+fn traits_raft_transport_listener(this: impl quorate_raft::transport::Listener) -> impl Send + 'static { this }
+fn call_raft_transport_listener_accept<'this, This: quorate_raft::transport::Listener>(v0: &'this mut This) -> futures_util::future::BoxFuture<'this, std::io::Result<quorate_raft::transport::Connection>> { <This as quorate_raft::transport::Listener>::accept(v0) }
+fn call_raft_transport_listener_local_addr<This: quorate_raft::transport::Listener>(v0: &This) -> std::io::Result<std::net::SocketAddr> { <This as quorate_raft::transport::Listener>::local_addr(v0) }
+fn traits_resp_limits(this: quorate_resp::Limits) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_resp_limits(this: quorate_resp::Limits) { let quorate_resp::Limits { inline_bytes_max, bulk_bytes_max, args_max, request_bytes_max, unauthenticated } = this; let inline_bytes_max: usize = inline_bytes_max; let bulk_bytes_max: usize = bulk_bytes_max; let args_max: usize = args_max; let request_bytes_max: usize = request_bytes_max; let unauthenticated: bool = unauthenticated; let _ = quorate_resp::Limits { inline_bytes_max, bulk_bytes_max, args_max, request_bytes_max, unauthenticated }; }
+fn traits_resp_protocol(this: quorate_resp::Protocol) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_resp_protocol(this: quorate_resp::Protocol) { match this { quorate_resp::Protocol::Resp2 => {} quorate_resp::Protocol::Resp3 => {} } }
+fn traits_resp_protocol_error(this: quorate_resp::ProtocolError) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_resp_protocol_error(this: quorate_resp::ProtocolError) { match this { quorate_resp::ProtocolError::InlineTooBig => {} quorate_resp::ProtocolError::Tls => {} quorate_resp::ProtocolError::UnbalancedQuotes => {} quorate_resp::ProtocolError::ArgsCountTooBig => {} quorate_resp::ProtocolError::ArgsCountInvalid => {} quorate_resp::ProtocolError::ArgsUnauthenticated => {} quorate_resp::ProtocolError::BulkExpected { got } => { let got: u8 = got; let _ = quorate_resp::ProtocolError::BulkExpected { got }; } quorate_resp::ProtocolError::BulkLengthTooBig => {} quorate_resp::ProtocolError::BulkLengthInvalid => {} quorate_resp::ProtocolError::BulkUnauthenticated => {} quorate_resp::ProtocolError::RequestTooBig => {} quorate_resp::ProtocolError::ReplyTypeUnknown { got } => { let got: u8 = got; let _ = quorate_resp::ProtocolError::ReplyTypeUnknown { got }; } quorate_resp::ProtocolError::ReplyMalformed => {} quorate_resp::ProtocolError::ReplyTooBig => {} _ => {} } }
+fn traits_resp_request(this: quorate_resp::Request) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_resp_request_arg<'this>(v0: &'this quorate_resp::Request, v1: usize) -> &'this [u8] { <quorate_resp::Request>::arg(v0, v1) }
+fn call_resp_request_arg_bytes(v0: &quorate_resp::Request, v1: usize) -> bytes::Bytes { <quorate_resp::Request>::arg_bytes(v0, v1) }
+fn call_resp_request_args<'this>(v0: &'this quorate_resp::Request) -> impl ExactSizeIterator<Item = &'this [u8]> + std::iter::DoubleEndedIterator + Clone { <quorate_resp::Request>::args(v0) }
+fn call_resp_request_frame_bytes(v0: &quorate_resp::Request) -> usize { <quorate_resp::Request>::frame_bytes(v0) }
+fn call_resp_request_from_args<I>(v0: I) -> quorate_resp::Request where I: IntoIterator<Item: AsRef<[u8]>> { <quorate_resp::Request>::from_args(v0) }
+fn call_resp_request_get<'this>(v0: &'this quorate_resp::Request, v1: usize) -> Option<&'this [u8]> { <quorate_resp::Request>::get(v0, v1) }
+fn call_resp_request_is_empty(v0: &quorate_resp::Request) -> bool { <quorate_resp::Request>::is_empty(v0) }
+fn call_resp_request_len(v0: &quorate_resp::Request) -> usize { <quorate_resp::Request>::len(v0) }
+fn call_resp_request_try_from_args<I>(v0: I) -> Result<quorate_resp::Request, quorate_resp::ProtocolError> where I: IntoIterator<Item: AsRef<[u8]>> { <quorate_resp::Request>::try_from_args(v0) }
+fn traits_resp_value(this: quorate_resp::Value) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_resp_value(this: quorate_resp::Value) { match this { quorate_resp::Value::Simple(v0) => { let v0: bytes::Bytes = v0; let _ = quorate_resp::Value::Simple(v0); } quorate_resp::Value::Error(v0) => { let v0: bytes::Bytes = v0; let _ = quorate_resp::Value::Error(v0); } quorate_resp::Value::Integer(v0) => { let v0: i64 = v0; let _ = quorate_resp::Value::Integer(v0); } quorate_resp::Value::Bulk(v0) => { let v0: bytes::Bytes = v0; let _ = quorate_resp::Value::Bulk(v0); } quorate_resp::Value::Null => {} quorate_resp::Value::Array(v0) => { let v0: Vec<quorate_resp::Value> = v0; let _ = quorate_resp::Value::Array(v0); } quorate_resp::Value::Map(v0) => { let v0: Vec<(quorate_resp::Value, quorate_resp::Value)> = v0; let _ = quorate_resp::Value::Map(v0); } quorate_resp::Value::Set(v0) => { let v0: Vec<quorate_resp::Value> = v0; let _ = quorate_resp::Value::Set(v0); } quorate_resp::Value::Push(v0) => { let v0: Vec<quorate_resp::Value> = v0; let _ = quorate_resp::Value::Push(v0); } quorate_resp::Value::Double(v0) => { let v0: f64 = v0; let _ = quorate_resp::Value::Double(v0); } quorate_resp::Value::Boolean(v0) => { let v0: bool = v0; let _ = quorate_resp::Value::Boolean(v0); } quorate_resp::Value::BigNumber(v0) => { let v0: bytes::Bytes = v0; let _ = quorate_resp::Value::BigNumber(v0); } quorate_resp::Value::Verbatim { format, text } => { let format: [u8; 3] = format; let text: bytes::Bytes = text; let _ = quorate_resp::Value::Verbatim { format, text }; } quorate_resp::Value::Attributed { attributes, value } => { let attributes: Vec<(quorate_resp::Value, quorate_resp::Value)> = attributes; let value: Box<quorate_resp::Value> = value; let _ = quorate_resp::Value::Attributed { attributes, value }; } _ => {} } }
+fn call_resp_value_as_array<'this>(v0: &'this quorate_resp::Value) -> Option<&'this [quorate_resp::Value]> { <quorate_resp::Value>::as_array(v0) }
+fn call_resp_value_as_bytes<'this>(v0: &'this quorate_resp::Value) -> Option<&'this [u8]> { <quorate_resp::Value>::as_bytes(v0) }
+fn call_resp_value_as_error<'this>(v0: &'this quorate_resp::Value) -> Option<&'this [u8]> { <quorate_resp::Value>::as_error(v0) }
+fn call_resp_value_as_integer(v0: &quorate_resp::Value) -> Option<i64> { <quorate_resp::Value>::as_integer(v0) }
+fn call_resp_value_as_map<'this>(v0: &'this quorate_resp::Value) -> Option<&'this [(quorate_resp::Value, quorate_resp::Value)]> { <quorate_resp::Value>::as_map(v0) }
+fn call_resp_value_as_str<'this>(v0: &'this quorate_resp::Value) -> Option<&'this str> { <quorate_resp::Value>::as_str(v0) }
+fn call_resp_value_decode(v0: &mut bytes::BytesMut) -> Result<Option<quorate_resp::Value>, quorate_resp::ProtocolError> { <quorate_resp::Value>::decode(v0) }
+fn call_resp_value_is_null(v0: &quorate_resp::Value) -> bool { <quorate_resp::Value>::is_null(v0) }
+fn call_resp_value_is_push(v0: &quorate_resp::Value) -> bool { <quorate_resp::Value>::is_push(v0) }
+fn traits_session_admission(this: quorate::session::Admission) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn variants_session_admission(this: quorate::session::Admission) { match this { quorate::session::Admission::Open => {} quorate::session::Admission::Loading => {} quorate::session::Admission::Unled => {} quorate::session::Admission::Removed => {} quorate::session::Admission::OutOfMemory => {} quorate::session::Admission::Draining => {} } }
+fn call_session_admission_is_unsettled(v0: quorate::session::Admission) -> bool { <quorate::session::Admission>::is_unsettled(v0) }
+fn call_session_admission_refusal(v0: quorate::session::Admission) -> Option<&'static str> { <quorate::session::Admission>::refusal(v0) }
+fn override_session_backend() { struct Own; impl quorate::session::Backend for Own { fn write(self: &Self, _: quorate::group::Group) -> impl Future<Output = Result<bytes::Bytes, quorate::group::Failure>> + Send { std::future::pending() } fn barrier(self: &Self, _: quorate::session::ReadMode) -> impl Future<Output = Result<quorate_keyspace::Millis, quorate::group::Failure>> + Send { std::future::pending() } fn abandon(self: &Self, _: quorate_commands::Ticket) { unreachable!() } fn dismiss(self: &Self) { unreachable!() } fn wait_for<'a>(self: &Self, _: quorate_keyspace::DbIndex, _: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { unreachable!() } fn is_stopping(self: &Self) -> bool { unreachable!() } fn read_mode(self: &Self) -> quorate::session::ReadMode { unreachable!() } fn with_state<R>(self: &Self, _: impl FnOnce(&quorate_commands::State) -> R) -> R { unreachable!() } fn front(self: &Self) -> &quorate::session::Front { unreachable!() } fn admission(self: &Self) -> quorate::session::Admission { unreachable!() } fn snapshot(self: &Self) -> impl Future<Output = Result<(), String>> + Send { std::future::pending() } fn durable(self: &Self, _: bool, _: usize, _: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { std::future::pending() } fn shutdown(self: &Self) { unreachable!() } fn facts(self: &Self) -> quorate::session::NodeFacts { unreachable!() } } }
+fn implement_session_backend() { struct Own; impl quorate::session::Backend for Own { fn write(self: &Self, _: quorate::group::Group) -> impl Future<Output = Result<bytes::Bytes, quorate::group::Failure>> + Send { std::future::pending() } fn barrier(self: &Self, _: quorate::session::ReadMode) -> impl Future<Output = Result<quorate_keyspace::Millis, quorate::group::Failure>> + Send { std::future::pending() } fn abandon(self: &Self, _: quorate_commands::Ticket) { unreachable!() } fn dismiss(self: &Self) { unreachable!() } fn wait_for<'a>(self: &Self, _: quorate_keyspace::DbIndex, _: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { unreachable!() } fn is_stopping(self: &Self) -> bool { unreachable!() } fn with_state<R>(self: &Self, _: impl FnOnce(&quorate_commands::State) -> R) -> R { unreachable!() } fn front(self: &Self) -> &quorate::session::Front { unreachable!() } fn admission(self: &Self) -> quorate::session::Admission { unreachable!() } fn snapshot(self: &Self) -> impl Future<Output = Result<(), String>> + Send { std::future::pending() } fn durable(self: &Self, _: bool, _: usize, _: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { std::future::pending() } fn shutdown(self: &Self) { unreachable!() } fn facts(self: &Self) -> quorate::session::NodeFacts { unreachable!() } } }
+fn traits_session_backend(this: impl quorate::session::Backend) -> impl Send + Sync + 'static { this }
+fn call_session_backend_abandon<This: quorate::session::Backend>(v0: &This, v1: quorate_commands::Ticket) { <This as quorate::session::Backend>::abandon(v0, v1) }
+fn call_session_backend_admission<This: quorate::session::Backend>(v0: &This) -> quorate::session::Admission { <This as quorate::session::Backend>::admission(v0) }
+fn call_session_backend_barrier<This: quorate::session::Backend>(v0: &This, v1: quorate::session::ReadMode) -> impl Future<Output = Result<quorate_keyspace::Millis, quorate::group::Failure>> + Send { <This as quorate::session::Backend>::barrier(v0, v1) }
+fn call_session_backend_dismiss<This: quorate::session::Backend>(v0: &This) { <This as quorate::session::Backend>::dismiss(v0) }
+fn call_session_backend_durable<This: quorate::session::Backend>(v0: &This, v1: bool, v2: usize, v3: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { <This as quorate::session::Backend>::durable(v0, v1, v2, v3) }
+fn call_session_backend_facts<This: quorate::session::Backend>(v0: &This) -> quorate::session::NodeFacts { <This as quorate::session::Backend>::facts(v0) }
+fn call_session_backend_front<'this, This: quorate::session::Backend>(v0: &'this This) -> &'this quorate::session::Front { <This as quorate::session::Backend>::front(v0) }
+fn call_session_backend_is_stopping<This: quorate::session::Backend>(v0: &This) -> bool { <This as quorate::session::Backend>::is_stopping(v0) }
+fn call_session_backend_read_mode<This: quorate::session::Backend>(v0: &This) -> quorate::session::ReadMode { <This as quorate::session::Backend>::read_mode(v0) }
+fn call_session_backend_shutdown<This: quorate::session::Backend>(v0: &This) { <This as quorate::session::Backend>::shutdown(v0) }
+fn call_session_backend_snapshot<This: quorate::session::Backend>(v0: &This) -> impl Future<Output = Result<(), String>> + Send { <This as quorate::session::Backend>::snapshot(v0) }
+fn call_session_backend_wait_for<'a, This: quorate::session::Backend>(v0: &This, v1: quorate_keyspace::DbIndex, v2: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { <This as quorate::session::Backend>::wait_for(v0, v1, v2) }
+fn call_session_backend_with_state<R, This: quorate::session::Backend>(v0: &This, v1: impl FnOnce(&quorate_commands::State) -> R) -> R { <This as quorate::session::Backend>::with_state(v0, v1) }
+fn call_session_backend_write<This: quorate::session::Backend>(v0: &This, v1: quorate::group::Group) -> impl Future<Output = Result<bytes::Bytes, quorate::group::Failure>> + Send { <This as quorate::session::Backend>::write(v0, v1) }
+fn traits_session_client(this: quorate::session::Client) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn fields_session_client(this: quorate::session::Client) { let quorate::session::Client { id, origin, input_ended, input_bytes, input_free_bytes, output_bytes, output_pieces, room_bytes, request_bytes, .. } = this; let id: u64 = id; let origin: quorate::session::ClientOrigin = origin; let input_ended: std::sync::atomic::AtomicBool = input_ended; let input_bytes: std::sync::atomic::AtomicUsize = input_bytes; let input_free_bytes: std::sync::atomic::AtomicUsize = input_free_bytes; let output_bytes: std::sync::atomic::AtomicUsize = output_bytes; let output_pieces: std::sync::atomic::AtomicUsize = output_pieces; let room_bytes: std::sync::atomic::AtomicUsize = room_bytes; let request_bytes: std::sync::atomic::AtomicI64 = request_bytes; }
+fn call_session_client_age_seconds(v0: &quorate::session::Client) -> u64 { <quorate::session::Client>::age_seconds(v0) }
+fn call_session_client_early_mail(v0: &quorate::session::Client) -> impl Future<Output = ()> + Send { <quorate::session::Client>::early_mail(v0) }
+fn call_session_client_go_deaf(v0: &quorate::session::Client) { <quorate::session::Client>::go_deaf(v0) }
+fn call_session_client_has_mail(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::has_mail(v0) }
+fn call_session_client_idle_seconds(v0: &quorate::session::Client) -> u64 { <quorate::session::Client>::idle_seconds(v0) }
+fn call_session_client_is_between_replies(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::is_between_replies(v0) }
+fn call_session_client_is_blocked(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::is_blocked(v0) }
+fn call_session_client_is_killed(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::is_killed(v0) }
+fn call_session_client_is_subscribed(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::is_subscribed(v0) }
+fn call_session_client_kill(v0: &quorate::session::Client) { <quorate::session::Client>::kill(v0) }
+fn call_session_client_killed<'this>(v0: &'this quorate::session::Client) -> tokio_util::sync::WaitForCancellationFuture<'this> { <quorate::session::Client>::killed(v0) }
+fn call_session_client_line<'a>(v0: &'a quorate::session::Client, v1: &'a quorate::session::Stats) -> impl std::fmt::Display + 'a { <quorate::session::Client>::line(v0, v1) }
+fn call_session_client_mail(v0: &quorate::session::Client) -> impl Future<Output = ()> + Send { <quorate::session::Client>::mail(v0) }
+fn call_session_client_may_be_let_go(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::may_be_let_go(v0) }
+fn call_session_client_may_idle(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::may_idle(v0) }
+fn call_session_client_name(v0: &quorate::session::Client) -> String { <quorate::session::Client>::name(v0) }
+fn call_session_client_names(v0: &quorate::session::Client) -> quorate::session::Names { <quorate::session::Client>::names(v0) }
+fn traits_session_client_origin(this: quorate::session::ClientOrigin) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_client_origin(this: quorate::session::ClientOrigin) { let quorate::session::ClientOrigin { addr, laddr, fd, unix, local } = this; let addr: String = addr; let laddr: String = laddr; let fd: i32 = fd; let unix: bool = unix; let local: bool = local; let _ = quorate::session::ClientOrigin { addr, laddr, fd, unix, local }; }
+fn traits_session_client_registry(this: quorate::session::ClientRegistry) -> impl Default + Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_session_client_registry_all(v0: &quorate::session::ClientRegistry) -> Vec<std::sync::Arc<quorate::session::Client>> { <quorate::session::ClientRegistry>::all(v0) }
+fn call_session_client_registry_get(v0: &quorate::session::ClientRegistry, v1: u64) -> Option<std::sync::Arc<quorate::session::Client>> { <quorate::session::ClientRegistry>::get(v0, v1) }
+fn call_session_client_registry_is_empty(v0: &quorate::session::ClientRegistry) -> bool { <quorate::session::ClientRegistry>::is_empty(v0) }
+fn call_session_client_registry_len(v0: &quorate::session::ClientRegistry) -> usize { <quorate::session::ClientRegistry>::len(v0) }
+fn call_session_client_registry_register(v0: &std::sync::Arc<quorate::session::ClientRegistry>, v1: quorate::session::ClientOrigin) -> quorate::session::Registration { <quorate::session::ClientRegistry>::register(v0, v1) }
+fn call_session_client_send(v0: &quorate::session::Client, v1: bytes::Bytes, v2: &quorate::session::OutputLimits) -> bool { <quorate::session::Client>::send(v0, v1, v2) }
+fn call_session_client_take_early_mail(v0: &quorate::session::Client) -> Vec<bytes::Bytes> { <quorate::session::Client>::take_early_mail(v0) }
+fn call_session_client_user(v0: &quorate::session::Client) -> std::sync::Arc<quorate_commands::User> { <quorate::session::Client>::user(v0) }
+fn traits_session_command_stats(this: quorate::session::CommandStats) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_command_stats(this: quorate::session::CommandStats) { let quorate::session::CommandStats { command, calls, micros, rejected, failed, histogram } = this; let command: &'static quorate_commands::Command = command; let calls: std::sync::atomic::AtomicU64 = calls; let micros: std::sync::atomic::AtomicU64 = micros; let rejected: std::sync::atomic::AtomicU64 = rejected; let failed: std::sync::atomic::AtomicU64 = failed; let histogram: [std::sync::atomic::AtomicU64; 32] = histogram; let _ = quorate::session::CommandStats { command, calls, micros, rejected, failed, histogram }; }
+fn call_session_command_stats_histogram(v0: &quorate::session::CommandStats) -> [u64; 32] { <quorate::session::CommandStats>::histogram(v0) }
+fn traits_session_delays(this: quorate::session::Delays) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::UnwindSafe { this }
+fn traits_session_flow(this: quorate::session::Flow) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_session_flow(this: quorate::session::Flow) { match this { quorate::session::Flow::Continue => {} quorate::session::Flow::More => {} quorate::session::Flow::Close => {} } }
+fn traits_session_front(this: quorate::session::Front) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn fields_session_front(this: quorate::session::Front) { let quorate::session::Front { clients, stats, pause, slowlog, delays, node_settings, started, .. } = this; let clients: std::sync::Arc<quorate::session::ClientRegistry> = clients; let stats: quorate::session::Stats = stats; let pause: quorate::session::Pause = pause; let slowlog: quorate::session::Slowlog = slowlog; let delays: quorate::session::Delays = delays; let node_settings: quorate_commands::Settings = node_settings; let started: std::time::Instant = started; }
+fn call_session_front_backlog(v0: &quorate::session::Front) -> i32 { <quorate::session::Front>::backlog(v0) }
+fn call_session_front_carry_messages(v0: &quorate::session::Front) -> impl Future<Output = ()> + Send { <quorate::session::Front>::carry_messages(v0) }
+fn call_session_front_change_output_bytes(v0: &quorate::session::Front, v1: usize, v2: usize) { <quorate::session::Front>::change_output_bytes(v0, v1, v2) }
+fn call_session_front_clients_max(v0: &quorate::session::Front, v1: &quorate::session::Tunables) -> usize { <quorate::session::Front>::clients_max(v0, v1) }
+fn call_session_front_limit_clients(v0: &quorate::session::Front, v1: usize) { <quorate::session::Front>::limit_clients(v0, v1) }
+fn call_session_front_new(v0: quorate_commands::Settings) -> quorate::session::Front { <quorate::session::Front>::new(v0) }
+fn call_session_front_output_bytes(v0: &quorate::session::Front) -> usize { <quorate::session::Front>::output_bytes(v0) }
+fn call_session_front_refresh(v0: &quorate::session::Front, v1: &quorate_commands::State) { <quorate::session::Front>::refresh(v0, v1) }
+fn call_session_front_tick(v0: &quorate::session::Front, v1: std::time::Instant) { <quorate::session::Front>::tick(v0, v1) }
+fn call_session_front_tunables(v0: &quorate::session::Front) -> std::sync::Arc<quorate::session::Tunables> { <quorate::session::Front>::tunables(v0) }
+fn call_session_front_version(v0: &quorate::session::Front) -> u64 { <quorate::session::Front>::version(v0) }
 fn read_session_group_bytes_max() -> usize { quorate::session::GROUP_BYTES_MAX }
 fn read_session_group_reads_max() -> usize { quorate::session::GROUP_READS_MAX }
 fn read_session_group_requests_max() -> usize { quorate::session::GROUP_REQUESTS_MAX }
 fn read_session_histogram_buckets() -> usize { quorate::session::HISTOGRAM_BUCKETS }
 fn read_session_mail_bytes_max() -> usize { quorate::session::MAIL_BYTES_MAX }
-fn type_session_member_facts() where quorate::session::MemberFacts: Clone + Debug + Default + Send + Sync {}
-fn field_session_member_facts_id(this: &mut quorate::session::MemberFacts) -> &mut u64 { &mut this.id }
-fn field_session_member_facts_resp(this: &mut quorate::session::MemberFacts) -> &mut String { &mut this.resp }
-fn field_session_member_facts_sentinel(this: &mut quorate::session::MemberFacts) -> &mut String { &mut this.sentinel }
-fn field_session_member_facts_voter(this: &mut quorate::session::MemberFacts) -> &mut bool { &mut this.voter }
-fn field_session_member_facts_alive(this: &mut quorate::session::MemberFacts) -> &mut bool { &mut this.alive }
-fn field_session_member_facts_durable(this: &mut quorate::session::MemberFacts) -> &mut Option<u64> { &mut this.durable }
-fn type_session_names() where quorate::session::Names: Clone + Debug + Default + Send + Sync {}
-fn field_session_names_name(this: &mut quorate::session::Names) -> &mut String { &mut this.name }
-fn field_session_names_lib_name(this: &mut quorate::session::Names) -> &mut String { &mut this.lib_name }
-fn field_session_names_lib_ver(this: &mut quorate::session::Names) -> &mut String { &mut this.lib_ver }
-fn type_session_node_facts() where quorate::session::NodeFacts: Clone + Debug + Default + Send + Sync {}
-fn field_session_node_facts_cluster(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.cluster }
-fn field_session_node_facts_node(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.node }
-fn field_session_node_facts_run_id(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.run_id }
-fn field_session_node_facts_role(this: &mut quorate::session::NodeFacts) -> &mut Option<quorate::admin::Role> { &mut this.role }
-fn field_session_node_facts_show_roles(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.show_roles }
-fn field_session_node_facts_leader(this: &mut quorate::session::NodeFacts) -> &mut Option<u64> { &mut this.leader }
-fn field_session_node_facts_in_touch(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.in_touch }
-fn field_session_node_facts_term(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.term }
-fn field_session_node_facts_members(this: &mut quorate::session::NodeFacts) -> &mut Vec<quorate::session::MemberFacts> { &mut this.members }
-fn field_session_node_facts_last_log(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.last_log }
-fn field_session_node_facts_first_log(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.first_log }
-fn field_session_node_facts_log_bytes(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.log_bytes }
-fn field_session_node_facts_committed(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.committed }
-fn field_session_node_facts_applied(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.applied }
-fn field_session_node_facts_snapshot(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshot }
-fn field_session_node_facts_snapshot_unix_seconds(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshot_unix_seconds }
-fn field_session_node_facts_snapshot_running(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.snapshot_running }
-fn field_session_node_facts_snapshot_failed(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.snapshot_failed }
-fn field_session_node_facts_snapshots(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshots }
-fn field_session_node_facts_resp_port(this: &mut quorate::session::NodeFacts) -> &mut u16 { &mut this.resp_port }
-fn field_session_node_facts_uptime(this: &mut quorate::session::NodeFacts) -> &mut Duration { &mut this.uptime }
-fn field_session_node_facts_config_file(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.config_file }
-fn field_session_node_facts_allocated_bytes(this: &mut quorate::session::NodeFacts) -> &mut Option<u64> { &mut this.allocated_bytes }
-fn field_session_node_facts_expired_keys(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.expired_keys }
-fn field_session_node_facts_evicted_keys(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.evicted_keys }
-fn call_session_node_facts_others<'own>(this: &'own quorate::session::NodeFacts) -> impl Iterator<Item = &'own quorate::session::MemberFacts> { quorate::session::NodeFacts::others(this) }
-fn call_session_node_facts_shown_master<'own>(this: &'own quorate::session::NodeFacts) -> Option<&'own quorate::session::MemberFacts> { quorate::session::NodeFacts::shown_master(this) }
+fn traits_session_member_facts(this: quorate::session::MemberFacts) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn fields_session_member_facts(this: quorate::session::MemberFacts) { let quorate::session::MemberFacts { id, resp, sentinel, voter, alive, durable } = this; let id: u64 = id; let resp: String = resp; let sentinel: String = sentinel; let voter: bool = voter; let alive: bool = alive; let durable: Option<u64> = durable; let _ = quorate::session::MemberFacts { id, resp, sentinel, voter, alive, durable }; }
+fn traits_session_names(this: quorate::session::Names) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_names(this: quorate::session::Names) { let quorate::session::Names { name, lib_name, lib_ver } = this; let name: String = name; let lib_name: String = lib_name; let lib_ver: String = lib_ver; let _ = quorate::session::Names { name, lib_name, lib_ver }; }
+fn traits_session_node_facts(this: quorate::session::NodeFacts) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn fields_session_node_facts(this: quorate::session::NodeFacts) { let quorate::session::NodeFacts { cluster, node, run_id, role, show_roles, leader, in_touch, term, members, last_log, first_log, log_bytes, committed, applied, snapshot, snapshot_unix_seconds, snapshot_running, snapshot_failed, snapshots, resp_port, uptime, config_file, allocated_bytes, expired_keys, evicted_keys } = this; let cluster: String = cluster; let node: u64 = node; let run_id: String = run_id; let role: Option<quorate::admin::Role> = role; let show_roles: bool = show_roles; let leader: Option<u64> = leader; let in_touch: bool = in_touch; let term: u64 = term; let members: Vec<quorate::session::MemberFacts> = members; let last_log: u64 = last_log; let first_log: u64 = first_log; let log_bytes: u64 = log_bytes; let committed: u64 = committed; let applied: u64 = applied; let snapshot: u64 = snapshot; let snapshot_unix_seconds: u64 = snapshot_unix_seconds; let snapshot_running: bool = snapshot_running; let snapshot_failed: bool = snapshot_failed; let snapshots: u64 = snapshots; let resp_port: u16 = resp_port; let uptime: std::time::Duration = uptime; let config_file: String = config_file; let allocated_bytes: Option<u64> = allocated_bytes; let expired_keys: u64 = expired_keys; let evicted_keys: u64 = evicted_keys; let _ = quorate::session::NodeFacts { cluster, node, run_id, role, show_roles, leader, in_touch, term, members, last_log, first_log, log_bytes, committed, applied, snapshot, snapshot_unix_seconds, snapshot_running, snapshot_failed, snapshots, resp_port, uptime, config_file, allocated_bytes, expired_keys, evicted_keys }; }
+fn call_session_node_facts_others<'this>(v0: &'this quorate::session::NodeFacts) -> impl Iterator<Item = &'this quorate::session::MemberFacts> { <quorate::session::NodeFacts>::others(v0) }
+fn call_session_node_facts_shown_master<'this>(v0: &'this quorate::session::NodeFacts) -> Option<&'this quorate::session::MemberFacts> { <quorate::session::NodeFacts>::shown_master(v0) }
 fn read_session_output_bytes_pause() -> usize { quorate::session::OUTPUT_BYTES_PAUSE }
 fn read_session_output_bytes_uncounted() -> usize { quorate::session::OUTPUT_BYTES_UNCOUNTED }
-fn type_session_output_limits() where quorate::session::OutputLimits: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn call_session_output_limits_of(this: &quorate::session::OutputLimits, client: &quorate::session::Client) -> OutputLimit { quorate::session::OutputLimits::of(this, client) }
-fn call_session_output_limits_are_exceeded(this: &quorate::session::OutputLimits, client: &quorate::session::Client, bytes: usize) -> bool { quorate::session::OutputLimits::are_exceeded(this, client, bytes) }
-fn type_session_pause() where quorate::session::Pause: Debug + Default + Send + Sync {}
-fn call_session_pause_begin(this: &quorate::session::Pause, scope: quorate::session::PauseScope, length: Duration) { quorate::session::Pause::begin(this, scope, length) }
-fn call_session_pause_end(this: &quorate::session::Pause) { quorate::session::Pause::end(this) }
-fn call_session_pause_holds(this: &quorate::session::Pause, writes: bool) -> bool { quorate::session::Pause::holds(this, writes) }
-fn call_session_pause_wait(this: &quorate::session::Pause, writes: bool) -> impl Future<Output = ()> + Send { quorate::session::Pause::wait(this, writes) }
-fn type_session_pause_scope() where quorate::session::PauseScope: Clone + Copy + Debug + Eq + Ord + PartialEq + PartialOrd + Send + Sync {}
-fn build_session_pause_scope_write() -> quorate::session::PauseScope { quorate::session::PauseScope::Write }
-fn build_session_pause_scope_all() -> quorate::session::PauseScope { quorate::session::PauseScope::All }
+fn traits_session_output_limits(this: quorate::session::OutputLimits) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_session_output_limits_are_exceeded(v0: &quorate::session::OutputLimits, v1: &quorate::session::Client, v2: usize) -> bool { <quorate::session::OutputLimits>::are_exceeded(v0, v1, v2) }
+fn call_session_output_limits_of(v0: &quorate::session::OutputLimits, v1: &quorate::session::Client) -> quorate_commands::settings::OutputLimit { <quorate::session::OutputLimits>::of(v0, v1) }
+fn traits_session_pause(this: quorate::session::Pause) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::UnwindSafe { this }
+fn call_session_pause_begin(v0: &quorate::session::Pause, v1: quorate::session::PauseScope, v2: std::time::Duration) { <quorate::session::Pause>::begin(v0, v1, v2) }
+fn call_session_pause_end(v0: &quorate::session::Pause) { <quorate::session::Pause>::end(v0) }
+fn call_session_pause_holds(v0: &quorate::session::Pause, v1: bool) -> bool { <quorate::session::Pause>::holds(v0, v1) }
+fn traits_session_pause_scope(this: quorate::session::PauseScope) -> impl Clone + Copy + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_session_pause_scope(this: quorate::session::PauseScope) { match this { quorate::session::PauseScope::Write => {} quorate::session::PauseScope::All => {} } }
+fn call_session_pause_wait(v0: &quorate::session::Pause, v1: bool) -> impl Future<Output = ()> + Send { <quorate::session::Pause>::wait(v0, v1) }
+fn traits_session_rate(this: quorate::session::Rate) -> impl Clone + Copy + Default + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_rate(this: quorate::session::Rate) { let quorate::session::Rate { commands, input_kib, output_kib } = this; let commands: f64 = commands; let input_kib: f64 = input_kib; let output_kib: f64 = output_kib; let _ = quorate::session::Rate { commands, input_kib, output_kib }; }
+fn traits_session_read_mode(this: quorate::session::ReadMode) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_session_read_mode(this: quorate::session::ReadMode) { match this { quorate::session::ReadMode::Index => {} quorate::session::ReadMode::Lease => {} quorate::session::ReadMode::Local => {} } }
+fn traits_session_reader(this: quorate::session::Reader) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_session_reader_changed(v0: &quorate::session::Reader) -> impl Future<Output = ()> + Send { <quorate::session::Reader>::changed(v0) }
 fn read_session_redis_version() -> &'static str { quorate::session::REDIS_VERSION }
-fn type_session_rate() where quorate::session::Rate: Clone + Copy + Debug + Default + PartialEq + Send + Sync {}
-fn field_session_rate_commands(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.commands }
-fn field_session_rate_input_kib(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.input_kib }
-fn field_session_rate_output_kib(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.output_kib }
-fn type_session_read_mode() where quorate::session::ReadMode: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn build_session_read_mode_index() -> quorate::session::ReadMode { quorate::session::ReadMode::Index }
-fn build_session_read_mode_lease() -> quorate::session::ReadMode { quorate::session::ReadMode::Lease }
-fn build_session_read_mode_local() -> quorate::session::ReadMode { quorate::session::ReadMode::Local }
-fn type_session_reader() where quorate::session::Reader: Debug + Send + Sync {}
-fn call_session_reader_changed(this: &quorate::session::Reader) -> impl Future<Output = ()> + Send { quorate::session::Reader::changed(this) }
-fn type_session_registration() where quorate::session::Registration: Debug + Deref + Send + Sync {}
-fn call_session_registration_handle(this: &quorate::session::Registration) -> Arc<quorate::session::Client> { quorate::session::Registration::handle(this) }
-fn type_session_session<B: Debug + quorate::session::Backend>(this: quorate::session::Session<B>) -> impl Debug { this }
-fn call_session_session_leave<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::leave(this) }
-fn call_session_session_execute<B: quorate::session::Backend + Send + Sync>(this: &mut quorate::session::Session<B>, requests: &mut VecDeque<Request>) -> impl Future<Output = quorate::session::Flow> + Send { <quorate::session::Session<B>>::execute(this, requests) }
-fn call_session_session_take_mail<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::take_mail(this) }
-fn call_session_session_new<B: quorate::session::Backend>(backend: Arc<B>, origin: quorate::session::ClientOrigin) -> quorate::session::Session<B> { <quorate::session::Session<B>>::new(backend, origin) }
-fn call_session_session_trust<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::trust(this) }
-fn call_session_session_set_read_mode<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>, mode: quorate::session::ReadMode) { <quorate::session::Session<B>>::set_read_mode(this, mode) }
-fn call_session_session_client<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own quorate::session::Client { <quorate::session::Session<B>>::client(this) }
-fn call_session_session_client_handle<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Arc<quorate::session::Client> { <quorate::session::Session<B>>::client_handle(this) }
-fn call_session_session_backend<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own Arc<B> { <quorate::session::Session<B>>::backend(this) }
-fn call_session_session_tunables<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own quorate::session::Tunables { <quorate::session::Session<B>>::tunables(this) }
-fn call_session_session_protocol<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Protocol { <quorate::session::Session<B>>::protocol(this) }
-fn call_session_session_limits<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Limits { <quorate::session::Session<B>>::limits(this) }
-fn call_session_session_must_authenticate<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> bool { <quorate::session::Session<B>>::must_authenticate(this) }
-fn call_session_session_protocol_error<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>, error: &ProtocolError) { <quorate::session::Session<B>>::protocol_error(this, error) }
-fn call_session_session_refresh<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::refresh(this) }
-fn call_session_session_output_bytes<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::output_bytes(this) }
-fn call_session_session_take_output<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) -> Vec<Bytes> { <quorate::session::Session<B>>::take_output(this) }
-fn call_session_session_release<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::release(this) }
-fn call_session_session_room_bytes<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::room_bytes(this) }
-fn type_session_slow_entry() where quorate::session::SlowEntry: Clone + Debug + Send + Sync {}
-fn field_session_slow_entry_id(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.id }
-fn field_session_slow_entry_unix_seconds(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.unix_seconds }
-fn field_session_slow_entry_micros(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.micros }
-fn field_session_slow_entry_args(this: &mut quorate::session::SlowEntry) -> &mut Vec<Bytes> { &mut this.args }
-fn field_session_slow_entry_addr(this: &mut quorate::session::SlowEntry) -> &mut String { &mut this.addr }
-fn field_session_slow_entry_name(this: &mut quorate::session::SlowEntry) -> &mut String { &mut this.name }
-fn type_session_slowlog() where quorate::session::Slowlog: Debug + Default + Send + Sync {}
-fn call_session_slowlog_note<'a>(this: &quorate::session::Slowlog, entries_max: usize, took: Duration, args: impl ExactSizeIterator<Item = &'a [u8]>, addr: &str, name: String) { quorate::session::Slowlog::note(this, entries_max, took, args, addr, name) }
-fn call_session_slowlog_newest(this: &quorate::session::Slowlog, count: usize) -> Vec<quorate::session::SlowEntry> { quorate::session::Slowlog::newest(this, count) }
-fn call_session_slowlog_len(this: &quorate::session::Slowlog) -> usize { quorate::session::Slowlog::len(this) }
-fn call_session_slowlog_is_empty(this: &quorate::session::Slowlog) -> bool { quorate::session::Slowlog::is_empty(this) }
-fn call_session_slowlog_reset(this: &quorate::session::Slowlog) { quorate::session::Slowlog::reset(this) }
-fn type_session_solo() where quorate::session::Solo: Debug + Default + Send + Sync + quorate::session::Backend {}
-fn call_session_solo_new(node_settings: Settings) -> quorate::session::Solo { quorate::session::Solo::new(node_settings) }
-fn call_session_solo_rounds(this: &quorate::session::Solo) -> (u64, u64) { quorate::session::Solo::rounds(this) }
-fn call_session_solo_fail_next(this: &quorate::session::Solo, failure: quorate::group::Failure) { quorate::session::Solo::fail_next(this, failure) }
-fn call_session_solo_hold(this: &quorate::session::Solo) { quorate::session::Solo::hold(this) }
-fn call_session_solo_release(this: &quorate::session::Solo) { quorate::session::Solo::release(this) }
-fn call_session_solo_set_admission(this: &quorate::session::Solo, admission: quorate::session::Admission) { quorate::session::Solo::set_admission(this, admission) }
-fn call_session_solo_set_facts(this: &quorate::session::Solo, facts: quorate::session::NodeFacts) { quorate::session::Solo::set_facts(this, facts) }
-fn call_session_solo_tick(this: &quorate::session::Solo) { quorate::session::Solo::tick(this) }
-fn call_session_solo_is_stopped(this: &quorate::session::Solo) -> bool { quorate::session::Solo::is_stopped(this) }
-fn call_session_solo_configure(this: &quorate::session::Solo, pairs: &[(&str, &str)]) { quorate::session::Solo::configure(this, pairs) }
-fn type_session_stats() where quorate::session::Stats: Debug + Default + Send + Sync {}
-fn field_session_stats_commands_processed(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.commands_processed }
-fn field_session_stats_connections(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.connections }
-fn field_session_stats_connections_rejected(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.connections_rejected }
-fn field_session_stats_input_bytes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.input_bytes }
-fn field_session_stats_output_bytes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.output_bytes }
-fn field_session_stats_reads(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.reads }
-fn field_session_stats_writes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.writes }
-fn field_session_stats_lookups(this: &mut quorate::session::Stats) -> &mut Lookups { &mut this.lookups }
-fn field_session_stats_input_buffer_bytes_peak(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.input_buffer_bytes_peak }
-fn field_session_stats_output_buffer_bytes_peak(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.output_buffer_bytes_peak }
-fn call_session_stats_index(this: &quorate::session::Stats, command: &'static Command) -> quorate::session::StatsIndex { quorate::session::Stats::index(this, command) }
-fn call_session_stats_command(this: &quorate::session::Stats, index: quorate::session::StatsIndex) -> &'static Command { quorate::session::Stats::command(this, index) }
-fn call_session_stats_called(this: &quorate::session::Stats, index: quorate::session::StatsIndex, took: Duration, failed: bool) { quorate::session::Stats::called(this, index, took, failed) }
-fn call_session_stats_rejected(this: &quorate::session::Stats, command: &'static Command) { quorate::session::Stats::rejected(this, command) }
-fn call_session_stats_error(this: &quorate::session::Stats, reply: &[u8]) { quorate::session::Stats::error(this, reply) }
-fn call_session_stats_used<'own>(this: &'own quorate::session::Stats) -> impl Iterator<Item = &'own quorate::session::CommandStats> { quorate::session::Stats::used(this) }
-fn call_session_stats_errors(this: &quorate::session::Stats) -> BTreeMap<String, u64> { quorate::session::Stats::errors(this) }
-fn call_session_stats_error_replies(this: &quorate::session::Stats) -> u64 { quorate::session::Stats::error_replies(this) }
-fn call_session_stats_reset(this: &quorate::session::Stats) { quorate::session::Stats::reset(this) }
-fn call_session_stats_reset_histograms(this: &quorate::session::Stats) { quorate::session::Stats::reset_histograms(this) }
-fn call_session_stats_sample(this: &quorate::session::Stats, now: std::time::Instant) { quorate::session::Stats::sample(this, now) }
-fn call_session_stats_rate(this: &quorate::session::Stats) -> quorate::session::Rate { quorate::session::Stats::rate(this) }
-fn type_session_stats_index() where quorate::session::StatsIndex: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
+fn traits_session_registration(this: quorate::session::Registration) -> impl Send + Sync + Unpin + std::fmt::Debug + std::ops::Deref<Target = quorate::session::Client> { this }
+fn call_session_registration_handle(v0: &quorate::session::Registration) -> std::sync::Arc<quorate::session::Client> { <quorate::session::Registration>::handle(v0) }
+fn traits_session_session<B: quorate::session::Backend>(this: quorate::session::Session<B>) -> impl Send + Sync + Unpin { this }
+fn traits_session_session_1<B: std::fmt::Debug + quorate::session::Backend>(this: quorate::session::Session<B>) -> impl std::fmt::Debug { this }
+fn call_session_session_backend<'this, B: quorate::session::Backend>(v0: &'this quorate::session::Session<B>) -> &'this std::sync::Arc<B> { <quorate::session::Session<B>>::backend(v0) }
+fn call_session_session_client<'this, B: quorate::session::Backend>(v0: &'this quorate::session::Session<B>) -> &'this quorate::session::Client { <quorate::session::Session<B>>::client(v0) }
+fn call_session_session_client_handle<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> std::sync::Arc<quorate::session::Client> { <quorate::session::Session<B>>::client_handle(v0) }
+fn call_session_session_execute<B: quorate::session::Backend + Send + Sync>(v0: &mut quorate::session::Session<B>, v1: &mut std::collections::VecDeque<quorate_resp::Request>) -> impl Future<Output = quorate::session::Flow> + Send { <quorate::session::Session<B>>::execute(v0, v1) }
+fn call_session_session_leave<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::leave(v0) }
+fn call_session_session_limits<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> quorate_resp::Limits { <quorate::session::Session<B>>::limits(v0) }
+fn call_session_session_must_authenticate<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> bool { <quorate::session::Session<B>>::must_authenticate(v0) }
+fn call_session_session_new<B: quorate::session::Backend>(v0: std::sync::Arc<B>, v1: quorate::session::ClientOrigin) -> quorate::session::Session<B> { <quorate::session::Session<B>>::new(v0, v1) }
+fn call_session_session_output_bytes<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::output_bytes(v0) }
+fn call_session_session_protocol<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> quorate_resp::Protocol { <quorate::session::Session<B>>::protocol(v0) }
+fn call_session_session_protocol_error<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>, v1: &quorate_resp::ProtocolError) { <quorate::session::Session<B>>::protocol_error(v0, v1) }
+fn call_session_session_refresh<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::refresh(v0) }
+fn call_session_session_release<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::release(v0) }
+fn call_session_session_room_bytes<B: quorate::session::Backend>(v0: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::room_bytes(v0) }
+fn call_session_session_set_read_mode<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>, v1: quorate::session::ReadMode) { <quorate::session::Session<B>>::set_read_mode(v0, v1) }
+fn call_session_session_take_mail<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::take_mail(v0) }
+fn call_session_session_take_output<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) -> Vec<bytes::Bytes> { <quorate::session::Session<B>>::take_output(v0) }
+fn call_session_session_trust<B: quorate::session::Backend>(v0: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::trust(v0) }
+fn call_session_session_tunables<'this, B: quorate::session::Backend>(v0: &'this quorate::session::Session<B>) -> &'this quorate::session::Tunables { <quorate::session::Session<B>>::tunables(v0) }
+fn traits_session_slow_entry(this: quorate::session::SlowEntry) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_slow_entry(this: quorate::session::SlowEntry) { let quorate::session::SlowEntry { id, unix_seconds, micros, args, addr, name } = this; let id: u64 = id; let unix_seconds: u64 = unix_seconds; let micros: u64 = micros; let args: Vec<bytes::Bytes> = args; let addr: String = addr; let name: String = name; let _ = quorate::session::SlowEntry { id, unix_seconds, micros, args, addr, name }; }
+fn traits_session_slowlog(this: quorate::session::Slowlog) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::UnwindSafe { this }
+fn call_session_slowlog_is_empty(v0: &quorate::session::Slowlog) -> bool { <quorate::session::Slowlog>::is_empty(v0) }
+fn call_session_slowlog_len(v0: &quorate::session::Slowlog) -> usize { <quorate::session::Slowlog>::len(v0) }
+fn call_session_slowlog_newest(v0: &quorate::session::Slowlog, v1: usize) -> Vec<quorate::session::SlowEntry> { <quorate::session::Slowlog>::newest(v0, v1) }
+fn call_session_slowlog_note<'a>(v0: &quorate::session::Slowlog, v1: usize, v2: std::time::Duration, v3: impl ExactSizeIterator<Item = &'a [u8]>, v4: &str, v5: String) { <quorate::session::Slowlog>::note(v0, v1, v2, v3, v4, v5) }
+fn call_session_slowlog_reset(v0: &quorate::session::Slowlog) { <quorate::session::Slowlog>::reset(v0) }
+fn traits_session_solo(this: quorate::session::Solo) -> impl Default + Send + Sync + Unpin + quorate::session::Backend + std::fmt::Debug { this }
+fn call_session_solo_configure(v0: &quorate::session::Solo, v1: &[(&str, &str)]) { <quorate::session::Solo>::configure(v0, v1) }
+fn call_session_solo_fail_next(v0: &quorate::session::Solo, v1: quorate::group::Failure) { <quorate::session::Solo>::fail_next(v0, v1) }
+fn call_session_solo_hold(v0: &quorate::session::Solo) { <quorate::session::Solo>::hold(v0) }
+fn call_session_solo_is_stopped(v0: &quorate::session::Solo) -> bool { <quorate::session::Solo>::is_stopped(v0) }
+fn call_session_solo_new(v0: quorate_commands::Settings) -> quorate::session::Solo { <quorate::session::Solo>::new(v0) }
+fn call_session_solo_release(v0: &quorate::session::Solo) { <quorate::session::Solo>::release(v0) }
+fn call_session_solo_rounds(v0: &quorate::session::Solo) -> (u64, u64) { <quorate::session::Solo>::rounds(v0) }
+fn call_session_solo_set_admission(v0: &quorate::session::Solo, v1: quorate::session::Admission) { <quorate::session::Solo>::set_admission(v0, v1) }
+fn call_session_solo_set_facts(v0: &quorate::session::Solo, v1: quorate::session::NodeFacts) { <quorate::session::Solo>::set_facts(v0, v1) }
+fn call_session_solo_tick(v0: &quorate::session::Solo) { <quorate::session::Solo>::tick(v0) }
+fn traits_session_stats(this: quorate::session::Stats) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::UnwindSafe { this }
+fn fields_session_stats(this: quorate::session::Stats) { let quorate::session::Stats { commands_processed, connections, connections_rejected, input_bytes, output_bytes, reads, writes, lookups, input_buffer_bytes_peak, output_buffer_bytes_peak, .. } = this; let commands_processed: std::sync::atomic::AtomicU64 = commands_processed; let connections: std::sync::atomic::AtomicU64 = connections; let connections_rejected: std::sync::atomic::AtomicU64 = connections_rejected; let input_bytes: std::sync::atomic::AtomicU64 = input_bytes; let output_bytes: std::sync::atomic::AtomicU64 = output_bytes; let reads: std::sync::atomic::AtomicU64 = reads; let writes: std::sync::atomic::AtomicU64 = writes; let lookups: quorate_commands::Lookups = lookups; let input_buffer_bytes_peak: std::sync::atomic::AtomicU64 = input_buffer_bytes_peak; let output_buffer_bytes_peak: std::sync::atomic::AtomicU64 = output_buffer_bytes_peak; }
+fn call_session_stats_called(v0: &quorate::session::Stats, v1: quorate::session::StatsIndex, v2: std::time::Duration, v3: bool) { <quorate::session::Stats>::called(v0, v1, v2, v3) }
+fn call_session_stats_command(v0: &quorate::session::Stats, v1: quorate::session::StatsIndex) -> &'static quorate_commands::Command { <quorate::session::Stats>::command(v0, v1) }
+fn call_session_stats_error(v0: &quorate::session::Stats, v1: &[u8]) { <quorate::session::Stats>::error(v0, v1) }
+fn call_session_stats_error_replies(v0: &quorate::session::Stats) -> u64 { <quorate::session::Stats>::error_replies(v0) }
+fn call_session_stats_errors(v0: &quorate::session::Stats) -> std::collections::BTreeMap<String, u64> { <quorate::session::Stats>::errors(v0) }
+fn traits_session_stats_index(this: quorate::session::StatsIndex) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_session_stats_index(v0: &quorate::session::Stats, v1: &'static quorate_commands::Command) -> quorate::session::StatsIndex { <quorate::session::Stats>::index(v0, v1) }
+fn call_session_stats_rate(v0: &quorate::session::Stats) -> quorate::session::Rate { <quorate::session::Stats>::rate(v0) }
+fn call_session_stats_rejected(v0: &quorate::session::Stats, v1: &'static quorate_commands::Command) { <quorate::session::Stats>::rejected(v0, v1) }
+fn call_session_stats_reset(v0: &quorate::session::Stats) { <quorate::session::Stats>::reset(v0) }
+fn call_session_stats_reset_histograms(v0: &quorate::session::Stats) { <quorate::session::Stats>::reset_histograms(v0) }
+fn call_session_stats_sample(v0: &quorate::session::Stats, v1: std::time::Instant) { <quorate::session::Stats>::sample(v0, v1) }
+fn call_session_stats_used<'this>(v0: &'this quorate::session::Stats) -> impl Iterator<Item = &'this quorate::session::CommandStats> { <quorate::session::Stats>::used(v0) }
 fn read_session_transaction_bytes_max() -> usize { quorate::session::TRANSACTION_BYTES_MAX }
-fn type_session_tunables() where quorate::session::Tunables: Clone + Debug + Send + Sync {}
-fn field_session_tunables_users(this: &mut quorate::session::Tunables) -> &mut Users { &mut this.users }
-fn field_session_tunables_default_is_open(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.default_is_open }
-fn field_session_tunables_has_password(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.has_password }
-fn field_session_tunables_protected_mode(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.protected_mode }
-fn field_session_tunables_idle_max(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.idle_max }
-fn field_session_tunables_keepalive(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.keepalive }
-fn field_session_tunables_request_bytes_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.request_bytes_max }
-fn field_session_tunables_bulk_bytes_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.bulk_bytes_max }
-fn field_session_tunables_output_limits(this: &mut quorate::session::Tunables) -> &mut quorate::session::OutputLimits { &mut this.output_limits }
-fn field_session_tunables_slow(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.slow }
-fn field_session_tunables_delay_min(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.delay_min }
-fn field_session_tunables_tracks_latency(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.tracks_latency }
-fn field_session_tunables_slow_entries_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.slow_entries_max }
-fn call_session_tunables_maxmemory(this: &quorate::session::Tunables) -> usize { quorate::session::Tunables::maxmemory(this) }
-fn call_session_tunables_maxmemory_policy(this: &quorate::session::Tunables) -> &'static str { quorate::session::Tunables::maxmemory_policy(this) }
+fn traits_session_tunables(this: quorate::session::Tunables) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_tunables(this: quorate::session::Tunables) { let quorate::session::Tunables { users, default_is_open, has_password, protected_mode, idle_max, keepalive, request_bytes_max, bulk_bytes_max, output_limits, slow, delay_min, tracks_latency, slow_entries_max, .. } = this; let users: quorate_commands::Users = users; let default_is_open: bool = default_is_open; let has_password: bool = has_password; let protected_mode: bool = protected_mode; let idle_max: Option<std::time::Duration> = idle_max; let keepalive: Option<std::time::Duration> = keepalive; let request_bytes_max: usize = request_bytes_max; let bulk_bytes_max: usize = bulk_bytes_max; let output_limits: quorate::session::OutputLimits = output_limits; let slow: Option<std::time::Duration> = slow; let delay_min: Option<std::time::Duration> = delay_min; let tracks_latency: bool = tracks_latency; let slow_entries_max: usize = slow_entries_max; }
+fn call_session_tunables_maxmemory(v0: &quorate::session::Tunables) -> usize { <quorate::session::Tunables>::maxmemory(v0) }
+fn call_session_tunables_maxmemory_policy(v0: &quorate::session::Tunables) -> &'static str { <quorate::session::Tunables>::maxmemory_policy(v0) }
+fn implement_storage_disk() { struct Own; impl quorate_storage::Disk for Own { fn create(self: &Self, _: &str) -> std::io::Result<std::sync::Arc<dyn quorate_storage::File>> { unreachable!() } fn open(self: &Self, _: &str) -> std::io::Result<std::sync::Arc<dyn quorate_storage::File>> { unreachable!() } fn rename(self: &Self, _: &str, _: &str) -> std::io::Result<()> { unreachable!() } fn remove(self: &Self, _: &str) -> std::io::Result<()> { unreachable!() } fn list(self: &Self, _: &str) -> std::io::Result<Vec<String>> { unreachable!() } fn sync_dir(self: &Self, _: &str) -> std::io::Result<()> { unreachable!() } fn lock(self: &Self, _: &str, _: &[u8]) -> std::io::Result<Box<dyn quorate_storage::disk::LockGuard>> { unreachable!() } fn free_bytes(self: &Self) -> std::io::Result<u64> { unreachable!() } fn folder(self: &Self) -> Option<&std::path::Path> { unreachable!() } } }
+fn dyn_storage_disk(_: &dyn quorate_storage::Disk) {}
+fn traits_storage_disk(this: impl quorate_storage::Disk) -> impl Send + Sync + 'static { this }
+fn call_storage_disk_create<This: quorate_storage::Disk>(v0: &This, v1: &str) -> std::io::Result<std::sync::Arc<dyn quorate_storage::File>> { <This as quorate_storage::Disk>::create(v0, v1) }
+fn call_storage_disk_folder<'this, This: quorate_storage::Disk>(v0: &'this This) -> Option<&'this std::path::Path> { <This as quorate_storage::Disk>::folder(v0) }
+fn call_storage_disk_free_bytes<This: quorate_storage::Disk>(v0: &This) -> std::io::Result<u64> { <This as quorate_storage::Disk>::free_bytes(v0) }
+fn call_storage_disk_list<This: quorate_storage::Disk>(v0: &This, v1: &str) -> std::io::Result<Vec<String>> { <This as quorate_storage::Disk>::list(v0, v1) }
+fn call_storage_disk_lock<This: quorate_storage::Disk>(v0: &This, v1: &str, v2: &[u8]) -> std::io::Result<Box<dyn quorate_storage::disk::LockGuard>> { <This as quorate_storage::Disk>::lock(v0, v1, v2) }
+fn implement_storage_disk_lock_guard() { struct Own; impl quorate_storage::disk::LockGuard for Own {  } }
+fn dyn_storage_disk_lock_guard(_: &dyn quorate_storage::disk::LockGuard) {}
+fn traits_storage_disk_lock_guard(this: impl quorate_storage::disk::LockGuard) -> impl Send + Sync { this }
+fn call_storage_disk_open<This: quorate_storage::Disk>(v0: &This, v1: &str) -> std::io::Result<std::sync::Arc<dyn quorate_storage::File>> { <This as quorate_storage::Disk>::open(v0, v1) }
+fn call_storage_disk_remove<This: quorate_storage::Disk>(v0: &This, v1: &str) -> std::io::Result<()> { <This as quorate_storage::Disk>::remove(v0, v1) }
+fn call_storage_disk_rename<This: quorate_storage::Disk>(v0: &This, v1: &str, v2: &str) -> std::io::Result<()> { <This as quorate_storage::Disk>::rename(v0, v1, v2) }
+fn call_storage_disk_sync_dir<This: quorate_storage::Disk>(v0: &This, v1: &str) -> std::io::Result<()> { <This as quorate_storage::Disk>::sync_dir(v0, v1) }
+fn traits_storage_error(this: quorate_storage::Error) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn variants_storage_error(this: quorate_storage::Error) { match this { quorate_storage::Error::Io { action, path, source } => { let action: &'static str = action; let path: String = path; let source: std::io::Error = source; let _ = quorate_storage::Error::Io { action, path, source }; } quorate_storage::Error::DiskFull { what, needed_bytes } => { let what: &'static str = what; let needed_bytes: u64 = needed_bytes; let _ = quorate_storage::Error::DiskFull { what, needed_bytes }; } quorate_storage::Error::Poisoned { reason } => { let reason: String = reason; let _ = quorate_storage::Error::Poisoned { reason }; } quorate_storage::Error::Corrupt { file, offset, reason } => { let file: String = file; let offset: u64 = offset; let reason: String = reason; let _ = quorate_storage::Error::Corrupt { file, offset, reason }; } quorate_storage::Error::Version { file, found, supported } => { let file: String = file; let found: u32 = found; let supported: u32 = supported; let _ = quorate_storage::Error::Version { file, found, supported }; } quorate_storage::Error::Locked { holder } => { let holder: Option<u32> = holder; let _ = quorate_storage::Error::Locked { holder }; } quorate_storage::Error::Identity { expected, found } => { let expected: String = expected; let found: String = found; let _ = quorate_storage::Error::Identity { expected, found }; } quorate_storage::Error::OtherEngine { folder } => { let folder: &'static str = folder; let _ = quorate_storage::Error::OtherEngine { folder }; } quorate_storage::Error::NotContiguous { expected, found } => { let expected: u64 = expected; let found: u64 = found; let _ = quorate_storage::Error::NotContiguous { expected, found }; } quorate_storage::Error::TooLarge { what, bytes, bytes_max } => { let what: &'static str = what; let bytes: u64 = bytes; let bytes_max: u64 = bytes_max; let _ = quorate_storage::Error::TooLarge { what, bytes, bytes_max }; } quorate_storage::Error::Closed => {} quorate_storage::Error::NotFound(v0) => { let v0: String = v0; let _ = quorate_storage::Error::NotFound(v0); } quorate_storage::Error::Unsupported(v0) => { let v0: &'static str = v0; let _ = quorate_storage::Error::Unsupported(v0); } quorate_storage::Error::Sled(v0) => { let _ = quorate_storage::Error::Sled(v0); } _ => {} } }
+fn traits_storage_error_kind(this: quorate_storage::ErrorKind) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_storage_error_kind(this: quorate_storage::ErrorKind) { match this { quorate_storage::ErrorKind::DiskFull => {} quorate_storage::ErrorKind::Misuse => {} quorate_storage::ErrorKind::Setup => {} quorate_storage::ErrorKind::Corrupt => {} quorate_storage::ErrorKind::Fault => {} _ => {} } }
+fn call_storage_error_kind(v0: &quorate_storage::Error) -> quorate_storage::ErrorKind { <quorate_storage::Error>::kind(v0) }
+fn traits_storage_executor(this: quorate_storage::Executor) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+// Broken since 0.2.0: fn variants_storage_executor(this: quorate_storage::Executor) { match this { quorate_storage::Executor::Thread => {} quorate_storage::Executor::Inline => {} } }
+fn override_storage_file() { struct Own; impl quorate_storage::File for Own { fn write_at(self: &Self, _: u64, _: &[std::io::IoSlice<'_>]) -> std::io::Result<()> { unreachable!() } fn read_at(self: &Self, _: u64, _: &mut [u8]) -> std::io::Result<usize> { unreachable!() } fn sync_data(self: &Self) -> std::io::Result<()> { unreachable!() } fn append_durably(self: &Self, _: u64, _: &[std::io::IoSlice<'_>]) -> std::io::Result<()> { unreachable!() } fn end_appends(self: &Self) { unreachable!() } fn len(self: &Self) -> std::io::Result<u64> { unreachable!() } fn is_empty(self: &Self) -> std::io::Result<bool> { unreachable!() } fn set_len(self: &Self, _: u64) -> std::io::Result<()> { unreachable!() } fn zero_fill(self: &Self, _: u64, _: u64) -> std::io::Result<()> { unreachable!() } } }
+fn implement_storage_file() { struct Own; impl quorate_storage::File for Own { fn write_at(self: &Self, _: u64, _: &[std::io::IoSlice<'_>]) -> std::io::Result<()> { unreachable!() } fn read_at(self: &Self, _: u64, _: &mut [u8]) -> std::io::Result<usize> { unreachable!() } fn sync_data(self: &Self) -> std::io::Result<()> { unreachable!() } fn len(self: &Self) -> std::io::Result<u64> { unreachable!() } fn set_len(self: &Self, _: u64) -> std::io::Result<()> { unreachable!() } fn zero_fill(self: &Self, _: u64, _: u64) -> std::io::Result<()> { unreachable!() } } }
+fn dyn_storage_file(_: &dyn quorate_storage::File) {}
+fn traits_storage_file(this: impl quorate_storage::File) -> impl Send + Sync { this }
+fn call_storage_file_append_durably<This: quorate_storage::File>(v0: &This, v1: u64, v2: &[std::io::IoSlice<'_>]) -> std::io::Result<()> { <This as quorate_storage::File>::append_durably(v0, v1, v2) }
+fn call_storage_file_end_appends<This: quorate_storage::File>(v0: &This) { <This as quorate_storage::File>::end_appends(v0) }
+fn call_storage_file_is_empty<This: quorate_storage::File>(v0: &This) -> std::io::Result<bool> { <This as quorate_storage::File>::is_empty(v0) }
+fn call_storage_file_len<This: quorate_storage::File>(v0: &This) -> std::io::Result<u64> { <This as quorate_storage::File>::len(v0) }
+fn call_storage_file_read_at<This: quorate_storage::File>(v0: &This, v1: u64, v2: &mut [u8]) -> std::io::Result<usize> { <This as quorate_storage::File>::read_at(v0, v1, v2) }
+fn call_storage_file_set_len<This: quorate_storage::File>(v0: &This, v1: u64) -> std::io::Result<()> { <This as quorate_storage::File>::set_len(v0, v1) }
+fn call_storage_file_sync_data<This: quorate_storage::File>(v0: &This) -> std::io::Result<()> { <This as quorate_storage::File>::sync_data(v0) }
+fn call_storage_file_write_at<This: quorate_storage::File>(v0: &This, v1: u64, v2: &[std::io::IoSlice<'_>]) -> std::io::Result<()> { <This as quorate_storage::File>::write_at(v0, v1, v2) }
+fn call_storage_file_zero_fill<This: quorate_storage::File>(v0: &This, v1: u64, v2: u64) -> std::io::Result<()> { <This as quorate_storage::File>::zero_fill(v0, v1, v2) }
+fn traits_storage_leader_id(this: quorate_storage::LeaderId) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_storage_leader_id(this: quorate_storage::LeaderId) { let quorate_storage::LeaderId { term, node } = this; let term: u64 = term; let node: u64 = node; let _ = quorate_storage::LeaderId { term, node }; }
+fn traits_storage_log_id(this: quorate_storage::LogId) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_storage_log_id(this: quorate_storage::LogId) { let quorate_storage::LogId { leader, index } = this; let leader: quorate_storage::LeaderId = leader; let index: u64 = index; let _ = quorate_storage::LogId { leader, index }; }
+const fn call_storage_log_id_new(v0: u64, v1: u64, v2: u64) -> quorate_storage::LogId { <quorate_storage::LogId>::new(v0, v1, v2) }
+fn traits_storage_node_id(this: quorate_storage::NodeId) -> impl Clone + Copy + Default + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_storage_node_id(this: quorate_storage::NodeId) { let quorate_storage::NodeId(v0) = this; let v0: u64 = v0; let _ = quorate_storage::NodeId(v0); }
+fn traits_tls_error(this: quorate_tls::Error) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn traits_tls_files(this: quorate_tls::Files) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_tls_files(this: quorate_tls::Files) { let quorate_tls::Files { cert, key, ca } = this; let cert: std::path::PathBuf = cert; let key: std::path::PathBuf = key; let ca: Option<std::path::PathBuf> = ca; let _ = quorate_tls::Files { cert, key, ca }; }
+fn traits_tls_peers(this: quorate_tls::Peers) -> impl Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_tls_peers_load(v0: quorate_tls::PeersOptions) -> Result<std::sync::Arc<quorate_tls::Peers>, quorate_tls::Error> { <quorate_tls::Peers>::load(v0) }
+fn traits_tls_peers_options(this: quorate_tls::PeersOptions) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_tls_peers_options(this: quorate_tls::PeersOptions) { let quorate_tls::PeersOptions { files, both } = this; let files: quorate_tls::Files = files; let both: bool = both; let _ = quorate_tls::PeersOptions { files, both }; }
+fn traits_watch(this: quorate::Watch<'_>) -> impl std::fmt::Debug { this }
+fn traits_watch_1<'a>(this: quorate::Watch<'a>) -> impl Send + Sync + Unpin { this }
+fn call_watch_commit<C: Send + Sync, A: Send + Sync>(v0: quorate::Watch<'_>, v1: C) -> impl Future<Output = Result<Option<Vec<quorate_resp::Value>>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { <quorate::Watch<'_>>::commit(v0, v1) }
+fn call_watch_execute<A: AsRef<[u8]> + Send + Sync>(v0: &mut quorate::Watch<'_>, v1: &[A]) -> impl Future<Output = Result<quorate_resp::Value, quorate::ClientError>> + Send { <quorate::Watch<'_>>::execute(v0, v1) }

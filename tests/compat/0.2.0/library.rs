@@ -1,616 +1,87 @@
-//! What programs that embed Quorate use: every public item of the library, one a line, with its types.
-//!
-//! Written by `tests/promises/renew`, and compiled with the tests of the library. If a line does not compile, programs that
-//! use its item would stop working: put the item back. New items join the list when it is renewed.
-
-#![expect(dead_code, reason = "that it compiles is the test")]
-#![expect(clippy::multiple_bound_locations, clippy::needless_lifetimes, reason = "signatures as rustdoc tells them")]
-#![expect(clippy::implied_bounds_in_impls, reason = "each trait is named")]
-
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use quorate_commands::Command;
-use quorate_commands::Lookups;
-use quorate_commands::State;
-use quorate_commands::Ticket;
-use quorate_commands::Unblock;
-use quorate_commands::User;
-use quorate_commands::Users;
-use quorate_commands::settings::OutputLimit;
-use quorate_commands::settings::Settings;
-use quorate_keyspace::DbIndex;
-use quorate_keyspace::Millis;
-use quorate_keyspace::Version;
-use quorate_raft::Net;
-use quorate_resp::Limits;
-use quorate_resp::Protocol;
-use quorate_resp::ProtocolError;
-use quorate_resp::Request;
-use quorate_resp::Value;
-use quorate_storage::Disk;
-use quorate_storage::Executor;
-use quorate_storage::LogId;
-use quorate_storage::NodeId;
-use quorate_tls::Peers;
-use serde::Deserialize;
-use serde::Serialize;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
-use std::fmt::Debug;
-use std::fmt::Display;
-use std::net::IpAddr;
-use std::net::SocketAddr;
-use std::ops::Deref;
-use std::path::Path;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
-use tokio::sync::oneshot::Sender;
-use tokio::sync::watch::Receiver;
-use tokio_util::sync::WaitForCancellationFuture;
-
-fn type_bind_address<'a>(this: quorate::BindAddress<'a>) -> impl Clone + Copy + Debug + Eq + PartialEq { this }
-fn field_bind_address_address<'this, 'a>(this: &'this mut quorate::BindAddress<'a>) -> &'this mut &'a str { &mut this.address }
-fn field_bind_address_may_be_missing<'this, 'a>(this: &'this mut quorate::BindAddress<'a>) -> &'this mut bool { &mut this.may_be_missing }
-fn call_bind_address_list<'a>(text: &'a str) -> impl Iterator<Item = quorate::BindAddress<'a>> { <quorate::BindAddress<'a>>::list(text) }
-fn type_client() where quorate::Client: Clone + Debug + Send + Sync {}
-fn call_client_transaction<C: Send + Sync, A: Send + Sync>(this: &quorate::Client, commands: C) -> impl Future<Output = Result<Vec<Value>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { quorate::Client::transaction(this, commands) }
-fn call_client_watch<'own, A: AsRef<[u8]> + Send + Sync>(this: &'own quorate::Client, keys: &[A]) -> impl Future<Output = Result<quorate::Watch<'own>, quorate::ClientError>> + Send { quorate::Client::watch(this, keys) }
-fn call_client_execute<A: AsRef<[u8]> + Send + Sync>(this: &quorate::Client, args: &[A]) -> impl Future<Output = Result<Value, quorate::ClientError>> + Send { quorate::Client::execute(this, args) }
-fn call_client_get(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<Option<Bytes>, quorate::ClientError>> + Send { quorate::Client::get(this, key) }
-fn call_client_set(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, value: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { quorate::Client::set(this, key, value) }
-fn call_client_set_for(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, value: impl AsRef<[u8]> + Send + Sync, ttl: Duration) -> impl Future<Output = Result<(), quorate::ClientError>> + Send { quorate::Client::set_for(this, key, value, ttl) }
-fn call_client_incr(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync, by: i64) -> impl Future<Output = Result<i64, quorate::ClientError>> + Send { quorate::Client::incr(this, key, by) }
-fn call_client_blpop(this: &quorate::Client, keys: &[impl AsRef<[u8]> + Send + Sync], wait: Option<Duration>) -> impl Future<Output = Result<Option<(Bytes, Bytes)>, quorate::ClientError>> + Send { quorate::Client::blpop(this, keys, wait) }
-fn call_client_del(this: &quorate::Client, key: impl AsRef<[u8]> + Send + Sync) -> impl Future<Output = Result<bool, quorate::ClientError>> + Send { quorate::Client::del(this, key) }
-fn type_client_error() where quorate::ClientError: Clone + Debug + Display + Eq + PartialEq + Send + Sync + std::error::Error {}
-fn build_client_error_reply(v0: String) -> quorate::ClientError { quorate::ClientError::Reply(v0) }
-fn build_client_error_unknown() -> quorate::ClientError { quorate::ClientError::Unknown }
-fn build_client_error_type(v0: &'static str) -> quorate::ClientError { quorate::ClientError::Type(v0) }
-fn call_client_error_code<'own>(this: &'own quorate::ClientError) -> Option<&'own str> { quorate::ClientError::code(this) }
-fn call_client_error_had_no_effect(this: &quorate::ClientError) -> bool { quorate::ClientError::had_no_effect(this) }
-fn type_components() where quorate::Components: Send + Sync {}
-fn field_components_clock(this: &mut quorate::Components) -> &mut Box<dyn quorate::clock::WallClock> { &mut this.clock }
-fn field_components_net(this: &mut quorate::Components) -> &mut Arc<dyn Net> { &mut this.net }
-fn field_components_disk(this: &mut quorate::Components) -> &mut Option<Arc<dyn Disk>> { &mut this.disk }
-fn field_components_executor(this: &mut quorate::Components) -> &mut Executor { &mut this.executor }
-fn field_components_seeds(this: &mut quorate::Components) -> &mut Arc<dyn Fn() -> u64 + Send + Sync> { &mut this.seeds }
-fn field_components_tls(this: &mut quorate::Components) -> &mut Option<Arc<Peers>> { &mut this.tls }
-fn call_components_real() -> quorate::Components { quorate::Components::real() }
-fn type_ended(this: quorate::Ended) -> impl Sized { this }
-fn type_error() where quorate::Error: Clone + Debug + Display + From<Arc<quorate_raft::Error>> + From<Arc<quorate_storage::Error>> + From<quorate::Unbound> + Send + Sync + std::error::Error {}
-fn build_error_bind(address: String, source: Arc<std::io::Error>) -> quorate::Error { quorate::Error::Bind { address, source } }
-fn build_error_storage(v0: Arc<quorate_storage::Error>) -> quorate::Error { quorate::Error::Storage(v0) }
-fn build_error_raft(v0: Arc<quorate_raft::Error>) -> quorate::Error { quorate::Error::Raft(v0) }
-fn build_error_diverged(index: u64) -> quorate::Error { quorate::Error::Diverged { index } }
-fn build_error_system(what: &'static str, source: Arc<std::io::Error>) -> quorate::Error { quorate::Error::System { what, source } }
-fn call_error_damage<'own>(this: &'own quorate::Error) -> Option<&'own quorate_storage::Error> { quorate::Error::damage(this) }
-fn type_essential(this: quorate::Essential) -> impl Sized { this }
-fn read_formats() -> &'static [(&'static str, u32)] { &quorate::FORMATS }
-fn type_first_password() where quorate::FirstPassword: Clone + Debug + Send + Sync {}
-fn call_first_password_new(text: impl Into<String>) -> quorate::FirstPassword { quorate::FirstPassword::new(text) }
-fn type_gauges() where quorate::Gauges: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn field_gauges_waiting(this: &mut quorate::Gauges) -> &mut usize { &mut this.waiting }
-fn field_gauges_waiting_bytes(this: &mut quorate::Gauges) -> &mut usize { &mut this.waiting_bytes }
-fn field_gauges_open(this: &mut quorate::Gauges) -> &mut usize { &mut this.open }
-fn type_how(this: quorate::How) -> impl Sized { this }
-fn type_limits() where quorate::Limits: Clone + Debug + Default + Send + Sync {}
-fn field_limits_batches_in_flight_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batches_in_flight_max }
-fn field_limits_batch_bytes_eager(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_bytes_eager }
-fn field_limits_batch_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_bytes_max }
-fn field_limits_batch_groups_max(this: &mut quorate::Limits) -> &mut usize { &mut this.batch_groups_max }
-fn field_limits_waiting_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.waiting_bytes_max }
-fn field_limits_group_bytes_max(this: &mut quorate::Limits) -> &mut usize { &mut this.group_bytes_max }
-fn field_limits_hold(this: &mut quorate::Limits) -> &mut Duration { &mut this.hold }
-fn type_log_engine_kind(this: quorate::LogEngineKind) -> impl Sized { this }
-fn type_log_figures() where quorate::LogFigures: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn field_log_figures_syncs(this: &mut quorate::LogFigures) -> &mut u64 { &mut this.syncs }
-fn field_log_figures_groups(this: &mut quorate::LogFigures) -> &mut u64 { &mut this.groups }
-fn type_membership() where quorate::Membership: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn build_membership_static(number: u32, peers: BTreeMap<u32, String>) -> quorate::Membership { quorate::Membership::Static { number, peers } }
-fn build_membership_join(through: Vec<String>, number: Option<u32>) -> quorate::Membership { quorate::Membership::Join { through, number } }
-fn type_node() where quorate::Node: Clone + Send + Sync + quorate::session::Backend {}
-fn call_node_backup(this: &quorate::Node) -> impl Future<Output = Result<quorate::admin::Backup, quorate::admin::Refusal>> + Send { quorate::Node::backup(this) }
-fn call_node_open_backup(this: &quorate::Node, id: &str) -> Result<quorate::backup::BackupFile, quorate::admin::Refusal> { quorate::Node::open_backup(this, id) }
-fn call_node_client(this: &quorate::Node) -> quorate::Client { quorate::Node::client(this) }
-fn call_node_start(options: quorate::NodeOptions, components: quorate::Components) -> impl Future<Output = Result<quorate::Node, quorate::Error>> + Send { quorate::Node::start(options, components) }
-fn call_node_peer_addr(this: &quorate::Node) -> SocketAddr { quorate::Node::peer_addr(this) }
-fn call_node_phase(this: &quorate::Node) -> Receiver<quorate::Phase> { quorate::Node::phase(this) }
-fn call_node_serving(this: &quorate::Node) -> impl Future<Output = Result<(), quorate::Error>> + Send { quorate::Node::serving(this) }
-fn call_node_id(this: &quorate::Node) -> Option<NodeId> { quorate::Node::id(this) }
-fn call_node_measure_memory_by(this: &quorate::Node, ask: impl Fn() -> Option<u64> + Send + Sync + 'static) { quorate::Node::measure_memory_by(this, ask) }
-fn call_node_draining(this: &quorate::Node) -> bool { quorate::Node::draining(this) }
-fn call_node_report(this: &quorate::Node) -> quorate::admin::NodeReport { quorate::Node::report(this) }
-fn call_node_status(this: &quorate::Node) -> impl Future<Output = quorate::admin::ClusterStatus> + Send { quorate::Node::status(this) }
-fn call_node_admin(this: &quorate::Node, call: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { quorate::Node::admin(this, call) }
-fn call_node_admin_detached(this: &quorate::Node, call: quorate::admin::Call) -> impl Future<Output = Result<quorate::admin::Done, quorate::admin::Refusal>> + Send { quorate::Node::admin_detached(this, call) }
-fn call_node_pipeline_gauges(this: &quorate::Node) -> quorate::Gauges { quorate::Node::pipeline_gauges(this) }
-fn call_node_log_figures(this: &quorate::Node) -> quorate::LogFigures { quorate::Node::log_figures(this) }
-fn call_node_applied_writes(this: &quorate::Node) -> u64 { quorate::Node::applied_writes(this) }
-fn call_node_digest(this: &quorate::Node) -> Option<(u64, u64)> { quorate::Node::digest(this) }
-fn call_node_applied(this: &quorate::Node) -> u64 { quorate::Node::applied(this) }
-fn call_node_last_applied(this: &quorate::Node) -> Option<LogId> { quorate::Node::last_applied(this) }
-fn call_node_drain(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::drain(this) }
-fn call_node_stop(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::stop(this) }
-fn call_node_essential<'own>(this: &'own quorate::Node) -> &'own quorate::Essential { quorate::Node::essential(this) }
-fn call_node_kill(this: &quorate::Node) -> impl Future<Output = ()> + Send { quorate::Node::kill(this) }
-fn call_node_clocks_ahead(this: &quorate::Node) -> BTreeMap<u64, i64> { quorate::Node::clocks_ahead(this) }
-fn type_node_options() where quorate::NodeOptions: Clone + Debug + Send + Sync {}
-fn field_node_options_data_dir(this: &mut quorate::NodeOptions) -> &mut PathBuf { &mut this.data_dir }
-fn field_node_options_membership(this: &mut quorate::NodeOptions) -> &mut quorate::Membership { &mut this.membership }
-fn field_node_options_peer_bind(this: &mut quorate::NodeOptions) -> &mut String { &mut this.peer_bind }
-fn field_node_options_bind_outgoing(this: &mut quorate::NodeOptions) -> &mut Option<IpAddr> { &mut this.bind_outgoing }
-fn field_node_options_announce(this: &mut quorate::NodeOptions) -> &mut quorate::admin::Addresses { &mut this.announce }
-fn field_node_options_secret(this: &mut quorate::NodeOptions) -> &mut Option<Vec<u8>> { &mut this.secret }
-fn field_node_options_secrets(this: &mut quorate::NodeOptions) -> &mut quorate::Secrets { &mut this.secrets }
-fn field_node_options_first_password(this: &mut quorate::NodeOptions) -> &mut Option<quorate::FirstPassword> { &mut this.first_password }
-fn field_node_options_read_mode(this: &mut quorate::NodeOptions) -> &mut quorate::session::ReadMode { &mut this.read_mode }
-fn field_node_options_staleness_max(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.staleness_max }
-fn field_node_options_limits(this: &mut quorate::NodeOptions) -> &mut quorate::Limits { &mut this.limits }
-fn field_node_options_heartbeat(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.heartbeat }
-fn field_node_options_election(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.election }
-fn field_node_options_log_engine(this: &mut quorate::NodeOptions) -> &mut quorate::LogEngineKind { &mut this.log_engine }
-fn field_node_options_segment_bytes(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.segment_bytes }
-fn field_node_options_process_memory_max(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.process_memory_max }
-fn field_node_options_snapshot_log_bytes(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.snapshot_log_bytes }
-fn field_node_options_log_kept_bytes_max(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.log_kept_bytes_max }
-fn field_node_options_snapshot_send_bytes_per_second(this: &mut quorate::NodeOptions) -> &mut u64 { &mut this.snapshot_send_bytes_per_second }
-fn field_node_options_drain_max(this: &mut quorate::NodeOptions) -> &mut Duration { &mut this.drain_max }
-fn field_node_options_rdb_file(this: &mut quorate::NodeOptions) -> &mut Option<PathBuf> { &mut this.rdb_file }
-fn field_node_options_show_roles(this: &mut quorate::NodeOptions) -> &mut bool { &mut this.show_roles }
-fn field_node_options_feature_level(this: &mut quorate::NodeOptions) -> &mut u32 { &mut this.feature_level }
-fn field_node_options_settings(this: &mut quorate::NodeOptions) -> &mut Settings { &mut this.settings }
-fn field_node_options_config_file(this: &mut quorate::NodeOptions) -> &mut String { &mut this.config_file }
-fn call_node_options_new(data_dir: impl Into<PathBuf>, membership: quorate::Membership, peer_bind: impl Into<String>) -> quorate::NodeOptions { quorate::NodeOptions::new(data_dir, membership, peer_bind) }
-fn type_phase() where quorate::Phase: Clone + Debug + Send + Sync {}
-fn build_phase_starting(v0: String) -> quorate::Phase { quorate::Phase::Starting(v0) }
-fn build_phase_serving() -> quorate::Phase { quorate::Phase::Serving }
-fn build_phase_removed(index: u64) -> quorate::Phase { quorate::Phase::Removed { index } }
-fn build_phase_stopped() -> quorate::Phase { quorate::Phase::Stopped }
-fn build_phase_failed(v0: quorate::Error) -> quorate::Phase { quorate::Phase::Failed(v0) }
-fn type_secrets(this: quorate::Secrets) -> impl Sized { this }
-fn type_unbound() where quorate::Unbound: Debug + Display + From<quorate::Unbound> + Send + Sync + std::error::Error {}
-fn field_unbound_address(this: &mut quorate::Unbound) -> &mut String { &mut this.address }
-fn field_unbound_source(this: &mut quorate::Unbound) -> &mut std::io::Error { &mut this.source }
-fn type_watch<'a>(this: quorate::Watch<'a>) -> impl Debug { this }
-fn call_watch_execute<A: AsRef<[u8]> + Send + Sync>(this: &mut quorate::Watch<'_>, args: &[A]) -> impl Future<Output = Result<Value, quorate::ClientError>> + Send { <quorate::Watch<'_>>::execute(this, args) }
-fn call_watch_commit<C: Send + Sync, A: Send + Sync>(this: quorate::Watch<'_>, commands: C) -> impl Future<Output = Result<Option<Vec<Value>>, quorate::ClientError>> + Send where C: IntoIterator<Item: IntoIterator<Item = A>>, A: AsRef<[u8]> { <quorate::Watch<'_>>::commit(this, commands) }
-fn type_admin_addresses() where quorate::admin::Addresses: Clone + Debug + Default + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_addresses_peer(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.peer }
-fn field_admin_addresses_resp(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.resp }
-fn field_admin_addresses_admin(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.admin }
-fn field_admin_addresses_sentinel(this: &mut quorate::admin::Addresses) -> &mut String { &mut this.sentinel }
-fn type_admin_backup() where quorate::admin::Backup: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_backup_id(this: &mut quorate::admin::Backup) -> &mut String { &mut this.id }
-fn field_admin_backup_index(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.index }
-fn field_admin_backup_time_ms(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.time_ms }
-fn field_admin_backup_bytes(this: &mut quorate::admin::Backup) -> &mut u64 { &mut this.bytes }
-fn type_admin_call() where quorate::admin::Call: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_call_add(number: Option<u32>, addresses: quorate::admin::Addresses) -> quorate::admin::Call { quorate::admin::Call::Add { number, addresses } }
-fn build_admin_call_promote(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Promote { nodes, force } }
-fn build_admin_call_demote(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Demote { nodes, force } }
-fn build_admin_call_remove(nodes: Vec<u64>, force: bool) -> quorate::admin::Call { quorate::admin::Call::Remove { nodes, force } }
-fn build_admin_call_replace(old: u64, new: u64, force: bool) -> quorate::admin::Call { quorate::admin::Call::Replace { old, new, force } }
-fn build_admin_call_set_addresses(node: u64, addresses: quorate::admin::Addresses) -> quorate::admin::Call { quorate::admin::Call::SetAddresses { node, addresses } }
-fn build_admin_call_transfer(to: Option<u64>) -> quorate::admin::Call { quorate::admin::Call::Transfer { to } }
-fn build_admin_call_snapshot(node: Option<u64>) -> quorate::admin::Call { quorate::admin::Call::Snapshot { node } }
-fn build_admin_call_drain(node: u64, on: bool) -> quorate::admin::Call { quorate::admin::Call::Drain { node, on } }
-fn type_admin_cluster_status() where quorate::admin::ClusterStatus: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_cluster_status_cluster(this: &mut quorate::admin::ClusterStatus) -> &mut String { &mut this.cluster }
-fn field_admin_cluster_status_answered_by(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.answered_by }
-fn field_admin_cluster_status_term(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.term }
-fn field_admin_cluster_status_leader(this: &mut quorate::admin::ClusterStatus) -> &mut Option<u64> { &mut this.leader }
-fn field_admin_cluster_status_committed(this: &mut quorate::admin::ClusterStatus) -> &mut u64 { &mut this.committed }
-fn field_admin_cluster_status_quorum(this: &mut quorate::admin::ClusterStatus) -> &mut bool { &mut this.quorum }
-fn field_admin_cluster_status_joint(this: &mut quorate::admin::ClusterStatus) -> &mut bool { &mut this.joint }
-fn field_admin_cluster_status_feature_level(this: &mut quorate::admin::ClusterStatus) -> &mut u32 { &mut this.feature_level }
-fn field_admin_cluster_status_nodes(this: &mut quorate::admin::ClusterStatus) -> &mut BTreeMap<u64, quorate::admin::NodeStatus> { &mut this.nodes }
-fn type_admin_done() where quorate::admin::Done: Clone + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_done_changed(this: &mut quorate::admin::Done) -> &mut bool { &mut this.changed }
-fn field_admin_done_message(this: &mut quorate::admin::Done) -> &mut String { &mut this.message }
-fn field_admin_done_nodes(this: &mut quorate::admin::Done) -> &mut Vec<u64> { &mut this.nodes }
-fn type_admin_node_report() where quorate::admin::NodeReport: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_node_report_version(this: &mut quorate::admin::NodeReport) -> &mut String { &mut this.version }
-fn field_admin_node_report_uptime_seconds(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.uptime_seconds }
-fn field_admin_node_report_incarnation(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.incarnation }
-fn field_admin_node_report_term(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.term }
-fn field_admin_node_report_leader(this: &mut quorate::admin::NodeReport) -> &mut Option<u64> { &mut this.leader }
-fn field_admin_node_report_last_log(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.last_log }
-fn field_admin_node_report_applied(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.applied }
-fn field_admin_node_report_snapshot(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.snapshot }
-fn field_admin_node_report_first_log(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.first_log }
-fn field_admin_node_report_log_bytes(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.log_bytes }
-fn field_admin_node_report_keys(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.keys }
-fn field_admin_node_report_memory_bytes(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.memory_bytes }
-fn field_admin_node_report_clients(this: &mut quorate::admin::NodeReport) -> &mut u64 { &mut this.clients }
-fn field_admin_node_report_ready(this: &mut quorate::admin::NodeReport) -> &mut bool { &mut this.ready }
-fn field_admin_node_report_trouble(this: &mut quorate::admin::NodeReport) -> &mut String { &mut this.trouble }
-fn field_admin_node_report_draining(this: &mut quorate::admin::NodeReport) -> &mut bool { &mut this.draining }
-fn field_admin_node_report_feature_level(this: &mut quorate::admin::NodeReport) -> &mut u32 { &mut this.feature_level }
-fn field_admin_node_report_pid(this: &mut quorate::admin::NodeReport) -> &mut u32 { &mut this.pid }
-fn type_admin_node_status() where quorate::admin::NodeStatus: Clone + Debug + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn field_admin_node_status_id(this: &mut quorate::admin::NodeStatus) -> &mut u64 { &mut this.id }
-fn field_admin_node_status_number(this: &mut quorate::admin::NodeStatus) -> &mut u32 { &mut this.number }
-fn field_admin_node_status_role(this: &mut quorate::admin::NodeStatus) -> &mut quorate::admin::Role { &mut this.role }
-fn field_admin_node_status_voter(this: &mut quorate::admin::NodeStatus) -> &mut bool { &mut this.voter }
-fn field_admin_node_status_alive(this: &mut quorate::admin::NodeStatus) -> &mut bool { &mut this.alive }
-fn field_admin_node_status_addresses(this: &mut quorate::admin::NodeStatus) -> &mut quorate::admin::Addresses { &mut this.addresses }
-fn field_admin_node_status_report(this: &mut quorate::admin::NodeStatus) -> &mut Option<quorate::admin::NodeReport> { &mut this.report }
-fn field_admin_node_status_trouble(this: &mut quorate::admin::NodeStatus) -> &mut String { &mut this.trouble }
-fn field_admin_node_status_clock_ahead_ms(this: &mut quorate::admin::NodeStatus) -> &mut Option<i64> { &mut this.clock_ahead_ms }
-fn type_admin_refusal() where quorate::admin::Refusal: Clone + Debug + Display + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> + std::error::Error {}
-fn field_admin_refusal_kind(this: &mut quorate::admin::Refusal) -> &mut quorate::admin::RefusalKind { &mut this.kind }
-fn field_admin_refusal_detail(this: &mut quorate::admin::Refusal) -> &mut String { &mut this.detail }
-fn type_admin_refusal_kind() where quorate::admin::RefusalKind: Clone + Copy + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_refusal_kind_invalid() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Invalid }
-fn build_admin_refusal_kind_not_found() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::NotFound }
-fn build_admin_refusal_kind_unsafe() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Unsafe }
-fn build_admin_refusal_kind_busy() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Busy }
-fn build_admin_refusal_kind_unavailable() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Unavailable }
-fn build_admin_refusal_kind_timeout() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Timeout }
-fn build_admin_refusal_kind_internal() -> quorate::admin::RefusalKind { quorate::admin::RefusalKind::Internal }
-fn type_admin_role() where quorate::admin::Role: Clone + Copy + Debug + Eq + PartialEq + Send + Serialize + Sync + for<'de> Deserialize<'de> {}
-fn build_admin_role_leader() -> quorate::admin::Role { quorate::admin::Role::Leader }
-fn build_admin_role_follower() -> quorate::admin::Role { quorate::admin::Role::Follower }
-fn build_admin_role_candidate() -> quorate::admin::Role { quorate::admin::Role::Candidate }
-fn build_admin_role_learner() -> quorate::admin::Role { quorate::admin::Role::Learner }
-fn build_admin_role_outsider() -> quorate::admin::Role { quorate::admin::Role::Outsider }
-fn type_backup_backup_error() where quorate::backup::BackupError: Debug + Display + From<quorate_storage::Error> + Send + Sync + std::error::Error {}
-fn build_backup_backup_error_storage(v0: quorate_storage::Error) -> quorate::backup::BackupError { quorate::backup::BackupError::Storage(v0) }
-fn build_backup_backup_error_state(file: String, reason: String) -> quorate::backup::BackupError { quorate::backup::BackupError::State { file, reason } }
-fn build_backup_backup_error_not_empty(v0: PathBuf) -> quorate::backup::BackupError { quorate::backup::BackupError::NotEmpty(v0) }
-fn build_backup_backup_error_not_a_peer(v0: u32) -> quorate::backup::BackupError { quorate::backup::BackupError::NotAPeer(v0) }
-fn build_backup_backup_error_other_cluster(given: String) -> quorate::backup::BackupError { quorate::backup::BackupError::OtherCluster { given } }
-fn call_backup_backup_error_is_other_file(this: &quorate::backup::BackupError) -> bool { quorate::backup::BackupError::is_other_file(this) }
-fn type_backup_backup_file() where quorate::backup::BackupFile: Send + Sync {}
-fn call_backup_backup_file_bytes(this: &quorate::backup::BackupFile) -> u64 { quorate::backup::BackupFile::bytes(this) }
-fn call_backup_backup_file_read_at(this: &quorate::backup::BackupFile, offset: u64, bytes_max: usize) -> std::io::Result<Bytes> { quorate::backup::BackupFile::read_at(this, offset, bytes_max) }
-fn type_backup_contents() where quorate::backup::Contents: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_contents_id(this: &mut quorate::backup::Contents) -> &mut String { &mut this.id }
-fn field_backup_contents_index(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.index }
-fn field_backup_contents_time_ms(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.time_ms }
-fn field_backup_contents_bytes(this: &mut quorate::backup::Contents) -> &mut u64 { &mut this.bytes }
-fn field_backup_contents_state(this: &mut quorate::backup::Contents) -> &mut Option<quorate::backup::Counts> { &mut this.state }
-fn type_backup_counts() where quorate::backup::Counts: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_counts_keys(this: &mut quorate::backup::Counts) -> &mut u64 { &mut this.keys }
-fn field_backup_counts_users(this: &mut quorate::backup::Counts) -> &mut u64 { &mut this.users }
-fn type_backup_restore() where quorate::backup::Restore: Clone + Debug + Send + Sync {}
-fn field_backup_restore_data_dir(this: &mut quorate::backup::Restore) -> &mut PathBuf { &mut this.data_dir }
-fn field_backup_restore_number(this: &mut quorate::backup::Restore) -> &mut u32 { &mut this.number }
-fn field_backup_restore_peers(this: &mut quorate::backup::Restore) -> &mut BTreeMap<u32, String> { &mut this.peers }
-fn field_backup_restore_cluster(this: &mut quorate::backup::Restore) -> &mut Option<u128> { &mut this.cluster }
-fn field_backup_restore_users(this: &mut quorate::backup::Restore) -> &mut bool { &mut this.users }
-fn field_backup_restore_settings(this: &mut quorate::backup::Restore) -> &mut bool { &mut this.settings }
-fn field_backup_restore_log_engine(this: &mut quorate::backup::Restore) -> &mut quorate::LogEngineKind { &mut this.log_engine }
-fn field_backup_restore_segment_bytes(this: &mut quorate::backup::Restore) -> &mut u64 { &mut this.segment_bytes }
-fn call_backup_restore_from_file(this: &quorate::backup::Restore, file: &Path) -> Result<quorate::backup::Restored, quorate::backup::BackupError> { quorate::backup::Restore::from_file(this, file) }
-fn type_backup_restored() where quorate::backup::Restored: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_backup_restored_cluster(this: &mut quorate::backup::Restored) -> &mut u128 { &mut this.cluster }
-fn field_backup_restored_contents(this: &mut quorate::backup::Restored) -> &mut quorate::backup::Contents { &mut this.contents }
-fn call_backup_verify(file: &Path, checksums_only: bool) -> Result<quorate::backup::Contents, quorate::backup::BackupError> { quorate::backup::verify(file, checksums_only) }
-fn call_belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> { quorate::belongs_to_cluster(data_dir) }
-fn read_clock_apart_max() -> Duration { quorate::clock::APART_MAX }
-fn read_clock_grant() -> Duration { quorate::clock::GRANT }
-fn type_clock_leader_clock() where quorate::clock::LeaderClock: Clone + Copy + Debug + Send + Sync {}
-fn call_clock_leader_clock_new(applied: Millis) -> quorate::clock::LeaderClock { quorate::clock::LeaderClock::new(applied) }
-fn call_clock_leader_clock_stamp(this: &mut quorate::clock::LeaderClock, now: Option<Millis>) -> Millis { quorate::clock::LeaderClock::stamp(this, now) }
-fn call_clock_leader_clock_barrier(this: &mut quorate::clock::LeaderClock, now: Option<Millis>, applied: Millis) -> Millis { quorate::clock::LeaderClock::barrier(this, now, applied) }
-fn type_clock_shared_clock() where quorate::clock::SharedClock: Send + Sync {}
-fn call_clock_shared_clock_new(wall: Box<dyn quorate::clock::WallClock>) -> quorate::clock::SharedClock { quorate::clock::SharedClock::new(wall) }
-fn call_clock_shared_clock_wall(this: &quorate::clock::SharedClock) -> Millis { quorate::clock::SharedClock::wall(this) }
-fn call_clock_shared_clock_sample(this: &quorate::clock::SharedClock, node: NodeId, said: Millis, round_trip: Duration) { quorate::clock::SharedClock::sample(this, node, said, round_trip) }
-fn call_clock_shared_clock_sampled(this: &quorate::clock::SharedClock) -> usize { quorate::clock::SharedClock::sampled(this) }
-fn call_clock_shared_clock_now(this: &quorate::clock::SharedClock) -> Millis { quorate::clock::SharedClock::now(this) }
-fn type_clock_system_clock() where quorate::clock::SystemClock: Clone + Copy + Debug + Default + Send + Sync + quorate::clock::WallClock {}
-fn implement_clock_wall_clock() { struct Own; impl quorate::clock::WallClock for Own { fn now(&self) -> Millis { unreachable!() } } }
-fn type_group_act() where quorate::group::Act: Debug + Send + Sync {}
-fn type_group_failure() where quorate::group::Failure: Clone + Debug + Display + Eq + PartialEq + Send + Sync + std::error::Error {}
-fn build_group_failure_refused(v0: String) -> quorate::group::Failure { quorate::group::Failure::Refused(v0) }
-fn build_group_failure_unknown() -> quorate::group::Failure { quorate::group::Failure::Unknown }
-fn type_group_group() where quorate::group::Group: Debug + From<Vec<quorate::group::Slot>> + Send + Sync {}
-fn field_group_group_client(this: &mut quorate::group::Group) -> &mut Option<Arc<quorate::session::Client>> { &mut this.client }
-fn field_group_group_slots(this: &mut quorate::group::Group) -> &mut Vec<quorate::group::Slot> { &mut this.slots }
-fn call_group_group_of(client: Arc<quorate::session::Client>, slots: Vec<quorate::group::Slot>) -> quorate::group::Group { quorate::group::Group::of(client, slots) }
-fn type_group_queued() where quorate::group::Queued: Debug + Send + Sync {}
-fn field_group_queued_db(this: &mut quorate::group::Queued) -> &mut DbIndex { &mut this.db }
-fn field_group_queued_command(this: &mut quorate::group::Queued) -> &mut &'static Command { &mut this.command }
-fn field_group_queued_request(this: &mut quorate::group::Queued) -> &mut Request { &mut this.request }
-fn field_group_queued_protocol(this: &mut quorate::group::Queued) -> &mut Protocol { &mut this.protocol }
-fn type_group_seat() where quorate::group::Seat: Debug + Send + Sync {}
-fn field_group_seat_deadline(this: &mut quorate::group::Seat) -> &mut Option<Option<Millis>> { &mut this.deadline }
-fn field_group_seat_client(this: &mut quorate::group::Seat) -> &mut Arc<quorate::session::Client> { &mut this.client }
-fn field_group_seat_wake(this: &mut quorate::group::Seat) -> &mut Sender<quorate::group::Wake> { &mut this.wake }
-fn type_group_slot() where quorate::group::Slot: Debug + Send + Sync {}
-fn build_group_slot_write(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, caller: Option<Arc<User>>) -> quorate::group::Slot { quorate::group::Slot::Write { db, command, request, style, caller } }
-fn build_group_slot_wait(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, seat: quorate::group::Seat) -> quorate::group::Slot { quorate::group::Slot::Wait { db, command, request, style, seat } }
-fn build_group_slot_unblock(ticket: Ticket, how: Unblock, style: quorate::group::Style) -> quorate::group::Slot { quorate::group::Slot::Unblock { ticket, how, style } }
-fn build_group_slot_read(db: DbIndex, command: &'static Command, request: Request, style: quorate::group::Style, caller: Option<Arc<User>>) -> quorate::group::Slot { quorate::group::Slot::Read { db, command, request, style, caller } }
-fn build_group_slot_transaction(v0: Box<quorate::group::Transaction>) -> quorate::group::Slot { quorate::group::Slot::Transaction(v0) }
-fn build_group_slot_ready(v0: Bytes) -> quorate::group::Slot { quorate::group::Slot::Ready(v0) }
-fn type_group_style() where quorate::group::Style: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn field_group_style_protocol(this: &mut quorate::group::Style) -> &mut Protocol { &mut this.protocol }
-fn field_group_style_silent(this: &mut quorate::group::Style) -> &mut bool { &mut this.silent }
-fn type_group_transaction() where quorate::group::Transaction: Debug + Send + Sync {}
-fn field_group_transaction_command(this: &mut quorate::group::Transaction) -> &mut &'static Command { &mut this.command }
-fn field_group_transaction_watched(this: &mut quorate::group::Transaction) -> &mut Vec<quorate::group::Watched> { &mut this.watched }
-fn field_group_transaction_commands(this: &mut quorate::group::Transaction) -> &mut Vec<quorate::group::Queued> { &mut this.commands }
-fn field_group_transaction_elements(this: &mut quorate::group::Transaction) -> &mut usize { &mut this.elements }
-fn field_group_transaction_style(this: &mut quorate::group::Transaction) -> &mut quorate::group::Style { &mut this.style }
-fn field_group_transaction_caller(this: &mut quorate::group::Transaction) -> &mut Option<Arc<User>> { &mut this.caller }
-fn call_group_transaction_writes(this: &quorate::group::Transaction) -> bool { quorate::group::Transaction::writes(this) }
-fn type_group_wake() where quorate::group::Wake: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn build_group_wake_reply(reply: Bytes, is_marked: bool) -> quorate::group::Wake { quorate::group::Wake::Reply { reply, is_marked } }
-fn build_group_wake_lost(deadline: Option<Millis>) -> quorate::group::Wake { quorate::group::Wake::Lost { deadline } }
-fn build_group_wake_unknown() -> quorate::group::Wake { quorate::group::Wake::Unknown }
-fn type_group_watched() where quorate::group::Watched: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_group_watched_db(this: &mut quorate::group::Watched) -> &mut DbIndex { &mut this.db }
-fn field_group_watched_key(this: &mut quorate::group::Watched) -> &mut Bytes { &mut this.key }
-fn field_group_watched_version(this: &mut quorate::group::Watched) -> &mut Version { &mut this.version }
-fn read_level_level() -> u32 { quorate::level::LEVEL }
-fn call_listen_at<T: Send + Sync>(list: &str, bind: impl FnMut(SocketAddr, bool) -> BoxFuture<'static, std::io::Result<T>> + Send + Send + Sync) -> impl Future<Output = Result<Vec<T>, quorate::Unbound>> + Send { quorate::listen_at(list, bind) }
-fn type_session_admission() where quorate::session::Admission: Clone + Copy + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn build_session_admission_open() -> quorate::session::Admission { quorate::session::Admission::Open }
-fn build_session_admission_loading() -> quorate::session::Admission { quorate::session::Admission::Loading }
-fn build_session_admission_unled() -> quorate::session::Admission { quorate::session::Admission::Unled }
-fn build_session_admission_removed() -> quorate::session::Admission { quorate::session::Admission::Removed }
-fn build_session_admission_out_of_memory() -> quorate::session::Admission { quorate::session::Admission::OutOfMemory }
-fn build_session_admission_cramped(runs_scripts: bool) -> quorate::session::Admission { quorate::session::Admission::Cramped { runs_scripts } }
-fn build_session_admission_draining() -> quorate::session::Admission { quorate::session::Admission::Draining }
-fn call_session_admission_is_unsettled(this: quorate::session::Admission) -> bool { quorate::session::Admission::is_unsettled(this) }
-fn call_session_admission_is_serving(this: quorate::session::Admission) -> bool { quorate::session::Admission::is_serving(this) }
-fn call_session_admission_refusal(this: quorate::session::Admission) -> Option<&'static str> { quorate::session::Admission::refusal(this) }
-fn type_session_answers() where quorate::session::Answers: Clone + Debug + Default + Eq + PartialEq + Send + Sync {}
-fn field_session_answers_replies(this: &mut quorate::session::Answers) -> &mut Vec<Result<(), String>> { &mut this.replies }
-fn field_session_answers_lost(this: &mut quorate::session::Answers) -> &mut Option<quorate::session::Lost> { &mut this.lost }
-fn implement_session_backend() { struct Own; impl quorate::session::Backend for Own { fn write(&self, _v1: quorate::group::Group) -> impl Future<Output = Result<Bytes, quorate::group::Failure>> + Send { std::future::pending() } fn barrier(&self, _v1: quorate::session::ReadMode) -> impl Future<Output = Result<Millis, quorate::group::Failure>> + Send { std::future::pending() } fn due_by(&self) -> Option<Millis> { unreachable!() } fn stamp(&self) -> impl Future<Output = ()> + Send { std::future::pending() } fn time(&self) -> Millis { unreachable!() } fn abandon(&self, _v1: Ticket) { unreachable!() } fn claim(&self, _v1: Ticket) -> impl Future<Output = Result<(), Option<Millis>>> + Send { std::future::pending() } fn settle(&self, _v1: Ticket, _v2: bool) { unreachable!() } fn dismiss(&self) { unreachable!() } fn wait_for<'a>(&self, _v1: DbIndex, _v2: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { unreachable!() } fn is_stopping(&self) -> bool { unreachable!() } fn read_mode(&self) -> quorate::session::ReadMode { unreachable!() } fn with_state<R>(&self, _v1: impl FnOnce(&State) -> R) -> R { unreachable!() } fn front(&self) -> &quorate::session::Front { unreachable!() } fn clients_elsewhere(&self, _v1: &[u8]) -> impl Future<Output = String> + Send { std::future::pending() } fn ask_elsewhere(&self, _v1: Option<u64>, _v2: Bytes) -> impl Future<Output = i64> + Send { std::future::pending() } fn admission(&self) -> quorate::session::Admission { unreachable!() } fn snapshot(&self) -> impl Future<Output = Result<(), String>> + Send { std::future::pending() } fn durable(&self, _v1: bool, _v2: usize, _v3: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { std::future::pending() } fn shutdown(&self) { unreachable!() } fn end_task(&self, _v1: &str) -> bool { unreachable!() } fn facts(&self) -> quorate::session::NodeFacts { unreachable!() } } }
-fn type_session_client() where quorate::session::Client: Debug + Send + Sync {}
-fn field_session_client_id(this: &mut quorate::session::Client) -> &mut u64 { &mut this.id }
-fn field_session_client_origin(this: &mut quorate::session::Client) -> &mut quorate::session::ClientOrigin { &mut this.origin }
-fn field_session_client_input_ended(this: &mut quorate::session::Client) -> &mut AtomicBool { &mut this.input_ended }
-fn field_session_client_input_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.input_bytes }
-fn field_session_client_input_free_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.input_free_bytes }
-fn field_session_client_output_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.output_bytes }
-fn field_session_client_output_pieces(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.output_pieces }
-fn field_session_client_room_bytes(this: &mut quorate::session::Client) -> &mut AtomicUsize { &mut this.room_bytes }
-fn field_session_client_request_bytes(this: &mut quorate::session::Client) -> &mut AtomicI64 { &mut this.request_bytes }
-fn call_session_client_send(this: &quorate::session::Client, mail: Bytes, limits: &quorate::session::OutputLimits) -> bool { quorate::session::Client::send(this, mail, limits) }
-fn call_session_client_is_between_replies(this: &quorate::session::Client) -> bool { quorate::session::Client::is_between_replies(this) }
-fn call_session_client_take_early_mail(this: &quorate::session::Client) -> Vec<Bytes> { quorate::session::Client::take_early_mail(this) }
-fn call_session_client_go_deaf(this: &quorate::session::Client) { quorate::session::Client::go_deaf(this) }
-fn call_session_client_has_mail(this: &quorate::session::Client) -> bool { quorate::session::Client::has_mail(this) }
-fn call_session_client_mail(this: &quorate::session::Client) -> impl Future<Output = ()> + Send { quorate::session::Client::mail(this) }
-fn call_session_client_early_mail(this: &quorate::session::Client) -> impl Future<Output = ()> + Send { quorate::session::Client::early_mail(this) }
-fn call_session_client_kill(this: &quorate::session::Client) { quorate::session::Client::kill(this) }
-fn call_session_client_user(this: &quorate::session::Client) -> Arc<User> { quorate::session::Client::user(this) }
-fn call_session_client_is_killed(this: &quorate::session::Client) -> bool { quorate::session::Client::is_killed(this) }
-fn call_session_client_killed<'own>(this: &'own quorate::session::Client) -> WaitForCancellationFuture<'own> { quorate::session::Client::killed(this) }
-fn call_session_client_is_subscribed(this: &quorate::session::Client) -> bool { quorate::session::Client::is_subscribed(this) }
-fn call_session_client_may_idle(this: &quorate::session::Client) -> bool { quorate::session::Client::may_idle(this) }
-fn call_session_client_is_blocked(this: &quorate::session::Client) -> bool { quorate::session::Client::is_blocked(this) }
-fn call_session_client_may_be_let_go(this: &quorate::session::Client) -> bool { quorate::session::Client::may_be_let_go(this) }
-fn call_session_client_names(this: &quorate::session::Client) -> quorate::session::Names { quorate::session::Client::names(this) }
-fn call_session_client_name(this: &quorate::session::Client) -> String { quorate::session::Client::name(this) }
-fn call_session_client_age_seconds(this: &quorate::session::Client) -> u64 { quorate::session::Client::age_seconds(this) }
-fn call_session_client_idle_seconds(this: &quorate::session::Client) -> u64 { quorate::session::Client::idle_seconds(this) }
-fn call_session_client_line<'a>(this: &'a quorate::session::Client, stats: &'a quorate::session::Stats) -> impl Display + 'a { quorate::session::Client::line(this, stats) }
-fn call_session_client_has_unwritten(this: &quorate::session::Client) -> bool { quorate::session::Client::has_unwritten(this) }
-fn call_session_client_has_waited_for_unwritten(this: &quorate::session::Client) -> bool { quorate::session::Client::has_waited_for_unwritten(this) }
-fn call_session_client_note_written(this: &quorate::session::Client, backend: &impl quorate::session::Backend) { quorate::session::Client::note_written(this, backend) }
-fn type_session_client_origin() where quorate::session::ClientOrigin: Clone + Debug + Default + Send + Sync {}
-fn field_session_client_origin_addr(this: &mut quorate::session::ClientOrigin) -> &mut String { &mut this.addr }
-fn field_session_client_origin_laddr(this: &mut quorate::session::ClientOrigin) -> &mut String { &mut this.laddr }
-fn field_session_client_origin_fd(this: &mut quorate::session::ClientOrigin) -> &mut i32 { &mut this.fd }
-fn field_session_client_origin_unix(this: &mut quorate::session::ClientOrigin) -> &mut bool { &mut this.unix }
-fn field_session_client_origin_local(this: &mut quorate::session::ClientOrigin) -> &mut bool { &mut this.local }
-fn type_session_client_registry() where quorate::session::ClientRegistry: Debug + Default + Send + Sync {}
-fn call_session_client_registry_register(this: &Arc<quorate::session::ClientRegistry>, origin: quorate::session::ClientOrigin) -> quorate::session::Registration { quorate::session::ClientRegistry::register(this, origin) }
-fn call_session_client_registry_len(this: &quorate::session::ClientRegistry) -> usize { quorate::session::ClientRegistry::len(this) }
-fn call_session_client_registry_is_empty(this: &quorate::session::ClientRegistry) -> bool { quorate::session::ClientRegistry::is_empty(this) }
-fn call_session_client_registry_get(this: &quorate::session::ClientRegistry, id: u64) -> Option<Arc<quorate::session::Client>> { quorate::session::ClientRegistry::get(this, id) }
-fn call_session_client_registry_all(this: &quorate::session::ClientRegistry) -> Vec<Arc<quorate::session::Client>> { quorate::session::ClientRegistry::all(this) }
-fn type_session_command_stats() where quorate::session::CommandStats: Debug + Send + Sync {}
-fn field_session_command_stats_command(this: &mut quorate::session::CommandStats) -> &mut &'static Command { &mut this.command }
-fn field_session_command_stats_calls(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.calls }
-fn field_session_command_stats_micros(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.micros }
-fn field_session_command_stats_rejected(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.rejected }
-fn field_session_command_stats_failed(this: &mut quorate::session::CommandStats) -> &mut AtomicU64 { &mut this.failed }
-fn field_session_command_stats_histogram(this: &mut quorate::session::CommandStats) -> &mut [AtomicU64; 32] { &mut this.histogram }
-fn call_session_command_stats_histogram(this: &quorate::session::CommandStats) -> [u64; 32] { quorate::session::CommandStats::histogram(this) }
-fn type_session_delays() where quorate::session::Delays: Debug + Default + Send + Sync {}
-fn type_session_flow() where quorate::session::Flow: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn build_session_flow_continue() -> quorate::session::Flow { quorate::session::Flow::Continue }
-fn build_session_flow_more() -> quorate::session::Flow { quorate::session::Flow::More }
-fn build_session_flow_close() -> quorate::session::Flow { quorate::session::Flow::Close }
-fn type_session_front() where quorate::session::Front: Debug + Send + Sync {}
-fn field_session_front_clients(this: &mut quorate::session::Front) -> &mut Arc<quorate::session::ClientRegistry> { &mut this.clients }
-fn field_session_front_stats(this: &mut quorate::session::Front) -> &mut quorate::session::Stats { &mut this.stats }
-fn field_session_front_pause(this: &mut quorate::session::Front) -> &mut quorate::session::Pause { &mut this.pause }
-fn field_session_front_slowlog(this: &mut quorate::session::Front) -> &mut quorate::session::Slowlog { &mut this.slowlog }
-fn field_session_front_delays(this: &mut quorate::session::Front) -> &mut quorate::session::Delays { &mut this.delays }
-fn field_session_front_node_settings(this: &mut quorate::session::Front) -> &mut Settings { &mut this.node_settings }
-fn field_session_front_started(this: &mut quorate::session::Front) -> &mut std::time::Instant { &mut this.started }
-fn call_session_front_new(node_settings: Settings) -> quorate::session::Front { quorate::session::Front::new(node_settings) }
-fn call_session_front_with_rdb_file(this: quorate::session::Front, file: Option<PathBuf>) -> quorate::session::Front { quorate::session::Front::with_rdb_file(this, file) }
-fn call_session_front_refresh(this: &quorate::session::Front, state: &State) { quorate::session::Front::refresh(this, state) }
-fn call_session_front_limit_clients(this: &quorate::session::Front, max: usize) { quorate::session::Front::limit_clients(this, max) }
-fn call_session_front_clients_max(this: &quorate::session::Front, tunables: &quorate::session::Tunables) -> usize { quorate::session::Front::clients_max(this, tunables) }
-fn call_session_front_tunables(this: &quorate::session::Front) -> Arc<quorate::session::Tunables> { quorate::session::Front::tunables(this) }
-fn call_session_front_version(this: &quorate::session::Front) -> u64 { quorate::session::Front::version(this) }
-fn call_session_front_tick(this: &quorate::session::Front, now: std::time::Instant) { quorate::session::Front::tick(this, now) }
-fn call_session_front_output_bytes(this: &quorate::session::Front) -> usize { quorate::session::Front::output_bytes(this) }
-fn call_session_front_change_output_bytes(this: &quorate::session::Front, before: usize, after: usize) { quorate::session::Front::change_output_bytes(this, before, after) }
-fn call_session_front_carry_messages(this: &quorate::session::Front) -> impl Future<Output = ()> + Send { quorate::session::Front::carry_messages(this) }
-fn call_session_front_backlog(this: &quorate::session::Front) -> i32 { quorate::session::Front::backlog(this) }
-fn call_session_front_reach_others_by(this: &quorate::session::Front, targets: Arc<dyn quorate::session::Targets>) { quorate::session::Front::reach_others_by(this, targets) }
-fn call_session_front_log_by(this: &quorate::session::Front, log: Arc<dyn quorate::session::Log>) { quorate::session::Front::log_by(this, log) }
-fn read_session_group_bytes_max() -> usize { quorate::session::GROUP_BYTES_MAX }
-fn read_session_group_reads_max() -> usize { quorate::session::GROUP_READS_MAX }
-fn read_session_group_requests_max() -> usize { quorate::session::GROUP_REQUESTS_MAX }
-fn read_session_histogram_buckets() -> usize { quorate::session::HISTOGRAM_BUCKETS }
-fn implement_session_log() { #[derive(Debug)] struct Own; impl quorate::session::Log for Own { fn level(&self) -> &'static str { unreachable!() } fn set_level(&self, _v1: &'static str) -> Result<(), String> { unreachable!() } } }
-fn type_session_lost() where quorate::session::Lost: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn build_session_lost_connecting() -> quorate::session::Lost { quorate::session::Lost::Connecting }
-fn build_session_lost_writing() -> quorate::session::Lost { quorate::session::Lost::Writing }
-fn build_session_lost_reading() -> quorate::session::Lost { quorate::session::Lost::Reading }
-fn read_session_mail_bytes_max() -> usize { quorate::session::MAIL_BYTES_MAX }
-fn type_session_member_facts() where quorate::session::MemberFacts: Clone + Debug + Default + Send + Sync {}
-fn field_session_member_facts_id(this: &mut quorate::session::MemberFacts) -> &mut u64 { &mut this.id }
-fn field_session_member_facts_resp(this: &mut quorate::session::MemberFacts) -> &mut String { &mut this.resp }
-fn field_session_member_facts_sentinel(this: &mut quorate::session::MemberFacts) -> &mut String { &mut this.sentinel }
-fn field_session_member_facts_voter(this: &mut quorate::session::MemberFacts) -> &mut bool { &mut this.voter }
-fn field_session_member_facts_alive(this: &mut quorate::session::MemberFacts) -> &mut bool { &mut this.alive }
-fn field_session_member_facts_closed(this: &mut quorate::session::MemberFacts) -> &mut bool { &mut this.closed }
-fn field_session_member_facts_durable(this: &mut quorate::session::MemberFacts) -> &mut Option<u64> { &mut this.durable }
-fn type_session_names() where quorate::session::Names: Clone + Debug + Default + Send + Sync {}
-fn field_session_names_name(this: &mut quorate::session::Names) -> &mut String { &mut this.name }
-fn field_session_names_lib_name(this: &mut quorate::session::Names) -> &mut String { &mut this.lib_name }
-fn field_session_names_lib_ver(this: &mut quorate::session::Names) -> &mut String { &mut this.lib_ver }
-fn type_session_node_facts() where quorate::session::NodeFacts: Clone + Debug + Default + Send + Sync {}
-fn field_session_node_facts_cluster(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.cluster }
-fn field_session_node_facts_node(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.node }
-fn field_session_node_facts_run_id(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.run_id }
-fn field_session_node_facts_role(this: &mut quorate::session::NodeFacts) -> &mut Option<quorate::admin::Role> { &mut this.role }
-fn field_session_node_facts_show_roles(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.show_roles }
-fn field_session_node_facts_leader(this: &mut quorate::session::NodeFacts) -> &mut Option<u64> { &mut this.leader }
-fn field_session_node_facts_last_leader(this: &mut quorate::session::NodeFacts) -> &mut Option<u64> { &mut this.last_leader }
-fn field_session_node_facts_in_touch(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.in_touch }
-fn field_session_node_facts_term(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.term }
-fn field_session_node_facts_members(this: &mut quorate::session::NodeFacts) -> &mut Vec<quorate::session::MemberFacts> { &mut this.members }
-fn field_session_node_facts_last_log(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.last_log }
-fn field_session_node_facts_first_log(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.first_log }
-fn field_session_node_facts_log_bytes(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.log_bytes }
-fn field_session_node_facts_committed(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.committed }
-fn field_session_node_facts_applied(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.applied }
-fn field_session_node_facts_snapshot(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshot }
-fn field_session_node_facts_snapshot_unix_seconds(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshot_unix_seconds }
-fn field_session_node_facts_snapshot_running(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.snapshot_running }
-fn field_session_node_facts_snapshot_failed(this: &mut quorate::session::NodeFacts) -> &mut bool { &mut this.snapshot_failed }
-fn field_session_node_facts_snapshots(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.snapshots }
-fn field_session_node_facts_resp_port(this: &mut quorate::session::NodeFacts) -> &mut u16 { &mut this.resp_port }
-fn field_session_node_facts_uptime(this: &mut quorate::session::NodeFacts) -> &mut Duration { &mut this.uptime }
-fn field_session_node_facts_config_file(this: &mut quorate::session::NodeFacts) -> &mut String { &mut this.config_file }
-fn field_session_node_facts_allocated_bytes(this: &mut quorate::session::NodeFacts) -> &mut Option<u64> { &mut this.allocated_bytes }
-fn field_session_node_facts_expired_keys(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.expired_keys }
-fn field_session_node_facts_evicted_keys(this: &mut quorate::session::NodeFacts) -> &mut u64 { &mut this.evicted_keys }
-fn call_session_node_facts_others<'own>(this: &'own quorate::session::NodeFacts) -> impl Iterator<Item = &'own quorate::session::MemberFacts> { quorate::session::NodeFacts::others(this) }
-fn call_session_node_facts_shown_master<'own>(this: &'own quorate::session::NodeFacts) -> Option<&'own quorate::session::MemberFacts> { quorate::session::NodeFacts::shown_master(this) }
-fn read_session_output_bytes_pause() -> usize { quorate::session::OUTPUT_BYTES_PAUSE }
-fn read_session_output_bytes_uncounted() -> usize { quorate::session::OUTPUT_BYTES_UNCOUNTED }
-fn type_session_output_limits() where quorate::session::OutputLimits: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn call_session_output_limits_of(this: &quorate::session::OutputLimits, client: &quorate::session::Client) -> OutputLimit { quorate::session::OutputLimits::of(this, client) }
-fn call_session_output_limits_are_exceeded(this: &quorate::session::OutputLimits, client: &quorate::session::Client, bytes: usize) -> bool { quorate::session::OutputLimits::are_exceeded(this, client, bytes) }
-fn type_session_pause() where quorate::session::Pause: Debug + Default + Send + Sync {}
-fn call_session_pause_begin(this: &quorate::session::Pause, scope: quorate::session::PauseScope, length: Duration) { quorate::session::Pause::begin(this, scope, length) }
-fn call_session_pause_end(this: &quorate::session::Pause) { quorate::session::Pause::end(this) }
-fn call_session_pause_holds(this: &quorate::session::Pause, writes: bool) -> bool { quorate::session::Pause::holds(this, writes) }
-fn call_session_pause_wait(this: &quorate::session::Pause, writes: bool) -> impl Future<Output = ()> + Send { quorate::session::Pause::wait(this, writes) }
-fn type_session_pause_scope() where quorate::session::PauseScope: Clone + Copy + Debug + Eq + Ord + PartialEq + PartialOrd + Send + Sync {}
-fn build_session_pause_scope_write() -> quorate::session::PauseScope { quorate::session::PauseScope::Write }
-fn build_session_pause_scope_all() -> quorate::session::PauseScope { quorate::session::PauseScope::All }
-fn read_session_redis_version() -> &'static str { quorate::session::REDIS_VERSION }
-fn type_session_rate() where quorate::session::Rate: Clone + Copy + Debug + Default + PartialEq + Send + Sync {}
-fn field_session_rate_commands(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.commands }
-fn field_session_rate_input_kib(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.input_kib }
-fn field_session_rate_output_kib(this: &mut quorate::session::Rate) -> &mut f64 { &mut this.output_kib }
-fn type_session_read_mode(this: quorate::session::ReadMode) -> impl Sized { this }
-fn type_session_reader() where quorate::session::Reader: Debug + Send + Sync {}
-fn call_session_reader_changed(this: &quorate::session::Reader) -> impl Future<Output = ()> + Send { quorate::session::Reader::changed(this) }
-fn type_session_registration() where quorate::session::Registration: Debug + Deref + Send + Sync {}
-fn call_session_registration_handle(this: &quorate::session::Registration) -> Arc<quorate::session::Client> { quorate::session::Registration::handle(this) }
-fn type_session_session<B: Debug + quorate::session::Backend>(this: quorate::session::Session<B>) -> impl Debug { this }
-fn call_session_session_leave<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::leave(this) }
-fn call_session_session_execute<B: quorate::session::Backend + Send + Sync>(this: &mut quorate::session::Session<B>, requests: &mut VecDeque<Request>) -> impl Future<Output = quorate::session::Flow> + Send { <quorate::session::Session<B>>::execute(this, requests) }
-fn call_session_session_take_mail<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::take_mail(this) }
-fn call_session_session_new<B: quorate::session::Backend>(backend: Arc<B>, origin: quorate::session::ClientOrigin) -> quorate::session::Session<B> { <quorate::session::Session<B>>::new(backend, origin) }
-fn call_session_session_trust<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::trust(this) }
-fn call_session_session_set_read_mode<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>, mode: quorate::session::ReadMode) { <quorate::session::Session<B>>::set_read_mode(this, mode) }
-fn call_session_session_client<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own quorate::session::Client { <quorate::session::Session<B>>::client(this) }
-fn call_session_session_client_handle<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Arc<quorate::session::Client> { <quorate::session::Session<B>>::client_handle(this) }
-fn call_session_session_backend<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own Arc<B> { <quorate::session::Session<B>>::backend(this) }
-fn call_session_session_tunables<'own, B: quorate::session::Backend>(this: &'own quorate::session::Session<B>) -> &'own quorate::session::Tunables { <quorate::session::Session<B>>::tunables(this) }
-fn call_session_session_protocol<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Protocol { <quorate::session::Session<B>>::protocol(this) }
-fn call_session_session_limits<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> Limits { <quorate::session::Session<B>>::limits(this) }
-fn call_session_session_must_authenticate<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> bool { <quorate::session::Session<B>>::must_authenticate(this) }
-fn call_session_session_protocol_error<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>, error: &ProtocolError) { <quorate::session::Session<B>>::protocol_error(this, error) }
-fn call_session_session_refresh<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::refresh(this) }
-fn call_session_session_output_bytes<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::output_bytes(this) }
-fn call_session_session_take_output<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) -> Vec<Bytes> { <quorate::session::Session<B>>::take_output(this) }
-fn call_session_session_release<B: quorate::session::Backend>(this: &mut quorate::session::Session<B>) { <quorate::session::Session<B>>::release(this) }
-fn call_session_session_room_bytes<B: quorate::session::Backend>(this: &quorate::session::Session<B>) -> usize { <quorate::session::Session<B>>::room_bytes(this) }
-fn type_session_slow_entry() where quorate::session::SlowEntry: Clone + Debug + Send + Sync {}
-fn field_session_slow_entry_id(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.id }
-fn field_session_slow_entry_unix_seconds(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.unix_seconds }
-fn field_session_slow_entry_micros(this: &mut quorate::session::SlowEntry) -> &mut u64 { &mut this.micros }
-fn field_session_slow_entry_args(this: &mut quorate::session::SlowEntry) -> &mut Vec<Bytes> { &mut this.args }
-fn field_session_slow_entry_addr(this: &mut quorate::session::SlowEntry) -> &mut String { &mut this.addr }
-fn field_session_slow_entry_name(this: &mut quorate::session::SlowEntry) -> &mut String { &mut this.name }
-fn type_session_slowlog() where quorate::session::Slowlog: Debug + Default + Send + Sync {}
-fn call_session_slowlog_note<'a>(this: &quorate::session::Slowlog, entries_max: usize, took: Duration, args: impl ExactSizeIterator<Item = &'a [u8]>, addr: &str, name: String) { quorate::session::Slowlog::note(this, entries_max, took, args, addr, name) }
-fn call_session_slowlog_newest(this: &quorate::session::Slowlog, count: usize) -> Vec<quorate::session::SlowEntry> { quorate::session::Slowlog::newest(this, count) }
-fn call_session_slowlog_len(this: &quorate::session::Slowlog) -> usize { quorate::session::Slowlog::len(this) }
-fn call_session_slowlog_is_empty(this: &quorate::session::Slowlog) -> bool { quorate::session::Slowlog::is_empty(this) }
-fn call_session_slowlog_reset(this: &quorate::session::Slowlog) { quorate::session::Slowlog::reset(this) }
-fn type_session_solo() where quorate::session::Solo: Debug + Default + Send + Sync + quorate::session::Backend {}
-fn call_session_solo_new(node_settings: Settings) -> quorate::session::Solo { quorate::session::Solo::new(node_settings) }
-fn call_session_solo_with_rdb_file(file: PathBuf) -> quorate::session::Solo { quorate::session::Solo::with_rdb_file(file) }
-fn call_session_solo_rounds(this: &quorate::session::Solo) -> (u64, u64) { quorate::session::Solo::rounds(this) }
-fn call_session_solo_fail_next(this: &quorate::session::Solo, failure: quorate::group::Failure) { quorate::session::Solo::fail_next(this, failure) }
-fn call_session_solo_hold(this: &quorate::session::Solo) { quorate::session::Solo::hold(this) }
-fn call_session_solo_release(this: &quorate::session::Solo) { quorate::session::Solo::release(this) }
-fn call_session_solo_set_admission(this: &quorate::session::Solo, admission: quorate::session::Admission) { quorate::session::Solo::set_admission(this, admission) }
-fn call_session_solo_set_facts(this: &quorate::session::Solo, facts: quorate::session::NodeFacts) { quorate::session::Solo::set_facts(this, facts) }
-fn call_session_solo_tick(this: &quorate::session::Solo) { quorate::session::Solo::tick(this) }
-fn call_session_solo_is_stopped(this: &quorate::session::Solo) -> bool { quorate::session::Solo::is_stopped(this) }
-fn call_session_solo_configure(this: &quorate::session::Solo, pairs: &[(&str, &str)]) { quorate::session::Solo::configure(this, pairs) }
-fn type_session_stats() where quorate::session::Stats: Debug + Default + Send + Sync {}
-fn field_session_stats_commands_processed(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.commands_processed }
-fn field_session_stats_connections(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.connections }
-fn field_session_stats_connections_rejected(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.connections_rejected }
-fn field_session_stats_input_bytes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.input_bytes }
-fn field_session_stats_output_bytes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.output_bytes }
-fn field_session_stats_reads(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.reads }
-fn field_session_stats_writes(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.writes }
-fn field_session_stats_lookups(this: &mut quorate::session::Stats) -> &mut Lookups { &mut this.lookups }
-fn field_session_stats_input_buffer_bytes_peak(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.input_buffer_bytes_peak }
-fn field_session_stats_output_buffer_bytes_peak(this: &mut quorate::session::Stats) -> &mut AtomicU64 { &mut this.output_buffer_bytes_peak }
-fn call_session_stats_index(this: &quorate::session::Stats, command: &'static Command) -> quorate::session::StatsIndex { quorate::session::Stats::index(this, command) }
-fn call_session_stats_command(this: &quorate::session::Stats, index: quorate::session::StatsIndex) -> &'static Command { quorate::session::Stats::command(this, index) }
-fn call_session_stats_called(this: &quorate::session::Stats, index: quorate::session::StatsIndex, took: Duration, failed: bool) { quorate::session::Stats::called(this, index, took, failed) }
-fn call_session_stats_rejected(this: &quorate::session::Stats, command: &'static Command) { quorate::session::Stats::rejected(this, command) }
-fn call_session_stats_error(this: &quorate::session::Stats, reply: &[u8]) { quorate::session::Stats::error(this, reply) }
-fn call_session_stats_used<'own>(this: &'own quorate::session::Stats) -> impl Iterator<Item = &'own quorate::session::CommandStats> { quorate::session::Stats::used(this) }
-fn call_session_stats_errors(this: &quorate::session::Stats) -> BTreeMap<String, u64> { quorate::session::Stats::errors(this) }
-fn call_session_stats_error_replies(this: &quorate::session::Stats) -> u64 { quorate::session::Stats::error_replies(this) }
-fn call_session_stats_reset(this: &quorate::session::Stats) { quorate::session::Stats::reset(this) }
-fn call_session_stats_reset_histograms(this: &quorate::session::Stats) { quorate::session::Stats::reset_histograms(this) }
-fn call_session_stats_sample(this: &quorate::session::Stats, now: std::time::Instant) { quorate::session::Stats::sample(this, now) }
-fn call_session_stats_rate(this: &quorate::session::Stats) -> quorate::session::Rate { quorate::session::Stats::rate(this) }
-fn type_session_stats_index() where quorate::session::StatsIndex: Clone + Copy + Debug + Eq + PartialEq + Send + Sync {}
-fn read_session_transaction_bytes_max() -> usize { quorate::session::TRANSACTION_BYTES_MAX }
-fn type_session_target() where quorate::session::Target: Clone + Debug + Eq + PartialEq + Send + Sync {}
-fn field_session_target_host(this: &mut quorate::session::Target) -> &mut String { &mut this.host }
-fn field_session_target_port(this: &mut quorate::session::Target) -> &mut u16 { &mut this.port }
-fn field_session_target_credentials(this: &mut quorate::session::Target) -> &mut Vec<Bytes> { &mut this.credentials }
-fn field_session_target_db(this: &mut quorate::session::Target) -> &mut i64 { &mut this.db }
-fn field_session_target_timeout(this: &mut quorate::session::Target) -> &mut Duration { &mut this.timeout }
-fn implement_session_targets() { #[derive(Debug)] struct Own; impl quorate::session::Targets for Own { fn send<'a>(&'a self, _v1: &'a quorate::session::Target, _v2: Bytes, _v3: usize) -> BoxFuture<'a, quorate::session::Answers> { unreachable!() } fn idle(&self) -> usize { unreachable!() } } }
-fn type_session_tunables() where quorate::session::Tunables: Clone + Debug + Send + Sync {}
-fn field_session_tunables_users(this: &mut quorate::session::Tunables) -> &mut Users { &mut this.users }
-fn field_session_tunables_default_is_open(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.default_is_open }
-fn field_session_tunables_has_password(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.has_password }
-fn field_session_tunables_protected_mode(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.protected_mode }
-fn field_session_tunables_idle_max(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.idle_max }
-fn field_session_tunables_keepalive(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.keepalive }
-fn field_session_tunables_request_bytes_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.request_bytes_max }
-fn field_session_tunables_bulk_bytes_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.bulk_bytes_max }
-fn field_session_tunables_output_limits(this: &mut quorate::session::Tunables) -> &mut quorate::session::OutputLimits { &mut this.output_limits }
-fn field_session_tunables_slow(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.slow }
-fn field_session_tunables_delay_min(this: &mut quorate::session::Tunables) -> &mut Option<Duration> { &mut this.delay_min }
-fn field_session_tunables_tracks_latency(this: &mut quorate::session::Tunables) -> &mut bool { &mut this.tracks_latency }
-fn field_session_tunables_slow_entries_max(this: &mut quorate::session::Tunables) -> &mut usize { &mut this.slow_entries_max }
-fn call_session_tunables_maxmemory(this: &quorate::session::Tunables) -> usize { quorate::session::Tunables::maxmemory(this) }
-fn call_session_tunables_maxmemory_policy(this: &quorate::session::Tunables) -> &'static str { quorate::session::Tunables::maxmemory_policy(this) }
+fn fields_admin_node_status(this: quorate::admin::NodeStatus) { let quorate::admin::NodeStatus { id, number, role, voter, alive, addresses, report, trouble, clock_ahead_ms } = this; let id: u64 = id; let number: u32 = number; let role: quorate::admin::Role = role; let voter: bool = voter; let alive: bool = alive; let addresses: quorate::admin::Addresses = addresses; let report: Option<quorate::admin::NodeReport> = report; let trouble: String = trouble; let clock_ahead_ms: Option<i64> = clock_ahead_ms; let _ = quorate::admin::NodeStatus { id, number, role, voter, alive, addresses, report, trouble, clock_ahead_ms }; }
+fn call_backup_backup_error_is_other_file(v0: &quorate::backup::BackupError) -> bool { <quorate::backup::BackupError>::is_other_file(v0) }
+fn call_belongs_to_cluster(v0: &std::path::Path) -> std::io::Result<bool> { quorate::belongs_to_cluster(v0) }
+fn traits_bind_address<'a>(this: quorate::BindAddress<'a>) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_bind_address<'a>(this: quorate::BindAddress<'a>) { let quorate::BindAddress { address, may_be_missing } = this; let address: &'a str = address; let may_be_missing: bool = may_be_missing; let _ = quorate::BindAddress { address, may_be_missing }; }
+fn call_bind_address_list<'a>(v0: &'a str) -> impl Iterator<Item = quorate::BindAddress<'a>> { <quorate::BindAddress<'a>>::list(v0) }
+fn call_client_error_code<'this>(v0: &'this quorate::ClientError) -> Option<&'this str> { <quorate::ClientError>::code(v0) }
+fn read_clock_apart_max() -> std::time::Duration { quorate::clock::APART_MAX }
+fn traits_clock_leader_clock(this: quorate::clock::LeaderClock) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn traits_ended(this: quorate::Ended) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_ended(this: quorate::Ended) { let quorate::Ended { task, how } = this; let task: &'static str = task; let how: quorate::How = how; let _ = quorate::Ended { task, how }; }
+fn traits_error(this: quorate::Error) -> impl Clone + From<quorate::Unbound> + From<std::sync::Arc<quorate_raft::Error>> + From<std::sync::Arc<quorate_storage::Error>> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn call_error_damage<'this>(v0: &'this quorate::Error) -> Option<&'this quorate_storage::Error> { <quorate::Error>::damage(v0) }
+fn traits_essential(this: quorate::Essential) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_essential_end(v0: &quorate::Essential, v1: &str) -> bool { <quorate::Essential>::end(v0, v1) }
+fn call_essential_ended(v0: &quorate::Essential) -> impl Future<Output = quorate::Ended> + Send { <quorate::Essential>::ended(v0) }
+fn call_essential_names(v0: &quorate::Essential) -> Vec<&'static str> { <quorate::Essential>::names(v0) }
+fn call_essential_runs(v0: &quorate::Essential, v1: &str) -> bool { <quorate::Essential>::runs(v0, v1) }
+fn call_essential_spawn(v0: &quorate::Essential, v1: &'static str, v2: impl Future<Output = ()> + Send + 'static) { <quorate::Essential>::spawn(v0, v1, v2) }
+fn call_essential_spawn_once(v0: &quorate::Essential, v1: &'static str, v2: impl Future<Output = ()> + Send + 'static) { <quorate::Essential>::spawn_once(v0, v1, v2) }
+fn call_essential_until(v0: &quorate::Essential, v1: &tokio_util::sync::CancellationToken, v2: &tokio_util::task::TaskTracker) -> quorate::Essential { <quorate::Essential>::until(v0, v1, v2) }
+fn traits_how(this: quorate::How) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_how(this: quorate::How) { match this { quorate::How::Panicked => {} quorate::How::Returned => {} quorate::How::Cancelled => {} } }
+fn call_listen_at<T: Send + Sync>(v0: &str, v1: impl FnMut(std::net::SocketAddr, bool) -> futures_util::future::BoxFuture<'static, std::io::Result<T>> + Send + Send + Sync) -> impl Future<Output = Result<Vec<T>, quorate::Unbound>> + Send { quorate::listen_at(v0, v1) }
+fn call_node_applied(v0: &quorate::Node) -> u64 { <quorate::Node>::applied(v0) }
+fn call_node_clocks_ahead(v0: &quorate::Node) -> std::collections::BTreeMap<u64, i64> { <quorate::Node>::clocks_ahead(v0) }
+fn call_node_essential<'this>(v0: &'this quorate::Node) -> &'this quorate::Essential { <quorate::Node>::essential(v0) }
+fn traits_node_options(this: quorate::NodeOptions) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { this }
+fn fields_node_options(this: quorate::NodeOptions) { let quorate::NodeOptions { data_dir, membership, peer_bind, bind_outgoing, announce, secret, secrets, first_password, read_mode, staleness_max, limits, heartbeat, election, log_engine, segment_bytes, process_memory_max, snapshot_log_bytes, log_kept_bytes_max, snapshot_send_bytes_per_second, drain_max, rdb_file, show_roles, feature_level, settings, config_file } = this; let data_dir: std::path::PathBuf = data_dir; let membership: quorate::Membership = membership; let peer_bind: String = peer_bind; let bind_outgoing: Option<std::net::IpAddr> = bind_outgoing; let announce: quorate::admin::Addresses = announce; let secret: Option<Vec<u8>> = secret; let secrets: quorate::Secrets = secrets; let first_password: Option<quorate::FirstPassword> = first_password; let read_mode: quorate::session::ReadMode = read_mode; let staleness_max: std::time::Duration = staleness_max; let limits: quorate::Limits = limits; let heartbeat: std::time::Duration = heartbeat; let election: std::time::Duration = election; let log_engine: quorate::LogEngineKind = log_engine; let segment_bytes: u64 = segment_bytes; let process_memory_max: u64 = process_memory_max; let snapshot_log_bytes: u64 = snapshot_log_bytes; let log_kept_bytes_max: u64 = log_kept_bytes_max; let snapshot_send_bytes_per_second: u64 = snapshot_send_bytes_per_second; let drain_max: std::time::Duration = drain_max; let rdb_file: Option<std::path::PathBuf> = rdb_file; let show_roles: bool = show_roles; let feature_level: u32 = feature_level; let settings: quorate_commands::Settings = settings; let config_file: String = config_file; let _ = quorate::NodeOptions { data_dir, membership, peer_bind, bind_outgoing, announce, secret, secrets, first_password, read_mode, staleness_max, limits, heartbeat, election, log_engine, segment_bytes, process_memory_max, snapshot_log_bytes, log_kept_bytes_max, snapshot_send_bytes_per_second, drain_max, rdb_file, show_roles, feature_level, settings, config_file }; }
+fn variants_raft_error(this: quorate_raft::Error) { match this { quorate_raft::Error::NotLeader { leader } => { let leader: Option<quorate_storage::NodeId> = leader; let _ = quorate_raft::Error::NotLeader { leader }; } quorate_raft::Error::InProgress => {} quorate_raft::Error::Unsafe(v0) => { let v0: String = v0; let _ = quorate_raft::Error::Unsafe(v0); } quorate_raft::Error::Timeout(v0) => { let v0: std::time::Duration = v0; let _ = quorate_raft::Error::Timeout(v0); } quorate_raft::Error::Stopped(v0) => { let v0: quorate_raft::Fault = v0; let _ = quorate_raft::Error::Stopped(v0); } quorate_raft::Error::Unavailable(v0) => { let v0: String = v0; let _ = quorate_raft::Error::Unavailable(v0); } quorate_raft::Error::AlreadyFormed => {} quorate_raft::Error::Option { name, reason } => { let name: &'static str = name; let reason: String = reason; let _ = quorate_raft::Error::Option { name, reason }; } quorate_raft::Error::Format { what, reason } => { let what: &'static str = what; let reason: String = reason; let _ = quorate_raft::Error::Format { what, reason }; } quorate_raft::Error::Machine(v0) => { let v0: quorate_raft::Fault = v0; let _ = quorate_raft::Error::Machine(v0); } quorate_raft::Error::Storage(v0) => { let v0: quorate_storage::Error = v0; let _ = quorate_raft::Error::Storage(v0); } _ => {} } }
+fn call_raft_error_storage<'this>(v0: &'this quorate_raft::Error) -> Option<&'this quorate_storage::Error> { <quorate_raft::Error>::storage(v0) }
+fn traits_raft_fault_1(this: quorate_raft::Fault) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }
+fn call_raft_fault_storage<'this>(v0: &'this quorate_raft::Fault) -> Option<&'this quorate_storage::Error> { <quorate_raft::Fault>::storage(v0) }
+fn implement_raft_net() { struct Own; impl quorate_raft::Net for Own { fn connect(self: &Self, _: Option<std::net::IpAddr>, _: String) -> futures_util::future::BoxFuture<'static, std::io::Result<quorate_raft::transport::Connection>> { unreachable!() } fn bind(self: &Self, _: std::net::SocketAddr, _: bool) -> futures_util::future::BoxFuture<'static, std::io::Result<Box<dyn quorate_raft::transport::Listener>>> { unreachable!() } } }
+fn call_raft_net_bind<This: quorate_raft::Net>(v0: &This, v1: std::net::SocketAddr, v2: bool) -> futures_util::future::BoxFuture<'static, std::io::Result<Box<dyn quorate_raft::transport::Listener>>> { <This as quorate_raft::Net>::bind(v0, v1, v2) }
+fn traits_secrets(this: quorate::Secrets) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug { this }
+fn call_secrets_add(v0: &quorate::Secrets, v1: Vec<u8>) { <quorate::Secrets>::add(v0, v1) }
+fn call_secrets_set(v0: &quorate::Secrets, v1: impl IntoIterator<Item = Vec<u8>>) { <quorate::Secrets>::set(v0, v1) }
+fn variants_session_admission(this: quorate::session::Admission) { match this { quorate::session::Admission::Open => {} quorate::session::Admission::Loading => {} quorate::session::Admission::Unled => {} quorate::session::Admission::Removed => {} quorate::session::Admission::OutOfMemory => {} quorate::session::Admission::Cramped { runs_scripts } => { let runs_scripts: bool = runs_scripts; let _ = quorate::session::Admission::Cramped { runs_scripts }; } quorate::session::Admission::Draining => {} } }
+fn call_session_admission_is_serving(v0: quorate::session::Admission) -> bool { <quorate::session::Admission>::is_serving(v0) }
+fn traits_session_answers(this: quorate::session::Answers) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_answers(this: quorate::session::Answers) { let quorate::session::Answers { replies, lost } = this; let replies: Vec<Result<(), String>> = replies; let lost: Option<quorate::session::Lost> = lost; let _ = quorate::session::Answers { replies, lost }; }
+fn override_session_backend() { struct Own; impl quorate::session::Backend for Own { fn write(self: &Self, _: quorate::group::Group) -> impl Future<Output = Result<bytes::Bytes, quorate::group::Failure>> + Send { std::future::pending() } fn barrier(self: &Self, _: quorate::session::ReadMode) -> impl Future<Output = Result<quorate_keyspace::Millis, quorate::group::Failure>> + Send { std::future::pending() } fn due_by(self: &Self) -> Option<quorate_keyspace::Millis> { unreachable!() } fn stamp(self: &Self) -> impl Future<Output = ()> + Send { std::future::pending() } fn time(self: &Self) -> quorate_keyspace::Millis { unreachable!() } fn abandon(self: &Self, _: quorate_commands::Ticket) { unreachable!() } fn claim(self: &Self, _: quorate_commands::Ticket) -> impl Future<Output = Result<(), Option<quorate_keyspace::Millis>>> + Send { std::future::pending() } fn settle(self: &Self, _: quorate_commands::Ticket, _: bool) { unreachable!() } fn dismiss(self: &Self) { unreachable!() } fn wait_for<'a>(self: &Self, _: quorate_keyspace::DbIndex, _: impl Iterator<Item = &'a [u8]>) -> quorate::session::Reader { unreachable!() } fn is_stopping(self: &Self) -> bool { unreachable!() } fn read_mode(self: &Self) -> quorate::session::ReadMode { unreachable!() } fn with_state<R>(self: &Self, _: impl FnOnce(&quorate_commands::State) -> R) -> R { unreachable!() } fn front(self: &Self) -> &quorate::session::Front { unreachable!() } fn clients_elsewhere(self: &Self, _: &[u8]) -> impl Future<Output = String> + Send { std::future::pending() } fn ask_elsewhere(self: &Self, _: Option<u64>, _: bytes::Bytes) -> impl Future<Output = i64> + Send { std::future::pending() } fn admission(self: &Self) -> quorate::session::Admission { unreachable!() } fn snapshot(self: &Self) -> impl Future<Output = Result<(), String>> + Send { std::future::pending() } fn durable(self: &Self, _: bool, _: usize, _: Option<tokio::time::Instant>) -> impl Future<Output = (bool, usize)> + Send { std::future::pending() } fn shutdown(self: &Self) { unreachable!() } fn end_task(self: &Self, _: &str) -> bool { unreachable!() } fn facts(self: &Self) -> quorate::session::NodeFacts { unreachable!() } } }
+fn call_session_backend_ask_elsewhere<This: quorate::session::Backend>(v0: &This, v1: Option<u64>, v2: bytes::Bytes) -> impl Future<Output = i64> + Send { <This as quorate::session::Backend>::ask_elsewhere(v0, v1, v2) }
+fn call_session_backend_claim<This: quorate::session::Backend>(v0: &This, v1: quorate_commands::Ticket) -> impl Future<Output = Result<(), Option<quorate_keyspace::Millis>>> + Send { <This as quorate::session::Backend>::claim(v0, v1) }
+fn call_session_backend_clients_elsewhere<This: quorate::session::Backend>(v0: &This, v1: &[u8]) -> impl Future<Output = String> + Send { <This as quorate::session::Backend>::clients_elsewhere(v0, v1) }
+fn call_session_backend_due_by<This: quorate::session::Backend>(v0: &This) -> Option<quorate_keyspace::Millis> { <This as quorate::session::Backend>::due_by(v0) }
+fn call_session_backend_end_task<This: quorate::session::Backend>(v0: &This, v1: &str) -> bool { <This as quorate::session::Backend>::end_task(v0, v1) }
+fn call_session_backend_settle<This: quorate::session::Backend>(v0: &This, v1: quorate_commands::Ticket, v2: bool) { <This as quorate::session::Backend>::settle(v0, v1, v2) }
+fn call_session_backend_stamp<This: quorate::session::Backend>(v0: &This) -> impl Future<Output = ()> + Send { <This as quorate::session::Backend>::stamp(v0) }
+fn call_session_backend_time<This: quorate::session::Backend>(v0: &This) -> quorate_keyspace::Millis { <This as quorate::session::Backend>::time(v0) }
+fn call_session_client_has_unwritten(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::has_unwritten(v0) }
+fn call_session_client_has_waited_for_unwritten(v0: &quorate::session::Client) -> bool { <quorate::session::Client>::has_waited_for_unwritten(v0) }
+fn call_session_client_note_written(v0: &quorate::session::Client, v1: &impl quorate::session::Backend) { <quorate::session::Client>::note_written(v0, v1) }
+fn alias_session_connected_client(this: quorate::session::ConnectedClient) -> quorate::session::Client { this }
+fn call_session_front_log_by(v0: &quorate::session::Front, v1: std::sync::Arc<dyn quorate::session::Log>) { <quorate::session::Front>::log_by(v0, v1) }
+fn call_session_front_reach_others_by(v0: &quorate::session::Front, v1: std::sync::Arc<dyn quorate::session::Targets>) { <quorate::session::Front>::reach_others_by(v0, v1) }
+fn call_session_front_with_rdb_file(v0: quorate::session::Front, v1: Option<std::path::PathBuf>) -> quorate::session::Front { <quorate::session::Front>::with_rdb_file(v0, v1) }
+fn implement_session_log() { #[derive(Debug)] struct Own; impl quorate::session::Log for Own { fn level(self: &Self) -> &'static str { unreachable!() } fn set_level(self: &Self, _: &'static str) -> Result<(), String> { unreachable!() } } }
+fn dyn_session_log(_: &dyn quorate::session::Log) {}
+fn traits_session_log(this: impl quorate::session::Log) -> impl std::fmt::Debug + Send + Sync { this }
+fn call_session_log_level<This: quorate::session::Log>(v0: &This) -> &'static str { <This as quorate::session::Log>::level(v0) }
+fn call_session_log_set_level<This: quorate::session::Log>(v0: &This, v1: &'static str) -> Result<(), String> { <This as quorate::session::Log>::set_level(v0, v1) }
+fn traits_session_lost(this: quorate::session::Lost) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn variants_session_lost(this: quorate::session::Lost) { match this { quorate::session::Lost::Connecting => {} quorate::session::Lost::Writing => {} quorate::session::Lost::Reading => {} } }
+fn fields_session_member_facts(this: quorate::session::MemberFacts) { let quorate::session::MemberFacts { id, resp, sentinel, voter, alive, closed, durable } = this; let id: u64 = id; let resp: String = resp; let sentinel: String = sentinel; let voter: bool = voter; let alive: bool = alive; let closed: bool = closed; let durable: Option<u64> = durable; let _ = quorate::session::MemberFacts { id, resp, sentinel, voter, alive, closed, durable }; }
+fn fields_session_node_facts(this: quorate::session::NodeFacts) { let quorate::session::NodeFacts { cluster, node, run_id, role, show_roles, leader, last_leader, in_touch, term, members, last_log, first_log, log_bytes, committed, applied, snapshot, snapshot_unix_seconds, snapshot_running, snapshot_failed, snapshots, resp_port, uptime, config_file, allocated_bytes, expired_keys, evicted_keys } = this; let cluster: String = cluster; let node: u64 = node; let run_id: String = run_id; let role: Option<quorate::admin::Role> = role; let show_roles: bool = show_roles; let leader: Option<u64> = leader; let last_leader: Option<u64> = last_leader; let in_touch: bool = in_touch; let term: u64 = term; let members: Vec<quorate::session::MemberFacts> = members; let last_log: u64 = last_log; let first_log: u64 = first_log; let log_bytes: u64 = log_bytes; let committed: u64 = committed; let applied: u64 = applied; let snapshot: u64 = snapshot; let snapshot_unix_seconds: u64 = snapshot_unix_seconds; let snapshot_running: bool = snapshot_running; let snapshot_failed: bool = snapshot_failed; let snapshots: u64 = snapshots; let resp_port: u16 = resp_port; let uptime: std::time::Duration = uptime; let config_file: String = config_file; let allocated_bytes: Option<u64> = allocated_bytes; let expired_keys: u64 = expired_keys; let evicted_keys: u64 = evicted_keys; let _ = quorate::session::NodeFacts { cluster, node, run_id, role, show_roles, leader, last_leader, in_touch, term, members, last_log, first_log, log_bytes, committed, applied, snapshot, snapshot_unix_seconds, snapshot_running, snapshot_failed, snapshots, resp_port, uptime, config_file, allocated_bytes, expired_keys, evicted_keys }; }
+fn traits_session_read_mode(this: quorate::session::ReadMode) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + for<'de> serde::Deserialize<'de> + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn call_session_solo_with_rdb_file(v0: std::path::PathBuf) -> quorate::session::Solo { <quorate::session::Solo>::with_rdb_file(v0) }
+fn traits_session_target(this: quorate::session::Target) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { this }
+fn fields_session_target(this: quorate::session::Target) { let quorate::session::Target { host, port, credentials, db, timeout } = this; let host: String = host; let port: u16 = port; let credentials: Vec<bytes::Bytes> = credentials; let db: i64 = db; let timeout: std::time::Duration = timeout; let _ = quorate::session::Target { host, port, credentials, db, timeout }; }
+fn implement_session_targets() { #[derive(Debug)] struct Own; impl quorate::session::Targets for Own { fn send<'a>(self: &'a Self, _: &'a quorate::session::Target, _: bytes::Bytes, _: usize) -> futures_util::future::BoxFuture<'a, quorate::session::Answers> { unreachable!() } fn idle(self: &Self) -> usize { unreachable!() } } }
+fn dyn_session_targets(_: &dyn quorate::session::Targets) {}
+fn traits_session_targets(this: impl quorate::session::Targets) -> impl std::fmt::Debug + Send + Sync { this }
+fn call_session_targets_idle<This: quorate::session::Targets>(v0: &This) -> usize { <This as quorate::session::Targets>::idle(v0) }
+fn call_session_targets_send<'a, This: quorate::session::Targets>(v0: &'a This, v1: &'a quorate::session::Target, v2: bytes::Bytes, v3: usize) -> futures_util::future::BoxFuture<'a, quorate::session::Answers> { <This as quorate::session::Targets>::send(v0, v1, v2, v3) }
+fn variants_storage_error(this: quorate_storage::Error) { match this { quorate_storage::Error::Io { action, path, source } => { let action: &'static str = action; let path: String = path; let source: std::io::Error = source; let _ = quorate_storage::Error::Io { action, path, source }; } quorate_storage::Error::DiskFull { what, needed_bytes } => { let what: &'static str = what; let needed_bytes: u64 = needed_bytes; let _ = quorate_storage::Error::DiskFull { what, needed_bytes }; } quorate_storage::Error::Poisoned { reason } => { let reason: String = reason; let _ = quorate_storage::Error::Poisoned { reason }; } quorate_storage::Error::Corrupt { file, offset, reason } => { let file: String = file; let offset: u64 = offset; let reason: String = reason; let _ = quorate_storage::Error::Corrupt { file, offset, reason }; } quorate_storage::Error::Foreign { file, expected } => { let file: String = file; let expected: &'static str = expected; let _ = quorate_storage::Error::Foreign { file, expected }; } quorate_storage::Error::Version { file, found, supported } => { let file: String = file; let found: u32 = found; let supported: u32 = supported; let _ = quorate_storage::Error::Version { file, found, supported }; } quorate_storage::Error::Locked { holder } => { let holder: Option<u32> = holder; let _ = quorate_storage::Error::Locked { holder }; } quorate_storage::Error::Identity { expected, found } => { let expected: String = expected; let found: String = found; let _ = quorate_storage::Error::Identity { expected, found }; } quorate_storage::Error::OtherEngine { folder } => { let folder: &'static str = folder; let _ = quorate_storage::Error::OtherEngine { folder }; } quorate_storage::Error::NotContiguous { expected, found } => { let expected: u64 = expected; let found: u64 = found; let _ = quorate_storage::Error::NotContiguous { expected, found }; } quorate_storage::Error::TooLarge { what, bytes, bytes_max } => { let what: &'static str = what; let bytes: u64 = bytes; let bytes_max: u64 = bytes_max; let _ = quorate_storage::Error::TooLarge { what, bytes, bytes_max }; } quorate_storage::Error::Closed => {} quorate_storage::Error::NotFound(v0) => { let v0: String = v0; let _ = quorate_storage::Error::NotFound(v0); } quorate_storage::Error::Unsupported(v0) => { let v0: &'static str = v0; let _ = quorate_storage::Error::Unsupported(v0); } quorate_storage::Error::Sled(v0) => { let _ = quorate_storage::Error::Sled(v0); } _ => {} } }
+fn traits_storage_executor(this: quorate_storage::Executor) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug { this }
+fn variants_storage_executor(this: quorate_storage::Executor) { match this { quorate_storage::Executor::Thread => {} quorate_storage::Executor::Inline => {} quorate_storage::Executor::Later(v0) => { let v0: &'static dyn quorate_storage::Later = v0; let _ = quorate_storage::Executor::Later(v0); } } }
+fn call_storage_executor_has_threads(v0: quorate_storage::Executor) -> bool { <quorate_storage::Executor>::has_threads(v0) }
+fn implement_storage_later() { #[derive(Debug)] struct Own; impl quorate_storage::Later for Own { fn run(self: &Self, _: Box<dyn FnOnce() + Send>) { unreachable!() } } }
+fn dyn_storage_later(_: &dyn quorate_storage::Later) {}
+fn traits_storage_later(this: impl quorate_storage::Later) -> impl Send + Sync + std::fmt::Debug { this }
+fn call_storage_later_run<This: quorate_storage::Later>(v0: &This, v1: Box<dyn FnOnce() + Send>) { <This as quorate_storage::Later>::run(v0, v1) }
+fn traits_unbound(this: quorate::Error) -> impl From<quorate::Unbound> { this }
+fn fields_unbound(this: quorate::Unbound) { let quorate::Unbound { address, source } = this; let address: String = address; let source: std::io::Error = source; let _ = quorate::Unbound { address, source }; }
+fn traits_unbound_1(this: quorate::Unbound) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { this }

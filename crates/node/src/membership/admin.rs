@@ -4,6 +4,14 @@
 //!
 //! These types are JSON both in the API and between nodes, so that a mixed-version cluster can be administered. Their
 //! field names must not change.
+//!
+//! ```no_run
+//! # async fn run(node: quorate::Node) -> Result<(), quorate::admin::Refusal> {
+//! let learners = node.status().await.unpromoted();
+//! let done = node.admin(quorate::admin::Call::Promote { nodes: learners, force: false }).await?;
+//! println!("{}", done.message);
+//! # Ok(()) }
+//! ```
 
 use std::collections::BTreeMap;
 

@@ -13,6 +13,20 @@
 //! so nodes that were restored differently cannot join each other.
 //!
 //! A restore writes only to an empty directory, and assigns it to the cluster only after the state is durable.
+//!
+//! ```no_run
+//! # async fn run(node: quorate::Node) -> Result<(), Box<dyn std::error::Error>> {
+//! use std::io::Write;
+//!
+//! let source = node.open_backup(&node.backup().await?.id)?;
+//! let mut file = std::fs::File::create("quorate.backup")?;
+//! for offset in (0..source.bytes()).step_by(1 << 20) {
+//!     file.write_all(&source.read_at(offset, 1 << 20)?)?;
+//! }
+//! file.sync_all()?;
+//! println!("{:?}", quorate::backup::verify("quorate.backup".as_ref(), false)?);
+//! # Ok(()) }
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -49,6 +49,20 @@ impl ClientError {
 
 /// An in-process connection to a [`Node`], with the same guarantees as a network connection. It runs one command at
 /// a time; each clone is a separate connection.
+///
+/// ```no_run
+/// # async fn run(node: quorate::Node) -> Result<(), quorate::ClientError> {
+/// let client = node.client();
+/// client.incr("visits", 1).await?;
+/// if let quorate::Value::Map(fields) = client.execute(&["HGETALL", "user:7"]).await? {
+///     println!("{fields:?}");
+/// }
+///
+/// // The transaction runs only if no client has modified the key since the watch began.
+/// let watch = client.watch(&["visits"]).await?;
+/// let has_run = watch.commit([["SET", "visits", "0"]]).await?.is_some();
+/// # Ok(()) }
+/// ```
 pub struct Client {
     node: Arc<Node>,
     /// `None` after an unknown outcome: the next command opens a new session.

@@ -85,6 +85,18 @@ pub struct LogStats {
 }
 
 /// A handle to a running cluster member. Clones are cheap and refer to the same node.
+///
+/// ```no_run
+/// # use quorate::{Components, Node, NodeOptions, Phase};
+/// # async fn run(options: NodeOptions) -> Result<(), Box<dyn std::error::Error>> {
+/// let node = Node::start(options, Components::real()).await?;
+/// node.serving().await?;
+/// if let Phase::Failed(error) = &*node.phase().wait_for(|phase| !matches!(phase, Phase::Serving)).await? {
+///     eprintln!("the node has failed: {error}");
+/// }
+/// node.stop().await;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
@@ -269,6 +281,7 @@ impl Node {
     }
 
     /// Sets the callback that reports the allocator's allocated bytes for `INFO memory`.
+    #[doc(hidden)]
     pub fn measure_memory_by(&self, measure: impl Fn() -> Option<u64> + Send + Sync + 'static) {
         // Keep the first callback: a process has one allocator.
         let _second = self.inner.allocated_bytes.set(Box::new(measure));
@@ -329,11 +342,13 @@ impl Node {
     }
 
     /// Returns the numbers of queued and in-flight writes on this node.
+    #[doc(hidden)]
     pub fn pipeline_gauges(&self) -> Gauges {
         self.inner.running.get().map(|running| running.batcher.gauges()).unwrap_or_default()
     }
 
     /// Returns statistics of the Raft log since the node started.
+    #[doc(hidden)]
     pub fn log_stats(&self) -> LogStats {
         let running = self.inner.running.get();
         let directory = running.map(|running| running.directory.lock());
@@ -346,6 +361,7 @@ impl Node {
     }
 
     /// Returns the number of write commands applied since the node started, from the clients of all nodes.
+    #[doc(hidden)]
     pub fn applied_writes(&self) -> u64 {
         self.inner.shared.writes()
     }
@@ -353,6 +369,7 @@ impl Node {
     /// Returns the last applied log index and a digest of the state, or `None` before there is a state. The digest
     /// is equal on all nodes that have applied the same log, and computing it scans the whole state. While entries
     /// are being applied, the state may be ahead of the index; between two steps of a simulation it never is.
+    #[doc(hidden)]
     pub fn digest(&self) -> Option<(u64, u64)> {
         let running = self.inner.running.get()?;
         Some(running.shared.read(|replicated| (running.shared.applied(), replicated.state.digest())))
@@ -365,6 +382,7 @@ impl Node {
 
     /// Returns the last applied entry and the leader that proposed it, as last reported by Raft, or `None` before
     /// the first entry. It is never ahead of [`Node::digest`]. An index has the same leader on every node.
+    #[doc(hidden)]
     pub fn last_applied(&self) -> Option<quorate_raft::LogId> {
         self.inner.running.get()?.raft.metrics().applied
     }
@@ -415,11 +433,13 @@ impl Node {
 
     /// Returns the spawner for critical tasks, such as listeners. If a critical task exits before it is told to
     /// stop, the node fails and [`Node::phase`] reports the cause.
+    #[doc(hidden)]
     pub fn essential(&self) -> &CriticalTasks {
         &self.inner.critical_tasks
     }
 
     /// For tests: stops the node immediately, like a crash, except that its files are closed.
+    #[doc(hidden)]
     pub async fn kill(&self) {
         if let Some(running) = self.inner.running.get() {
             running.batcher.close();

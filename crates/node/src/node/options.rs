@@ -34,13 +34,22 @@ pub fn belongs_to_cluster(data_dir: &Path) -> std::io::Result<bool> {
 }
 
 /// The configuration of a node. Start from [`NodeOptions::new`] and change individual fields.
+///
+/// ```
+/// use quorate::{Membership, NodeOptions, ReadMode};
+///
+/// let peers = (1..=3).map(|number| (number, format!("10.0.0.{number}:16379"))).collect();
+/// let mut options = NodeOptions::new("data", Membership::Static { number: 2, peers }, "10.0.0.2:16379");
+/// options.secret = Some(b"the same on all nodes".to_vec());
+/// options.read_mode = ReadMode::Lease;
+/// ```
 #[derive(Debug, Clone)]
 pub struct NodeOptions {
     /// The data directory.
     pub data_dir: PathBuf,
     /// How the node forms or joins its cluster.
     pub membership: Membership,
-    /// Where to listen for peers: `host:port`, or a list of them, see [`BindAddress`].
+    /// Where to listen for peers: `host:port`, or several, separated by spaces. A leading `-` makes one optional.
     pub peer_bind: String,
     /// The local address of outgoing peer connections.
     pub bind_outgoing: Option<IpAddr>,
@@ -85,6 +94,7 @@ pub struct NodeOptions {
     pub show_roles: bool,
     /// The highest feature level that this node advertises. Defaults to the level of this version; tests lower it
     /// to act as an older version.
+    #[doc(hidden)]
     pub feature_level: u32,
     /// Node settings in Redis' names, as `CONFIG GET` shows them on this node.
     pub settings: Settings,
@@ -139,18 +149,23 @@ impl NodeOptions {
     }
 }
 
-/// The environment of a node: clock, network, disk and randomness. Tests and simulations substitute their own.
+/// The environment of a node. Start from [`Components::real`]; only simulations replace its clock, network or disk.
 pub struct Components {
     /// The wall clock.
+    #[doc(hidden)]
     pub clock: Box<dyn WallClock>,
     /// The network.
+    #[doc(hidden)]
     pub net: Arc<dyn Net>,
     /// The disk. `None` uses the data directory on the real file system.
+    #[doc(hidden)]
     pub disk: Option<Arc<dyn Disk>>,
     /// Whether log writes and the freeing of large values run on background threads or, in a simulation, on the
     /// caller.
+    #[doc(hidden)]
     pub executor: Executor,
     /// The source of seeds for log entries and new clusters: unpredictable, or reproducible in a simulation.
+    #[doc(hidden)]
     pub seeds: Arc<dyn Fn() -> u64 + Send + Sync>,
     /// TLS for peer connections. With `None`, they use plaintext.
     pub tls: Option<Arc<Peers>>,

@@ -160,6 +160,7 @@ pub(crate) async fn propose_node_timeouts(inner: Arc<Inner>, raft: Raft, leader:
 impl Node {
     /// Returns how many milliseconds each voter's wall clock is ahead of cluster time (negative if behind), by node id,
     /// as far as this node knows.
+    #[doc(hidden)]
     pub fn clocks_ahead(&self) -> BTreeMap<u64, i64> {
         self.inner.clocks_ahead().into_iter().map(|(node, ahead)| (node.0, ahead)).collect()
     }

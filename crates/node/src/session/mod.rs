@@ -64,21 +64,17 @@ use self::subscribe::Subscriber;
 use self::tracking::TrackingMode;
 use self::transaction::Multi;
 pub use self::transaction::TRANSACTION_BYTES_MAX;
-#[doc(hidden)]
+// Released names.
 pub use self::{
-    InMemoryBackend as Solo, LatencyMonitor as Delays, PUSH_BYTES_MAX as MAIL_BYTES_MAX,
-    ServerContext as Front,
+    ConnectedClient as Client, InMemoryBackend as Solo, LatencyMonitor as Delays,
+    PUSH_BYTES_MAX as MAIL_BYTES_MAX, ServerContext as Front,
 };
 pub use crate::clients::blocked::Reader;
 pub use crate::clients::context::{ServerContext, Tunables};
-#[doc(hidden)]
-pub use crate::clients::host_hooks::ClusterEmulation;
-pub use crate::clients::host_hooks::{Answers, Log, Lost, Target, Targets};
+pub use crate::clients::host_hooks::{Answers, ClusterEmulation, Log, Lost, Target, Targets};
 pub use crate::clients::latency::LatencyMonitor;
 pub use crate::clients::pause::{Pause, PauseScope};
 pub use crate::clients::push_queue::{OUTPUT_BYTES_UNCOUNTED, OutputLimits, PUSH_BYTES_MAX};
-/// The name in 0.1.0.
-pub use crate::clients::registry::ConnectedClient as Client;
 pub use crate::clients::registry::{ClientOrigin, ClientRegistry, ConnectedClient, Names, Registration};
 pub use crate::clients::slowlog::{SlowEntry, Slowlog};
 pub use crate::clients::stats::{CommandStats, HISTOGRAM_BUCKETS, Rate, Stats, StatsIndex};
