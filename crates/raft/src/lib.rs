@@ -29,11 +29,9 @@ pub mod fuzzing;
 mod machine;
 mod members;
 mod metrics;
-mod observe;
 mod options;
-mod policy;
+mod protocol;
 mod raft;
-mod runtime;
 mod ticker;
 pub mod transport;
 mod types;
@@ -42,6 +40,7 @@ mod wire;
 pub use quorate_storage::{Entry, Executor, LeaderId, Log, LogId, NodeId, SnapshotStore, Vote};
 
 pub use self::{
+    adapters::runtime::seed_simulation,
     critical_tasks::{CriticalTasks, Ended, ExitReason},
     error::{Error, ErrorKind, LeaderRejection},
     machine::{Capture, Committed, Fault, Payload, StateMachine},
@@ -52,7 +51,6 @@ pub use self::{
         Components, Raft,
         read_index::{LeadershipAck, Lease, LeaseRead},
     },
-    runtime::seed_simulation,
     ticker::AlignedTicker,
     transport::{
         CallError, Channel, ForwardResponder, ForwardResponses, ForwardSender, Net, Peer, PeerIdentity,

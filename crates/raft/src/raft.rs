@@ -30,18 +30,14 @@ use crate::{
         machine::{Machine, MachineStore},
         network::Network,
         service::Service,
+        tasks::{fast_election, heartbeat, missing, observe, policy, watchdog},
     },
-    observe, policy,
     raft::read_index::ReadState,
     types::{self, Data, RejectionResponder, TypeConfig},
 };
 
-pub(crate) mod fast_election;
-mod heartbeat;
 pub(crate) mod membership;
-mod missing;
 pub(crate) mod read_index;
-mod watchdog;
 
 /// The storage, state machine and transport that Raft runs on.
 pub struct Components<M> {
@@ -320,6 +316,12 @@ impl Raft {
     #[must_use]
     pub fn committed(&self) -> Option<LogId> {
         *self.shared.committed.lock()
+    }
+
+    /// The entry that this node may have lost with a corrupt record. Until it has it, it votes for no node that lacks it.
+    #[must_use]
+    pub fn missing_entry(&self) -> Option<LogId> {
+        *self.shared.missing.lock()
     }
 
     /// Returns the index at which the durable prefix of the log ends. Entries that are not applied may still be

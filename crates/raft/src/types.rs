@@ -11,7 +11,7 @@ use openraft::{
 };
 use quorate_storage::{Entry, EntryKind, LeaderId, LogId, NodeId, Vote};
 
-use crate::{Error, LeaderRejection, Members, NodeInfo, runtime::Runtime, wire::membership};
+use crate::{Error, LeaderRejection, Members, NodeInfo, adapters::runtime::Runtime, wire::membership};
 
 /// openraft's type configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

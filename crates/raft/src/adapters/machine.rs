@@ -16,9 +16,9 @@ use quorate_mutations::Mutation;
 use quorate_storage::{ErrorKind, SnapshotInfo, SnapshotReader, SnapshotStore};
 use tokio::time::Instant;
 
-use super::{Shared, blocking};
+use super::{Shared, blocking, runtime};
 use crate::{
-    Capture, Committed, Fault, Members, Payload, StateMachine, runtime,
+    Capture, Committed, Fault, Members, Payload, StateMachine,
     types::{self, Data, OEntry, OLogId, OSnapshotMeta, OStoredMembership, TypeConfig},
     wire::membership,
 };

@@ -2,19 +2,18 @@
 
 pub(crate) mod commit_notices;
 pub(crate) mod completions;
-pub(crate) mod election_backoff;
-pub(crate) mod failure_detector;
 mod heartbeat;
-pub(crate) mod lease_holders;
 pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod network;
 pub(crate) mod outflow;
 pub(crate) mod replay;
+pub(crate) mod runtime;
 pub(crate) mod service;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod space;
 pub(crate) mod standby;
+pub(crate) mod tasks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +28,10 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{Fault, RaftOptions, SnapshotStats};
+use crate::{
+    Fault, RaftOptions, SnapshotStats,
+    protocol::{election_backoff, failure_detector, lease_holders},
+};
 
 pub(crate) type ORaft = openraft::Raft<crate::types::TypeConfig, machine::MachineStore>;
 

@@ -29,10 +29,10 @@ use super::{
     Shared, commit_notices, heartbeat,
     machine::{OSnapshot, SnapshotFile},
     outflow::{Activity, InFlight},
-    snapshot_transfer,
+    runtime, snapshot_transfer,
 };
 use crate::{
-    CallError, Channel, Error, NodeInfo, Transport, runtime,
+    CallError, Channel, Error, NodeInfo, Transport,
     transport::Link,
     types::{self, OVote, TypeConfig},
     wire::{

@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{ORaft, Shared, log::may_acknowledge, snapshot_transfer::SnapshotService};
 use crate::{
-    raft::fast_election,
+    adapters::tasks::fast_election,
     transport::{AppendResponder, RaftService},
     types::{self, TypeConfig},
     wire::message,

@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 use super::{Shared, log::LogStore, machine::MachineStore};
 use crate::{
     Capture, Committed, Fault, Members, RaftOptions, StateMachine,
-    raft::fast_election,
+    adapters::tasks::fast_election,
     types::{self, Data, OEntry, TypeConfig},
 };
 

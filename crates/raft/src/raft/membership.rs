@@ -16,8 +16,7 @@ use tokio::time::timeout;
 use super::Raft;
 use crate::{
     Error, Fault, LeaderRejection, Metrics, NodeInfo, Role,
-    adapters::{ORaft, Shared},
-    observe,
+    adapters::{ORaft, Shared, tasks::observe},
     types::{self, TypeConfig},
 };
 

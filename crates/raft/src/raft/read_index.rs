@@ -52,10 +52,10 @@ use quorate_mutations::Mutation;
 use quorate_storage::{LeaderId, NodeId, Vote};
 use tokio::time::{Instant, sleep};
 
-use super::{Raft, fast_election::is_majority, with_leader_hint};
+use super::{Raft, with_leader_hint};
 use crate::{
     Channel, LeaderRejection, Transport,
-    adapters::{ORaft, Shared, VOTE_EMBARGO},
+    adapters::{ORaft, Shared, VOTE_EMBARGO, tasks::fast_election::is_majority},
     types,
     wire::message,
 };

@@ -16,7 +16,7 @@ use quorate_mutations::Mutation;
 use quorate_storage::Vote;
 use tokio::time::Instant;
 
-use crate::{RaftOptions, runtime};
+use crate::{RaftOptions, adapters::runtime};
 
 /// The fsyncs that may remain of an election when this node's vote is durable: two, and one that was in progress.
 const FSYNCS: u32 = 3;

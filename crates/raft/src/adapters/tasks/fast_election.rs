@@ -3,7 +3,7 @@
 //! When a process dies, the kernel closes its sockets. A follower that has lost its last connection from the leader,
 //! and is refused at the leader's port, polls the other voters. If a majority agrees, the node with the longest log
 //! campaigns at once. As in a leadership transfer, voters skip their leader lease. A host that loses power or its
-//! network closes nothing; the failure detector ([`crate::adapters::failure_detector`]) covers that case. Raft's
+//! network closes nothing; the failure detector ([`crate::protocol::failure_detector`]) covers that case. Raft's
 //! timeouts remain the fallback.
 //!
 //! Safety: votes follow the usual rules, including the vote embargo. Only a wait that spares a live leader needless
@@ -200,7 +200,7 @@ async fn poll_voters(
 }
 
 /// Returns whether these nodes are a majority of every set of voters.
-pub(super) fn is_majority(members: &Members, nodes: &BTreeSet<NodeId>) -> bool {
+pub(crate) fn is_majority(members: &Members, nodes: &BTreeSet<NodeId>) -> bool {
     members.voters.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
 }
 

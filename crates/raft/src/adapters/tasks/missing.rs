@@ -15,7 +15,6 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Raft;
 use crate::{Channel, Members, Transport, adapters::Shared, types, wire::message};
 
 /// How often the other voters are asked where their logs end.
@@ -24,16 +23,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the wait is logged.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-impl Raft {
-    /// The entry that this node may have lost with a corrupt record. Until it has it, it votes for no node that lacks it.
-    #[must_use]
-    pub fn missing_entry(&self) -> Option<LogId> {
-        *self.shared.missing.lock()
-    }
-}
-
 /// Runs until no entry is missing.
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     shared: Arc<Shared>,
     transport: Transport,
     members: watch::Receiver<Arc<Members>>,

@@ -26,8 +26,7 @@ use self::{
 };
 use crate::{
     AlignedTicker,
-    adapters::{ORaft, Shared, blocking},
-    observe,
+    adapters::{ORaft, Shared, blocking, tasks::observe},
     raft::membership::transfer_to_best_voter,
     types::TypeConfig,
 };

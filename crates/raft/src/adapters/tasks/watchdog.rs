@@ -22,11 +22,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{fast_election::is_majority, membership::transfer_to_best_voter};
+use super::{fast_election::is_majority, observe};
 use crate::{
     Leadership, Members, Metrics, Transport,
     adapters::{ORaft, Shared},
-    observe,
+    raft::membership::transfer_to_best_voter,
     transport::Path,
 };
 

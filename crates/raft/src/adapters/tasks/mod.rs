@@ -1,0 +1,8 @@
+//! The background tasks of consensus. They own the timers and RPCs, and leave the decisions to [`crate::protocol`].
+
+pub(crate) mod fast_election;
+pub(crate) mod heartbeat;
+pub(crate) mod missing;
+pub(crate) mod observe;
+pub(crate) mod policy;
+pub(crate) mod watchdog;
